@@ -57,6 +57,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".lhinternal.NodeRecord.delivery").boxed(".lhinternal.RunHistory.renewal");
     config.boxed(".lhinternal.NodeRecord.operation");
     config.boxed(".lhinternal.RunHistory.trace").boxed(".lhinternal.RunWf.trace").boxed(".lhinternal.RerunWfRun.trace");
+    config.boxed(".lhinternal.RunHistory.taken_over_by");
     for message in ["RunHistory", "RunWf", "RerunWfRun"] {
         config.boxed(format!(".lhinternal.{message}.unsampled_trace"));
     }

@@ -5,7 +5,19 @@ import contextlib
 import hashlib
 from dataclasses import dataclass
 
-from littlehorse.durable import Limit, ask, each, external_task, on, receive, task, until, workflow
+from littlehorse.durable import (
+    Limit,
+    ask,
+    each,
+    external_task,
+    finish_handlers,
+    on,
+    on_request,
+    receive,
+    task,
+    until,
+    workflow,
+)
 from littlehorse.testing import async_until
 from littlehorse.testing import until as eventually
 
@@ -291,3 +303,63 @@ async def by_shortcuts(names: list[str], parts: int) -> int:
     await asyncio.gather(do_far("left"), do_far("x"))
     await asyncio.sleep(0.01)
     return total
+
+
+class Declined(Exception): ...
+
+
+@workflow
+async def declining(has_error: bool) -> None:
+    async def fail(error: Exception) -> None:
+        raise error
+
+    async with asyncio.TaskGroup() as group:
+        group.create_task(fail(Declined("no money")))
+        group.create_task(fail(ValueError() if has_error else Declined("no card")))
+
+
+@workflow(retention=3600)
+async def brief(name: str) -> str:
+    await asyncio.sleep(60)
+    return await do(name)
+
+
+@workflow
+async def keeping(name: str) -> str:
+    return await brief(name)
+
+
+@workflow
+async def batch(names: list[str]) -> list[str]:
+    return await each((do(name) for name in names), at_once=2)
+
+
+@workflow
+async def paying(order: str) -> None:
+    await receive("paid", key=f"order-{order}")
+
+
+@workflow
+async def leaving() -> None:
+    @on("go")
+    async def transfer() -> None:
+        await do("debit")
+        await asyncio.sleep(3600)
+
+    await receive("leave")
+
+
+@workflow
+async def answering() -> None:
+    @on_request("add")
+    async def add() -> str:
+        return await do("a")
+
+    await receive("go")
+    await do("x")
+    await finish_handlers()
+
+
+@workflow
+async def using() -> str:
+    return (await do("x")).upper()

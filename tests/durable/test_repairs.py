@@ -5,9 +5,11 @@ from collections.abc import Iterator
 from datetime import timedelta
 from typing import Any
 
+import grpc
 import pytest
 
-from littlehorse.client import Conflict, Run, RunFailed
+from littlehorse.client import Conflict, Run, RunFailed, TimedOut
+from littlehorse.connection.admin.client import rpc_on
 from littlehorse.durable import WorkflowDefinition
 from littlehorse.durable.deployment import Deployment
 from littlehorse.model import RescueThreadRunRequest, SearchWfRunRequest
@@ -89,16 +91,17 @@ def test_a_user_task_beside_the_failure_stays_open(site: Site) -> None:
     assert run.result(timeout=SECONDS) is True
 
 
-def test_failed_children_are_rescued_in_any_order(site: Site) -> None:
-    """03/E-1152"""
+@pytest.mark.parametrize("is_at_once", [False, True])
+def test_failed_children_are_rescued_in_any_order_or_at_once(site: Site, is_at_once: bool) -> None:
+    """03/E-1152, 03/E-1202"""
     DOWN.update("xyz")
     run, stub = site.client.start(programs.parent_of_three), site.config.stub()
     search = SearchWfRunRequest(wf_spec_name="child", parent_wf_run_id=run.wf_run_id, status="ERROR")
     eventually(lambda: len(stub.SearchWfRun(search).results) == 3)
     assert run.wait(SECONDS) == "ERROR"
     DOWN.clear()
-    for child in reversed(stub.SearchWfRun(search).results):
-        stub.RescueThreadRun(RescueThreadRunRequest(wf_run_id=child))
+    for id in [run.wf_run_id] if is_at_once else reversed(stub.SearchWfRun(search).results):
+        stub.RescueThreadRun(RescueThreadRunRequest(wf_run_id=id))
     eventually(lambda: run.status() == "COMPLETED")
     assert sorted(DONE) == ["x", "y", "z"]
 
@@ -108,6 +111,107 @@ def test_a_refusal_names_the_steps_and_the_rerun_works(site: Site) -> None:
     with pytest.raises(Conflict, match=r"has begun or cancelled do, share, .* Start a rerun from do "):
         run.rescue()
     assert run.rerun("share").wait(SECONDS) == "ERROR"
+
+
+def test_a_rerun_takes_over_from_a_run_its_children_and_its_failed_reruns(site: Site) -> None:
+    """03/E-1200, 03/E-1201"""
+    DOWN.add("x")
+    run, stub = site.client.start(programs.parent), site.config.stub()
+    assert run.wait(SECONDS) == "ERROR"
+    first = run.rerun("gather")
+    assert first.wait(SECONDS) == "ERROR"
+    DOWN.clear()
+    (second := run.rerun("gather")).result(timeout=SECONDS)
+    searches = (SearchWfRunRequest(wf_spec_name="child", parent_wf_run_id=it.wf_run_id) for it in (run, first))
+    children = [stub.SearchWfRun(search).results[0] for search in searches]
+    for id in (run.wf_run_id, first.wf_run_id, *children):
+        history = rpc_on(site.config.channel(), "GetWfRunHistory")(id)
+        assert history.taken_over_by == history.rescue.rerun == second.wf_run_id
+        with pytest.raises(grpc.RpcError, match=f"The rerun {second.id} has taken over"):
+            stub.RescueThreadRun(RescueThreadRunRequest(wf_run_id=id))
+    assert DONE.count("x") == 1
+
+
+def test_retention_spares_a_child_until_its_parent_is_done_with_it(site: Site) -> None:
+    """03/E-1203"""
+    DOWN.add("x")
+    stopped, broken = (site.client.start(programs.keeping, name) for name in "ax")
+    eventually(lambda: sum(bool(it.waits_for()) for it in site.client.runs("brief")) == 2)
+    stopped.stop()
+    for days in (0.01, 3):
+        clock.skip(site.server.address, timedelta(days=days), SECONDS)
+    assert broken.wait(SECONDS) == "ERROR"
+    DOWN.clear()
+    stopped.resume()
+    broken.rescue()
+    assert [it.result(timeout=SECONDS) for it in (stopped, broken)] == ["a", "x"]
+    clock.skip(site.server.address, timedelta(days=1, seconds=1), SECONDS)
+    eventually(lambda: not list(site.client.runs("brief")))
+
+
+@pytest.mark.parametrize(("has_error", "status"), [(False, "EXCEPTION"), (True, "ERROR")])
+def test_a_group_of_business_exceptions_is_a_business_exception(site: Site, has_error: bool, status: str) -> None:
+    with pytest.raises(RunFailed) as failure:
+        (run := site.client.start(programs.declining, has_error)).result(timeout=SECONDS)
+    assert (run.status(), failure.value.name == "declined") == (status, not has_error)
+
+
+def test_what_does_not_reach_the_calls_of_each_is_reported(site: Site, caplog: pytest.LogCaptureFixture) -> None:
+    run = failed(site, programs.batch, ["x", "a"])
+    run.set_variable("names", ["y", "a"])
+    assert "Calls that `each` or `gather` has already made from names keep their items" in caplog.text
+    run.rescue(skip=True)
+    run.wait(SECONDS)
+    assert f"do was skipped in the run {run.id}, so its result is None" in caplog.text
+
+
+def test_a_correction_says_that_a_wait_keeps_its_key(site: Site, caplog: pytest.LogCaptureFixture) -> None:
+    run = site.client.start(programs.paying, "17")
+    eventually(lambda: "paid" in [it.subject for it in run.waits_for()])
+    run.set_variable("order", "71")
+    assert "The wait for paid keeps its key, even if that came from order" in caplog.text
+
+
+def test_a_rerun_by_name_begins_at_the_call_that_has_failed(site: Site) -> None:
+    run = failed(site, programs.batch, ["x", "a", "b"])
+    assert run.rerun("do").result(timeout=SECONDS) == ["x", "a", "b"]
+
+
+def test_a_step_can_be_retried_if_the_workflow_needs_its_skipped_result(site: Site) -> None:
+    run = failed(site, programs.using)
+    run.rescue(skip=True)
+    with pytest.raises(RunFailed, match="do was skipped"):
+        run.result(timeout=SECONDS)
+    run.rescue()
+    assert run.result(timeout=SECONDS) == "X"
+
+
+def test_a_handler_that_is_cut_off_is_reported(site: Site, caplog: pytest.LogCaptureFixture) -> None:
+    run = site.client.start(programs.leaving)
+    run.send_event("go")
+    eventually(lambda: DONE)
+    run.send_event("leave")
+    run.result(timeout=SECONDS)
+    assert f"event go was cancelled before its end, because the workflow of the run {run.id} has ended" in caplog.text
+
+
+def test_a_request_outlasts_an_error_of_its_run(site: Site) -> None:
+    HELD.add("a")
+    DOWN.add("x")
+    run = site.client.start(programs.answering)
+    with pytest.raises(TimedOut):
+        run.request("add", key="first", timeout=0)
+    eventually(lambda: "a" in BEGUN)
+    run.send_event("go")
+    assert run.wait(SECONDS) == "ERROR"
+    with pytest.raises(TimedOut):
+        run.request("add", key="first", timeout=0)
+    with pytest.raises(Conflict, match="was not sent"):
+        run.request("add", key="second")
+    HELD.clear()
+    DOWN.clear()
+    run.rescue()
+    assert run.request("add", key="first", timeout=SECONDS) == "a"
 
 
 def test_a_rescue_starts_an_expired_timeout_again(site: Site) -> None:

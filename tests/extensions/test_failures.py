@@ -9,7 +9,7 @@ from typing import Any
 import grpc
 import pytest
 
-from littlehorse.client import RunFailed
+from littlehorse.client import Conflict, RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.definitions.spec_extensions import RAISE, class_name, class_names, new_failure
@@ -97,7 +97,7 @@ async def test_failures_without_an_exception_have_the_classes_of_their_kind(lh_s
 
 @pytest.mark.parametrize("place", ["step", "thread", "child run"])
 async def test_a_rescue_retries_the_step_whose_error_was_raised_again(place: str) -> None:
-    """03/E-1002, E-1003."""
+    """03/E-1002, E-1003, E-1200: the contract allows it after a cleanup, but our clients do not."""
     calls: list[str] = []
 
     async def charge() -> None:
@@ -130,6 +130,8 @@ async def test_a_rescue_retries_the_step_whose_error_was_raised_again(place: str
         assert first == raised
         history = rpc_on(LHConfig().channel(), "GetWfRunHistory")(run.wf_run_id)
         assert (history.exception.classes[0], history.exception.text) == ("ConnectionError", "the bank is down")
+        with pytest.raises(Conflict, match=r"has begun or cancelled note, .* rerun from"):
+            await run.rescue()
         id = WfRunId(id="pay", parent_wf_run_id=run.wf_run_id) if place == "child run" else run.wf_run_id
         stub.RescueThreadRun(RescueThreadRunRequest(wf_run_id=id, thread_run_number=int(place == "thread")))
         assert await run.wait(SECONDS) == "COMPLETED"

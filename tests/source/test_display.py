@@ -123,9 +123,9 @@ def test_a_raise_keeps_its_line_through_finally(client: Client, runs: Runs, lh: 
 
 def test_a_rerun_is_advised_after_a_cleanup(runs: Runs, lh: Lh) -> None:
     """A rescue could not undo the task of `finally`."""
-    assert re.search(
-        f"lh runs rerun {runs.failed.id} --from 1:\\d+$", lh(f"runs describe {runs.failed.id}").out.strip()
-    )
+    *_, reason, advice = lh(f"runs describe {runs.failed.id}").out.strip().splitlines()
+    assert "which a rescue cannot undo" in reason
+    assert advice.endswith(f"lh runs rerun {runs.failed.id} --from STEP")
 
 
 def test_the_causes_of_an_exception_come_before_the_workflow() -> None:

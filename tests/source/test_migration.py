@@ -208,7 +208,7 @@ def test_a_run_that_holds_a_changed_function_stays(version: Version, client: Cli
     run = advance(client.start(version(undo.format("a"), *rest)))
     version(undo.format("changed"), *rest)
     with pytest.raises(Conflict, match="It holds a lambda that has changed"):
-        run.migrate()
+        run.migrate(renamed={f"reserve:{FIRST}": f"reserve:{FIRST}"})
     assert finish(run) == ["a", "b"]
 
 
@@ -222,6 +222,49 @@ def test_a_failed_run_gets_a_corrected_helper(version: Version, client: Client, 
     version(*body, definitions="def label(text): return text + '!'")
     assert "migrated" in lh(f"migrate {old.name} --from 0.0 --rescue").out if by_command else run.migrate(rescue=True)
     assert finish(run, events=0) == ["a", "b", "b reserved!"]
+
+
+def test_edited_calls_of_one_task_are_not_paired_by_their_order(version: Version, client: Client) -> None:
+    """They may have been swapped, and the run would repeat one."""
+    run = advance(client.start(version(call("a"), WAIT, call("b"))))
+    version("await reserve('b' + '')", WAIT, "await reserve('a' + '')")
+    with pytest.raises(ValueError, match="unclear which of the steps"):
+        run.migrate()
+    with pytest.raises(Conflict, match="it would repeat reserve"):
+        run.migrate(renamed={f"reserve:{FIRST}": f"reserve:{FIRST + 2}"})
+
+
+PRICED = """
+from tests.source.test_migration import book
+
+def label(text): return suffixed(text)
+def suffixed(text): return text + {!r}
+async def inside(): await book(label('a'))
+"""
+
+
+@task
+def book(text: str) -> None:
+    assert text != "a?"
+    BOOKED.append(text)
+
+
+BOOKED: list[str] = []
+
+
+@pytest.mark.parametrize("body", ["await book(label('a'))", "await inside()"])
+def test_a_retry_never_has_the_arguments_of_replaced_code(version: Version, client: Client, body: str) -> None:
+    """03/E-1204"""
+    BOOKED.clear()
+    run = client.start(version(body, definitions=PRICED.format("?")))
+    assert run.wait(DEADLINE_SECONDS) == "ERROR"
+    version(body, definitions=PRICED.format("!"))
+    if "inside" in body:
+        with pytest.raises(Conflict, match="computes the arguments of book in another way"):
+            run.migrate(rescue=True)
+    else:
+        assert run.migrate(rescue=True)
+        assert (run.wait(DEADLINE_SECONDS), BOOKED) == ("COMPLETED", ["a!"])
 
 
 FAR = """

@@ -165,7 +165,7 @@ def test_a_repair_does_not_rescue_a_run_after_its_compensation(client: Client, l
     CALLS.clear()
     run = client.start(with_compensation)
     assert run.wait(DEADLINE_SECONDS) == "ERROR"
-    assert "was handled by its parent" in lh("repair rescue with-compensation").out
+    assert "has begun or cancelled note" in lh("repair rescue with-compensation").out
     with pytest.raises(Conflict, match="has begun or cancelled note, which a rescue cannot undo"):
         run.rescue()
     assert (run.status(), CALLS) == ("ERROR", ["flaky", "cleanup"])

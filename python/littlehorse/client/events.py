@@ -7,9 +7,12 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Self
 
+import grpc
+
 from littlehorse.client.errors import Conflict, RequestFailed
-from littlehorse.model import CorrelatedEvent, ExternalEvent
+from littlehorse.model import CorrelatedEvent, ExternalEvent, ExternalEventId
 from littlehorse.runs.fallback.refusals import refusal_reason
+from littlehorse.runs.story.run_data import Call
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.passing.contents import read_data
 
@@ -93,3 +96,14 @@ def read_reply(event: ExternalEvent, annotation: Any, run: str, name: str) -> An
     if "result" not in reply:
         raise Conflict(f"{run} ended or continued as new without replying to the request {name}")
     return read_data(reply["result"], annotation, f"The reply to {name}")
+
+
+def require_sent(call: Call, reply: ExternalEventId, guid: str, name: str) -> None:
+    """Raises Conflict unless a run that has failed has already got the request whose reply would have this id."""
+    id = ExternalEventId(wf_run_id=reply.wf_run_id, external_event_def_id=reply.external_event_def_id, guid=guid)
+    try:
+        call("GetExternalEvent", id)
+    except grpc.RpcError as error:
+        if error.code() is not grpc.StatusCode.NOT_FOUND:
+            raise
+        raise Conflict(f"Run {run_name(id.wf_run_id)} has failed, so the request {name} was not sent") from None

@@ -19,10 +19,13 @@ def purpose_of(name: str, node: Node) -> tuple[str, str]:
 
 
 class StepMatcher:
-    """Pairs steps. Each version has the purposes of its steps by name, in the order of the program."""
+    """Pairs steps. Each version has the purposes of its steps by name, in the order of the program.
 
-    def __init__(self, old: Mapping[str, Hashable], new: Mapping[str, Hashable]) -> None:
-        self._old, self._new = old, new
+    Unless it `trusts_order`, steps that no key distinguishes must be paired by the user: they may have been swapped.
+    """
+
+    def __init__(self, old: Mapping[str, Hashable], new: Mapping[str, Hashable], trusts_order: bool = True) -> None:
+        self._old, self._new, self._trusts_order = old, new, trusts_order
         self._old_steps, self._new_steps = list(old), list(new)
         self.pairs: dict[str, str] = {}
         self._left_out: set[str] = set()
@@ -43,8 +46,7 @@ class StepMatcher:
         rules = (
             partial(self._pair_by, lambda *_: None, only_single=True),
             *(partial(self._pair_by, key) for key in keys),
-            partial(self._pair_by, lambda *_: None),
-            partial(self._pair_by, self._pairs_before),
+            *(partial(self._pair_by, key) for key in (lambda *_: None, self._pairs_before) if self._trusts_order),
         )
         while any(rule() for rule in rules):
             pass
@@ -88,7 +90,7 @@ class StepMatcher:
         """Raises ValueError if a step without a pair may have moved past one with a pair: a run could repeat it."""
         for old, new in self._groups(lambda *_: None):
             places = {self._pairs_before(False, it) for it in old} | {self._pairs_before(True, it) for it in new}
-            if old and new and len(places) > 1:
+            if old and new and (len(places) > 1 or len(old) == len(new)):
                 raise ValueError(
                     f"It is unclear which of the steps {', '.join(old)} become {', '.join(new)}. Name each pair, or an "
                     "old step with an empty new name if it has been removed"

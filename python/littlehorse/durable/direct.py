@@ -36,6 +36,11 @@ UNFINISHED_HANDLER = (
     "put `await finish_handlers()` before the call"
 )
 
+CANCELLED_HANDLER = (
+    "The handler of the event %s was cancelled before its end, because the workflow of the run %s has ended: "
+    "put `await finish_handlers()` before its end"
+)
+
 
 class _DirectContext(WorkerContext):
     """The context of a direct call, which has one attempt and therefore stores no checkpoints."""
@@ -132,6 +137,9 @@ class Mailbox:
                 await result
         except Exception:
             logging.getLogger("littlehorse.workflow").exception("The handler of the event %s failed", name)
+        except asyncio.CancelledError:
+            logging.getLogger("littlehorse.workflow").warning(CANCELLED_HANDLER, name, id)
+            raise
         finally:
             self.busy_handlers[id] -= 1
             self.notify()

@@ -371,6 +371,17 @@ impl MachineVersion {
         self.0 >= 12
     }
 
+    /// Returns whether a rerun takes over the work of a failed run. Before version 12, that run could still be rescued
+    /// (03/E-1201).
+    pub fn takes_over_by_reruns(self) -> bool {
+        self.0 >= 12
+    }
+
+    /// Returns whether retention spares a child that its parent still needs. Before version 12, it did not (03/E-1203).
+    pub fn spares_needed_children(self) -> bool {
+        self.0 >= 12
+    }
+
     /// Returns whether a tree of runs can be 80 deep. Before version 12, it could be 64 deep (03/E-1166).
     pub fn nests_deeper(self) -> bool {
         self.0 >= 12

@@ -3,7 +3,7 @@
 use std::{num::NonZero, path::PathBuf, sync::Arc, time::Duration};
 
 use lh_machine::{
-    Command, cron,
+    Command, Read, cron,
     internal::{
         self, MetaWrite, engine_settings,
         meta_write::{Expect, Write},
@@ -336,6 +336,19 @@ impl Engine {
         let commands = commands.iter().map(|command| Command::decode(&command[..])).collect::<Result<Vec<_>, _>>();
         let commands = commands.map_err(|error| PyValueError::new_err(error.to_string()))?;
         self.request(py, |engine| engine.propose(shard, commands, Duration::from_millis(timeout_ms)))
+    }
+
+    #[pyo3(signature = (shard, tenant, wf_run_id, timeout_ms, /))]
+    fn run_history(
+        &self,
+        py: Python<'_>,
+        shard: u32,
+        tenant: String,
+        wf_run_id: &[u8],
+        timeout_ms: u64,
+    ) -> PyResult<Option<Vec<u8>>> {
+        let read = Read::History(Message::decode(wf_run_id).map_err(|error| PyValueError::new_err(error.to_string()))?);
+        self.request(py, |engine| engine.read(shard, tenant, read, Duration::from_millis(timeout_ms)))
     }
 
     #[pyo3(signature = (/))]

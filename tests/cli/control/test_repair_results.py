@@ -111,16 +111,19 @@ def test_the_result_is_that_of_the_step(
     eventually(lambda: re.search(f"{run} +rescued +running", bank(f"repairs show {repair}").out), "it has got past")
 
 
-@pytest.mark.parametrize(("workflow", "state", "text"), [("pair", "stopped", "only one"), ("group", "done", "rescued")])
-def test_the_advice_names_what_a_rescue_does_not_retry(
-    bank: Lh, tmp_path: Path, workflow: str, state: str, text: str
-) -> None:
-    """With two failed children, the run fails again although the cause is fixed. The tasks of a group are retried."""
-    assert bank(f"runs start {workflow} --id {workflow} --wait").exit_code == 1
+@pytest.mark.parametrize("workflow", ["pair", "group"])
+def test_one_repair_retries_all_branches(bank: Lh, tmp_path: Path, workflow: str) -> None:
+    """Two failed children, or the tasks of a group. A run that a rerun has taken over is left out (03/E-1201)."""
+    for id in (workflow, f"old-{workflow}"):
+        assert bank(f"runs start {workflow} --id {id} --wait").exit_code == 1
     (tmp_path / "fixed").touch()
+    bank(f"runs rerun old-{workflow} --from {'each' if workflow == 'pair' else 'charge'}")
+    assert "has taken over" in bank(f"runs rescue old-{workflow}").err
     repair = json.loads(bank(f"repairs rescue {workflow} -o json").out)["id"]
-    await_state(bank, repair, state)
-    assert text in bank(f"repairs show {repair}").out
+    await_state(bank, repair, "done")
+    shown = bank(f"repairs show {repair}").out
+    assert re.search(f"{workflow} +rescued", shown)
+    assert "old-" not in shown
 
 
 def test_waiting_for_a_repair_that_stops_is_a_failure(bank: Lh) -> None:

@@ -9,6 +9,7 @@ from littlehorse.cli.commands import definitions, limit, schedule
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.display.wait_reasons import current_reasons, obstacle
+from littlehorse.cli.errors import CliError
 from littlehorse.cli.get_kinds import correlated_event_id
 from littlehorse.cli.input.values import parse_wf_run_id
 from littlehorse.cli.lookup import find, if_permitted
@@ -34,7 +35,7 @@ from littlehorse.model import (
 from littlehorse.runs.display.spelling import word
 from littlehorse.runs.story import describe_run, fetch_current_steps
 from littlehorse.runs.story.outcome import cancellation_of
-from littlehorse.runs.story.rescue_target import rescue_target
+from littlehorse.runs.story.rescue_target import planned_request, refusal_of_request, rescue_plan
 from littlehorse.runs.story.run_data import fetch_source, find_run
 from littlehorse.runs.story.wait_reasons import tasks_with_workers
 from littlehorse.text.run_ids import run_name
@@ -65,6 +66,9 @@ def add_rescue_arguments(parser: argparse.ArgumentParser) -> None:
         "--skip",
         action="store_true",
         help="continue after the failed step of this thread instead of running it again, even if it waits for a child",
+    )
+    parser.add_argument(
+        "--force", action="store_true", help="rescue a run of the builder although a failure handler has executed steps"
     )
 
 
@@ -169,24 +173,26 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     A first thread that failed because of another one would fail again at once, so the original failure is rescued.
     `--skip` skips the step of the given thread.
     """
-    wf_run_id, thread = parse_wf_run_id(arguments.wf_run), arguments.thread
-    note = f"Next: lh runs describe {arguments.wf_run}"
-    if thread == 0:
-        given = wf_run_id, thread
-        origin = if_permitted(lambda: rescue_target(connection.call, wf_run_id), otherwise=given)
-        if not arguments.skip:
-            wf_run_id, thread = origin
-        elif origin != given:
-            where = f"thread {origin[1]}" if origin[0] == wf_run_id else f"child run {run_name(origin[0])}"
-            note = f"The step of thread 0 was skipped. The failure began in {where}, which remains failed\n{note}"
+    wf_run_id, note = parse_wf_run_id(arguments.wf_run), f"Next: lh runs describe {arguments.wf_run}"
     request = RescueThreadRunRequest(
-        wf_run_id=wf_run_id,
-        thread_run_number=thread,
-        skip_current_node=arguments.skip,
+        wf_run_id=wf_run_id, thread_run_number=arguments.thread, skip_current_node=arguments.skip
     )
+    plan = None if arguments.thread else if_permitted(lambda: rescue_plan(connection.call, wf_run_id), otherwise=None)
+    if plan is not None:
+        if not arguments.force and (refusal := refusal_of_request(plan, request)):
+            raise CliError(refusal)
+        origin = planned_request(plan, arguments.skip)
+        if not arguments.skip:
+            request = origin
+        elif origin == request:
+            note = f"The skipped step has no result; in those of `gather` and `each`, it is None\n{note}"
+        else:
+            is_own = origin.wf_run_id == wf_run_id
+            where = f"thread {origin.thread_run_number}" if is_own else f"child run {run_name(origin.wf_run_id)}"
+            note = f"The step of thread 0 was skipped. The failure began in {where}, which remains failed\n{note}"
     reply: WfRun = connection.call("RescueThreadRun", request)
-    if wf_run_id != parse_wf_run_id(arguments.wf_run):
-        reply = connection.call("GetWfRun", parse_wf_run_id(arguments.wf_run))
+    if request.wf_run_id != wf_run_id:
+        reply = connection.call("GetWfRun", wf_run_id)
     return CommandResult(reply, show.wf_run(reply, obstacle(connection, reply, arguments)), note)
 
 

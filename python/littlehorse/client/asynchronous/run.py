@@ -22,7 +22,7 @@ from littlehorse.client.errors import (
     TimedOut,
     Unreachable,
 )
-from littlehorse.client.events import Event, SentEvent, read_reply
+from littlehorse.client.events import Event, SentEvent, read_reply, require_sent
 from littlehorse.client.failures import failure_of, reasons
 from littlehorse.client.following import Progress, StepChange
 from littlehorse.client.keys import Key, id_of_key, new_id
@@ -58,7 +58,6 @@ from littlehorse.model import (
     ListUserTaskRunRequest,
     ListWorkflowEventsRequest,
     PutExternalEventRequest,
-    RescueThreadRunRequest,
     ResumeWfRunRequest,
     StopWfRunRequest,
     TypeDefinition,
@@ -74,11 +73,11 @@ from littlehorse.model import (
 )
 from littlehorse.runs.fallback.names import is_python, with_titles
 from littlehorse.runs.story import Story, WaitReason, describe_run, fetch_run_data, wait_reasons
-from littlehorse.runs.story.corrections import latest_correction
+from littlehorse.runs.story.corrections import report_correction
 from littlehorse.runs.story.declared_variables import declared_variables
 from littlehorse.runs.story.failure_trace import failure_traceback
 from littlehorse.runs.story.find_step import find_step
-from littlehorse.runs.story.rescue_target import rescue_target
+from littlehorse.runs.story.rescue_target import planned_request, refusal_of_request, rescue_plan
 from littlehorse.runs.story.run_data import fetch_failed_steps
 from littlehorse.text.run_ids import run_name
 
@@ -272,7 +271,7 @@ class AsyncRun(Generic[R]):
         """Has the run's `@on_request(name)` handler called, and returns its result.
 
         Raises RequestFailed for an exception of the handler, Conflict if the run ends or has ended without replying,
-        and TimedOut as `wait` does. The request then remains, and the run may still handle it.
+        and TimedOut as `wait` does. The request then remains, and the run may still handle it, even after a rescue.
 
         Args:
             name: Name of the request.
@@ -286,11 +285,13 @@ class AsyncRun(Generic[R]):
         id = ExternalEventId(wf_run_id=self.wf_run_id, external_event_def_id=definition, guid=REPLY_PREFIX + guid)
         if (run := await self._fetch()).status not in ENDS:
             await self.send_event(definition.name, {"id": guid, "content": content}, key=guid)
+        elif run.status == LHStatus.ERROR:
+            await self._connection.fetch_with(partial(require_sent, reply=id, guid=guid, name=name))
         while True:  # a run that has ended before its reply is looked up gives none later
             with suppress(NotFound):
                 stored = await self._connection.call(self._connection.rpcs.GetExternalEvent, id)
                 return read_reply(stored, reply, f"Run {self.id}", name)
-            if run.status in ENDS:
+            if run.status in ENDS and run.status != LHStatus.ERROR:
                 raise Conflict(f"Run {self.id} ended without replying to the request {name}")
             if time.monotonic() >= end:
                 raise await self._timeout_error(run, f"has not replied to {name}", timeout)
@@ -433,25 +434,28 @@ class AsyncRun(Generic[R]):
         """
         await self._connection.call(self._connection.rpcs.DeleteWfRun, DeleteWfRunRequest(id=self.wf_run_id))
 
-    async def rescue(self, *, skip: bool = False) -> None:
+    async def rescue(self, *, skip: bool = False, force: bool = False) -> None:
         """Retries the failed step of a run, once you have fixed the cause. All results so far are kept.
 
         The step may belong to a child thread or a child run; those that wait for it continue, too. Raises Conflict if
-        the run has not failed, or has ended with a business exception.
+        the run has not failed, has ended with a business exception, or has executed steps since its failure.
 
         Args:
-            skip: Whether to continue after the failed step instead.
+            skip: Whether to continue after the failed step instead. In `gather` and `each`, its result is None.
+            force: Whether to ignore the steps of failure handlers. It has no effect on a Python workflow.
         """
-        find = partial(rescue_target, wf_run_id=self.wf_run_id)
-        wf_run_id, thread = await self._connection.fetch_with(find)
-        request = RescueThreadRunRequest(wf_run_id=wf_run_id, thread_run_number=thread, skip_current_node=skip)
+        plan = await self._connection.fetch_with(partial(rescue_plan, wf_run_id=self.wf_run_id))
+        request = planned_request(plan, skip)
+        if not force and (refusal := refusal_of_request(plan, request)):
+            raise Conflict(refusal)
         await self._connection.call(self._connection.rpcs.RescueThreadRun, request)
 
     async def set_variable(self, name: str, value: Any) -> tuple[str, ...]:
         """Corrects a variable of a run that has failed, was stopped or is running.
 
         Later steps and attempts that no worker has yet use the new value, and a condition that waits for it is checked
-        again. Returns the names of the tasks that workers are already executing with the old value.
+        again. Returns the names of the tasks that workers are already executing with the old value. Logs a
+        warning if the value does not reach a wait for an event, or calls that `each` or `gather` has created.
 
         A failed run continues after `rescue`. The change appears in the history of the run, with the caller's name.
         Raises Conflict if the run has ended otherwise, and InvalidRequest if there is no such variable, if the value
@@ -461,8 +465,7 @@ class AsyncRun(Generic[R]):
         typed = to_request_value(value, name, declared[name].type_def if name in declared else TypeDefinition())
         request = SetVariableRequest(wf_run_id=self.wf_run_id, name=name, value=typed)
         await self._connection.fetch_with(lambda call: call("SetVariable", request))
-        correction = await self._connection.fetch_with(partial(latest_correction, wf_run_id=self.wf_run_id, name=name))
-        return tuple(task.task_def_name for task in correction.tasks if task.was_running)
+        return await self._connection.fetch_with(partial(report_correction, wf_run_id=self.wf_run_id, name=name))
 
     async def rerun(self, step: str | int, *, variables: Mapping[str, Any] | None = None) -> AsyncRun[R]:
         """Starts a new run that begins with the history of this one up to a step, and returns it.

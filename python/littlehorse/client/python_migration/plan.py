@@ -33,9 +33,11 @@ def pair_steps(old: Version, new: Version, renamed: Mapping[str, str]) -> list[S
     purposes = [{label: purpose_of(key[1], it.node(key)) for label, key in it.steps.items()} for it in (old, new)]
     given = {_label(old, before): after and _label(new, after) for before, after in renamed.items()}
     rules = (_blocks, _lines, _arguments), (_blocks, _lines), (_lines, _arguments), (_lines,), (_arguments,)
-    keys = [partial(_key, (old, new), parts) for parts in rules]
-    pairs = StepMatcher(purposes[0], purposes[1]).match(given, keys)
-    obstacles = {} if is_resumable(old.wf_spec) else _Obstacles(old, new, pairs).find()
+    # The nodes of a resumable WfSpec may lack their arguments.
+    has_arguments = not is_resumable(old.wf_spec)
+    keys = [partial(_key, (old, new), parts) for parts in rules if has_arguments or _lines in parts]
+    pairs = StepMatcher(purposes[0], purposes[1], trusts_order=has_arguments).match(given, keys)
+    obstacles = _Obstacles(old, new, pairs).find() if has_arguments else {}
     return [StepPair(label, pairs[label], obstacles.get(label, "")) for label in old.steps if label in pairs]
 
 

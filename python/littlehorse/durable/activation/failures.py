@@ -75,6 +75,11 @@ def _own_failure(error: BaseException) -> dict[str, Any]:
     if isinstance(error, BaseExceptionGroup):
         first = error.exceptions[0]
         failure["message"] = f"{text}: {classes_of(first)[0]}: {text_of(first)}"
+        members = [
+            json.loads(vars(it)[_SOURCE][1]) if _SOURCE in vars(it) else _own_failure(it) for it in error.exceptions
+        ]
+        if is_rescuable(failure) and not any(map(is_rescuable, members)):
+            failure |= {key: members[0][key] for key in ("name", "message", "content") if key in members[0]}
     return failure | {"name": "cancelled"} if isinstance(error, CancelledError) else failure
 
 
@@ -84,6 +89,7 @@ def failure_data(error: BaseException, masks: Masks | None = None) -> tuple[dict
     With `masks`, it has no causes if one of them is masked.
     """
     sources = [vars(each)[_SOURCE] for each in related(error, set()) if _SOURCE in vars(each)]
+    sources = [each for each in sources if is_rescuable(json.loads(each[1]))] or sources  # an answer is not retried
     first = json.loads(sources[0][1]) if sources else {}
     origin = first["origin"] | {"exception": "".join(first["classes"][:1])} if first.get("origin") else None
     failure = first if _SOURCE in vars(error) else _own_failure(error) | {"origin": origin}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 from asyncio import CancelledError
 from types import NoneType
 from typing import Any
@@ -12,6 +13,7 @@ from littlehorse.durable.activation.failures import is_rescuable, related
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.steps import MAIN_BRANCH, frames_of
 from littlehorse.durable.machine.frames import Frame
+from littlehorse.durable.machine.loop import Handle
 from littlehorse.durable.machine.operations import CHILD, DEADLINE, SLEEP, TASK, Call, Operation
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import touch
@@ -19,11 +21,12 @@ from littlehorse.durable.machine.tracking import touch
 _CLOCK_STEP = 0.001
 """Resolution of the server's clock, in seconds."""
 
+_log = logging.getLogger("littlehorse.workflow")
+
 
 def _may_limit_work(timer: Operation) -> bool:
     """Returns whether a timer belongs to a timeout around a task, a child run, or a wait for other branches."""
-    timeouts = (getattr(getattr(each, "callback", None), "__self__", None) for each in timer.callbacks)
-    tasks = filter(None, (getattr(each, "_task", None) for each in timeouts))
+    tasks = (each.limited for each in timer.callbacks if isinstance(each, Handle) and each.limited)
     return any(not isinstance(it.waiter, Operation) or it.waiter.kind in (TASK, CHILD) for it in tasks)
 
 
@@ -46,6 +49,7 @@ class Repairs:
     def __init__(self, state: RunState, request: ActivationRequest) -> None:
         self._loop, self._program, self._notes, self._request = state.loop, state.program, state.notes, request
         self._has_timed_out = False
+        self._without_result: list[int] = []
         self._postponed: list[int] = self._notes.pop("postponed", [])
         failed = (it for it in request.outcomes if it.kind == it.FAILED and is_rescuable(json.loads(it.value.json_obj)))
         operations = filter(
@@ -102,7 +106,12 @@ class Repairs:
         elif not is_skipped:
             raise Fault("The correction cannot reach the arguments of the step: start a rerun from an earlier one")
         elif frames and getattr(operation.target, "result", None) not in (None, NoneType):
-            raise Fault(f"{operation.target.__name__} was skipped, so it has no result")
+            self._without_result = [operation.number]
+            raise Fault(f"{operation.target.__name__} was skipped, so it has no result. A rescue retries it")
+        elif getattr(operation.target, "result", None) not in (None, NoneType):
+            _log.warning(
+                "%s was skipped in the run %s, so its result is None", operation.target.__name__, self._request.run_id
+            )
         operation.set_result(None)
 
     def _unbind_targets(self, frame: Frame) -> None:
@@ -135,6 +144,8 @@ class Repairs:
             result.assignments.update(scope.assignments)
         if error is None:
             result.has_timed_out = self._has_timed_out
+        elif self._without_result:
+            result.failure.operations.extend(self._without_result)
         elif result.failure.operations:
             result.failure.further_operations.extend(self._unhandled)
         elif any(type(it) is TimeoutError and isinstance(it.__cause__, CancelledError) for it in related(error, set())):

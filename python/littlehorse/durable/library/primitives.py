@@ -7,7 +7,7 @@ from asyncio import CancelledError
 from collections import abc
 from typing import Any
 
-from littlehorse.durable.direct import RunIdentity
+from littlehorse.durable.direct import CANCELLED_HANDLER, RunIdentity
 from littlehorse.durable.library.timeouts import TaskGroup
 from littlehorse.durable.machine.runtime import Call, Operation, Task, placed, scope
 
@@ -30,6 +30,10 @@ async def _handle(handler: Any, name: str, annotations: tuple[Any, ...], content
     except Exception:
         logging.getLogger("littlehorse.workflow").exception("The handler of the event %s failed", name)
         raise  # nothing awaits this branch, but its thread shows the exception
+    except CancelledError:
+        if scope.loop.main.done() and not scope.loop.main.cancelled():
+            logging.getLogger("littlehorse.workflow").warning(CANCELLED_HANDLER, name, scope.host.run_id)
+        raise
     finally:
         scope.loop.count_handlers(-1)
 

@@ -35,7 +35,9 @@ class Timeout:
         if when is not None:
             is_due = when <= time()
             self._timer = (
-                scope.loop.call_soon(self._expire) if is_due else Handle(self._expire, ()).at(when, self._place)
+                scope.loop.call_soon(self._expire)
+                if is_due
+                else Handle(self._expire, ()).at(when, self._place, self._task)
             )
 
     def _expire(self) -> None:

@@ -239,9 +239,11 @@ class Handle:
     def __init__(self, callback: Any, arguments: tuple[Any, ...]) -> None:
         self.callback, self.arguments = callback, arguments
         self.timer: Operation | None = None
+        self.limited: Task | None = None
 
-    def at(self, when: float, place: int | None) -> Handle:
-        """Starts the timer, and returns the handle."""
+    def at(self, when: float, place: int | None, limited: Task | None = None) -> Handle:
+        """Starts the timer, and returns the handle. `limited` is the task that the call cancels, if it is a timeout."""
+        self.limited = limited
         call = Call(DEADLINE, None, (when,))
         call.place = place
         self.timer = Operation(call)

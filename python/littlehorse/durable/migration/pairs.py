@@ -61,6 +61,15 @@ class Site:
     """The nodes of the calls in its operand, and its own one if it waits for other branches."""
     is_operation: bool
 
+    @property
+    def is_repeatable(self) -> bool:
+        """Whether its statement can be executed again, and takes no further item from a collection then."""
+        return (
+            self.is_operation
+            and self.facts["again"] is not None
+            and not re.search(r"\b(pop|popleft|popitem|next)\(", self.text)
+        )
+
 
 class Version:
     """The functions and awaits in a bundle."""
@@ -121,6 +130,31 @@ class Version:
             getattr(it.value, "value", None) for it in nodes if isinstance(it, ast.keyword) and it.arg == "_place_"
         )
         return {events[place] for place in places if place in events}
+
+    def origin_of_arguments(self, node: str) -> Hashable:
+        """Returns the code that an await executes for the arguments of a node, with the definitions that it uses."""
+        site = next((it for each in self.functions.values() for it in each.sites if node in it.nodes), None)
+        if site is None:  # the call was made earlier, and is a value like any other
+            return None
+        text = site.text.partition("(")[2] if site.is_operation else site.text
+        own = [it for it in self.functions.values() if self.bundle.lines["units"][it.unit]["file"] != "<littlehorse>"]
+        coroutines = {it.parent for it in own if it.sites}
+        found: dict[str, Hashable] = {}
+        pending = [(site.function.unit, text)]
+        while pending:
+            user, code = pending.pop()
+            names = self.bundle.code["namespaces"][self.units[user]["namespace"]]["names"]
+            for name in sorted(set(re.findall(r"\w+", code))):
+                entry = names.get(name, "")
+                functions = [it for it in own if it.unit == entry] or [it for it in own if it.name == name]
+                if name in found or any(it.sites or it in coroutines for it in functions):
+                    continue
+                if functions:
+                    found[name] = tuple(it.text for it in functions)
+                    pending += [(it.unit, it.text) for it in functions]
+                elif entry in self.units:
+                    found[name] = self.unit_key(entry, False)
+        return text, frozenset(found.items())
 
     def reached(self, site: Site, seen: set[Site]) -> Iterator[Site | str]:
         """Yields an await with its nodes, and those in the functions that it names."""

@@ -12,9 +12,10 @@ from littlehorse.connection.admin.workflow_activation_pb2 import ActivationReque
 from littlehorse.durable.activation.execution import catch_up
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.activation.steps import frames_of
 from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.futures import Task
-from littlehorse.durable.machine.operations import Call, Definition, Operation
+from littlehorse.durable.machine.operations import TASK, Call, Definition, Operation
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.migration.pairs import ENTRY, Function, Pairs, Site
 from littlehorse.durable.state import loading
@@ -37,6 +38,7 @@ def migrate(state: RunState, request: ActivationRequest, program: Program) -> Ac
     pairs, moved = _pairs(state.program, program, frozenset(request.migration.nodes.items())), RunState(program)
     try:
         catch_up(state, request)
+        outdated = [it for it in request.migration.retried if _is_outdated(state, it, pairs)]
         heap = Heap(translation := _Translation(state, program, pairs))
         rows = heap.write_all(state.loop)
         if heap.lost:
@@ -52,11 +54,33 @@ def migrate(state: RunState, request: ActivationRequest, program: Program) -> Ac
         return refusal(f"Its objects do not fit their new classes: {error}")
     finally:
         scope.reset()
-    answer = MigrationResult(places=translation.places, operation=request.migration.shortcut.operation)
+    answer = MigrationResult(
+        places=translation.places, operation=request.migration.shortcut.operation, outdated=outdated
+    )
     for name, node in pairs.old.nodes.items():
         if (new := pairs.node_of(name)) is not None:
             answer.nodes.update({name: new, node["awaited"]: pairs.new.nodes[new]["awaited"]})
     return ActivationResult(change=change, migration=answer)
+
+
+def _is_outdated(state: RunState, number: int, pairs: Pairs) -> bool:
+    """Returns whether the retry of a task needs new arguments (03/E-1204). Raises _CannotMove if it cannot get them."""
+    operation = state.loop.operations.get(number)
+    if operation is None or operation.kind != TASK or (node := pairs.plan.get(operation.node)) is None:
+        return False
+    if pairs.old.origin_of_arguments(operation.node) == pairs.new.origin_of_arguments(node):
+        return False
+    main = state.loop.main
+    frames = frames_of(main) if main is not None and main.waiter is operation else []
+    sites = [
+        it for it in pairs.sites if frames and it.function.number == state.program.code_number(frames[-1].step.__code__)
+    ]
+    if any(it.pc == frames[-1].pc and it.is_repeatable and pairs.sites[it].is_repeatable for it in sites):
+        return True
+    raise _CannotMove(
+        f"The new version computes the arguments of {operation.target.name} in another way, but the run has already "
+        "made that call. Skip the step, or start a new run"
+    )
 
 
 def refusal(reason: str) -> ActivationResult:

@@ -10,8 +10,6 @@ from littlehorse.runs.fallback.names import node_title
 from littlehorse.text.run_ids import run_name
 
 _FAILED = (ERROR, EXCEPTION)
-# Number of characters of an error by which it is recognised in the failure of a parent, which may have cut it.
-_QUOTE_LENGTH = 500
 
 
 def derive_failure(outcome: RunOutcome, run: WfRun, nodes: Sequence[NodeRun]) -> None:
@@ -83,13 +81,3 @@ class _FailedSteps:
             awaited = set(thread.child_thread_ids) - set(thread.handled_failed_children)
         failed = (it for it in self._threads.values() if it.number in awaited)
         return min(failed, key=lambda it: it.end_time.ToNanoseconds(), default=None)
-
-
-def raised_child(run: WfRun, children: Iterable[WfRun]) -> WfRun | None:
-    """Returns the latest child run whose error a compiled WfSpec quotes, and so has raised again (03/E-1003)."""
-    message = run.thread_runs[0].error_message
-    quoted = (
-        it for it in children if it.status == ERROR and it.thread_runs[0].error_message[:_QUOTE_LENGTH] in message
-    )
-    own = (it for it in quoted if it.parent_trigger.triggering_node_run.position > 0)
-    return max(own, key=lambda it: it.start_time.ToNanoseconds(), default=None)

@@ -2,9 +2,15 @@
 
 from __future__ import annotations
 
+import logging
+
 from littlehorse.connection.admin.admin_pb2 import CorrectedTask, VariableCorrection, WfRunHistory
-from littlehorse.model import WfRunId
-from littlehorse.runs.story.run_data import Call
+from littlehorse.model import COMPLETED, NodeRun, NodeRunId, WfRun, WfRunId
+from littlehorse.runs.fallback.names import is_branch
+from littlehorse.runs.story.run_data import THREADS_MAX, Call
+from littlehorse.text.run_ids import run_name
+
+_COLLECTIONS = ("json_arr", "json_obj", "array", "map")
 
 
 def latest_correction(call: Call, wf_run_id: WfRunId, name: str, thread: int = 0) -> VariableCorrection:
@@ -14,12 +20,41 @@ def latest_correction(call: Call, wf_run_id: WfRunId, name: str, thread: int = 0
     return next(found, VariableCorrection())
 
 
+def report_correction(call: Call, wf_run_id: WfRunId, name: str) -> tuple[str, ...]:
+    """Logs what the latest correction of a variable does not reach. Returns the running tasks with the old value."""
+    correction = latest_correction(call, wf_run_id, name)
+    for sentence in unreached(wf_run_id, correction, call):
+        logging.getLogger("littlehorse.client").warning("Run %s: %s", run_name(wf_run_id), sentence)
+    return tuple(task.task_def_name for task in correction.tasks if task.was_running)
+
+
 def describe_tasks(correction: VariableCorrection) -> list[str]:
     """Returns a sentence for each task that was open, without a full stop. Equal ones appear once."""
     sentences = list(dict.fromkeys(_sentence(task, correction.name) for task in correction.tasks))
     if correction.unlisted_tasks:
         sentences.append(f"Further tasks that read {correction.name} are not listed ({correction.unlisted_tasks})")
     return sentences
+
+
+def unreached(wf_run_id: WfRunId, correction: VariableCorrection, call: Call) -> list[str]:
+    """Returns a sentence, without a full stop, for each kind of open step that keeps the value before a correction."""
+    run: WfRun = call("GetWfRun", wf_run_id)
+    name, kind = correction.name, correction.before.WhichOneof("value")
+    threads = [it for it in run.thread_runs if it.status != COMPLETED and kind in (*_COLLECTIONS, "str", "int")]
+    rerun, sentences = "A rerun from that step can use the new value", []
+    for thread in threads[:THREADS_MAX]:
+        id = NodeRunId(wf_run_id=run.id, thread_run_number=thread.number, position=thread.current_node_position)
+        node: NodeRun = call("GetNodeRun", id)
+        wait, is_call = node.external_event, node.WhichOneof("node_type") in ("task", "wait_for_child_wf")
+        if node.arrival_time.ToMilliseconds() > correction.time.ToMilliseconds():
+            continue
+        if kind in _COLLECTIONS and is_call and is_branch(thread):
+            sentences.append(f"Calls that `each` or `gather` has already made from {name} keep their items. {rerun}")
+        is_waiting = kind in ("str", "int") and wait.HasField("correlation_key") and not node.HasField("end_time")
+        if is_waiting and (wait.mask_correlation_key or str(getattr(correction.before, kind)) in wait.correlation_key):
+            event = wait.external_event_def_id.name
+            sentences.append(f"The wait for {event} keeps its key, even if that came from {name}. {rerun}")
+    return list(dict.fromkeys(sentences))
 
 
 def _sentence(task: CorrectedTask, variable: str) -> str:

@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 from littlehorse.model import NodeRun, NodeRunId, WfRunId
 from littlehorse.runs.fallback.names import is_internal, node_title
+from littlehorse.runs.story.outcome import outcome_of
 from littlehorse.runs.story.program import Frame
 from littlehorse.runs.story.run_data import Call, RunData, list_node_runs, with_programs
 
@@ -94,7 +95,11 @@ class _Steps:
         return () if program is None else program.frames_of_step(node)
 
     def _latest(self, is_wanted: Callable[[NodeRun], bool]) -> NodeRun | None:
-        found = filter(is_wanted, self._data.nodes)
+        """Returns the latest of these steps, or the one whose failure has ended the run, in whichever branch."""
+        found = list(filter(is_wanted, self._data.nodes))
+        for origin in outcome_of(self._data.run, self._data.nodes).path[-1:]:
+            if (failed := self._nodes.get((origin.thread_run_number, origin.position))) in found:
+                return failed
         return max(found, key=lambda node: (node.arrival_time.ToNanoseconds(), node.id.position), default=None)
 
     def _first(self, last: NodeRun, belongs: Callable[[NodeRun], bool]) -> NodeRun:

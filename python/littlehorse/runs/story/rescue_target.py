@@ -2,10 +2,41 @@
 
 from __future__ import annotations
 
-from littlehorse.model import ERROR, WfRun, WfRunId
+import grpc
+
+from littlehorse.connection.admin.admin_pb2 import RescuePlan, WfRunHistory
+from littlehorse.model import ERROR, RescueThreadRunRequest, WfRun, WfRunId
 from littlehorse.runs.story.outcome import outcome_of
 from littlehorse.runs.story.run_data import Call, find_run, list_node_runs
 from littlehorse.text.run_ids import run_id_of
+
+
+def rescue_plan(call: Call, wf_run_id: WfRunId) -> RescuePlan:
+    """Returns how a run is rescued, or why it must not be (03/E-1200). An older server gives no reasons."""
+    try:
+        history: WfRunHistory = call("GetWfRunHistory", wf_run_id)
+    except grpc.RpcError as error:
+        if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
+            raise
+        history = WfRunHistory()
+    if history.HasField("rescue"):
+        return history.rescue
+    run, thread = rescue_target(call, wf_run_id)
+    return RescuePlan(wf_run_id=run, thread_run_number=thread, origin_wf_run_id=run, origin_thread_run_number=thread)
+
+
+def planned_request(plan: RescuePlan, skips: bool) -> RescueThreadRunRequest:
+    """Returns the request that retries or skips the step at which a failure began."""
+    if not skips:
+        return RescueThreadRunRequest(wf_run_id=plan.wf_run_id, thread_run_number=plan.thread_run_number)
+    run, thread = plan.origin_wf_run_id, plan.origin_thread_run_number
+    return RescueThreadRunRequest(wf_run_id=run, thread_run_number=thread, skip_current_node=True)
+
+
+def refusal_of_request(plan: RescuePlan, request: RescueThreadRunRequest) -> str:
+    """Returns why a request for the run of a plan must not be sent; nothing if it may."""
+    is_at_origin = request == planned_request(plan, skips=True) and plan.reason != plan.CHILD_DELETED
+    return plan.refusal if not request.skip_current_node or plan.forbids_skip or is_at_origin else ""
 
 
 def rescue_target(call: Call, wf_run_id: WfRunId) -> tuple[WfRunId, int]:

@@ -1,17 +1,15 @@
-"""Says where a WfRun has failed, whether it has a cause, and which thread has to be rescued."""
+"""Says where a WfRun has failed, and whether it has a cause."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 
-from littlehorse.model import ERROR, LHErrorType, NodeRun, ThreadRun, WfRun, WfRunId
+from littlehorse.model import LHErrorType, NodeRun, ThreadRun, WfRun
 from littlehorse.runs.fallback.messages import OF_CHILD, has_pasted_cause
 from littlehorse.runs.fallback.names import node_title
-from littlehorse.runs.fallback.outcomes import raised_child
 from littlehorse.runs.fallback.tracebacks import whole_reason_of
 from littlehorse.runs.story.outcome import message_of, outcome_of, root_failure
-from littlehorse.text.run_ids import run_id_of, run_name
+from littlehorse.text.run_ids import run_name
 
 # A WfRun and the NodeRuns of its row. The last one of each thread is its current one.
 RunWithNodes = tuple[WfRun, list[NodeRun]]
@@ -70,34 +68,6 @@ def has_failed_with(cause: str, row: RunWithNodes) -> bool:
         # The traceback of a parent ends with the name of its child's failure.
         labels |= {root.title, *(LHErrorType.keys() if outcome.child else ())}
     return any(has_pasted_cause(text, labels, cause) for text in texts)
-
-
-def failed_runs(
-    row: RunWithNodes, find: Callable[[WfRunId], RunWithNodes | None], children: Callable[[WfRunId], Iterable[WfRunId]]
-) -> Iterator[RunWithNodes]:
-    """Yields a run, the child run because of which it has failed, and so on.
-
-    `find` returns other runs of the tree, and `children` the child runs of one.
-    """
-    while True:
-        yield row
-        outcome = outcome_of(*row)
-        child = run_id_of(outcome.child) if outcome.child else None
-        if child is None and outcome.original.name == "CHILD_FAILURE":
-            raised = raised_child(row[0], (it[0] for it in map(find, children(row[0].id)) if it))
-            child = None if raised is None else raised.id
-        inner = None if child is None else find(child)
-        if inner is None or inner[0].status != row[0].status:
-            return
-        row = inner
-
-
-def rescue_target(
-    row: RunWithNodes, find: Callable[[WfRunId], RunWithNodes | None], children: Callable[[WfRunId], Iterable[WfRunId]]
-) -> tuple[WfRunId, int]:
-    """Returns the run and thread to rescue. The runs and threads that wait for it are rescued with it (03/E-736)."""
-    *_, last = failed_runs(row, find, children) if row[0].status == ERROR else (row,)
-    return last[0].id, outcome_of(*last).failed_thread
 
 
 def is_stopped(thread: ThreadRun) -> bool:

@@ -15,6 +15,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
+from littlehorse.connection.admin.admin_pb2 import RescuePlan, WfRunHistory
 from littlehorse.model import (
     ERROR,
     EXCEPTION,
@@ -22,7 +23,6 @@ from littlehorse.model import (
     DeleteWfRunRequest,
     LHStatus,
     NodeRun,
-    RescueThreadRunRequest,
     ResumeWfRunRequest,
     StopWfRunRequest,
     WfRun,
@@ -30,11 +30,12 @@ from littlehorse.model import (
     WorkflowMigrationPlanId,
 )
 from littlehorse.runs.fallback.names import is_python, with_titles
+from littlehorse.runs.story.rescue_target import planned_request, refusal_of_request
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange, StoredDefinition
 from littlehorse.server.internal.command_pb2 import CancelWfRun, Command, ConditionalCommand
 from littlehorse.server.job_thread import JobRetries
-from littlehorse.server.jobs.failures import FailurePoint, RunWithNodes, rescue_target
+from littlehorse.server.jobs.failures import FailurePoint, RunWithNodes
 from littlehorse.server.jobs.migrations import MigrationRoute, refusal_of, result_without_move
 from littlehorse.server.jobs.repair_job import (
     ACTIVE,
@@ -57,12 +58,12 @@ from littlehorse.server.jobs.repair_job import (
 from littlehorse.server.jobs.reruns import is_repetition, new_run_id, relatives_of, rerun_command, result_of_rerun
 from littlehorse.server.jobs.retried_steps import RetriedSteps
 from littlehorse.server.search.definition_lookup import resolve
-from littlehorse.server.search.run_index import Index, RunIndex, decode, open_index
+from littlehorse.server.search.run_index import RunIndex, decode, open_index
 from littlehorse.server.search.store_views import open_stores, refuse_if_stopped
 from littlehorse.server.search.tree_lookup import count_shards_with_runs, shards_of_tree
 from littlehorse.server.search.wf_run_search import WfRunSearch
 from littlehorse.server.services import Services
-from littlehorse.shard.scan import Position, TimeRange
+from littlehorse.shard.scan import Position
 from littlehorse.text.run_ids import run_id_of, run_name
 
 # One step a second: it takes as many runs as the rate allows and checks the runs in progress.
@@ -172,8 +173,8 @@ class RepairRunner:
             repair.last_ms, repair.last_id = position.time_ms, position.id.decode()
             if failure is not None and row is not None:
                 action = PlannedAction(previous, failure, self._command(index, repair, failure, row))
-                if repair.rescues and row[0].status == ERROR:
-                    action = replace(action, then=self._command(index, replace(repair, does=RESCUE), failure, row))
+                if row[0].status == ERROR and (repair.does == RESCUE or repair.rescues):
+                    action = self._with_rescue(index.tenant, repair, action, row[0].id)
                 planned.append(_for_migration(action, route, row) if repair.does == MIGRATE else action)
             elif repair.runs:
                 now = "not there any more" if row is None else LHStatus.Name(row[0].status)
@@ -187,6 +188,22 @@ class RepairRunner:
             else:
                 repair.state = DONE
         return planned
+
+    def _rescue_plan(self, tenant: str, id: WfRunId) -> RescuePlan:
+        """Returns the plan of a run. Without one, the command for its thread 0 says what has happened to it."""
+        shard = next(shards_of_tree(self._services, tenant, _root(id)))
+        found = self._services.engine.run_history(shard, tenant, id.SerializeToString(), STEP_TIMEOUT_MS)
+        history = WfRunHistory.FromString(found or b"")
+        return history.rescue if history.HasField("rescue") else RescuePlan(wf_run_id=id, origin_wf_run_id=id)
+
+    def _with_rescue(self, tenant: str, repair: RepairJob, action: PlannedAction, id: WfRunId) -> PlannedAction:
+        """Adds the rescue of a run to an action, or the reason against it."""
+        request = planned_request(plan := self._rescue_plan(tenant, id), repair.skips)
+        inner = Command(tenant=tenant, rescue_thread_run=request)
+        condition = ConditionalCommand(wf_run_id=request.wf_run_id, status=ERROR, command=inner)
+        action = replace(action, refusal=refusal_of_request(plan, request) or None)
+        command = Command(tenant=tenant, conditional_command=condition)
+        return replace(action, command=command) if repair.does == RESCUE else replace(action, then=command)
 
     def _is_any_left(self, index: RunIndex, repair: RepairJob) -> bool:
         """Returns whether another run matches, or may match because too many runs would have to be examined."""
@@ -207,8 +224,9 @@ class RepairRunner:
         last = Position(repair.last_ms, repair.last_id.encode())
         for position, failure, row in self._search(index, repair, last):
             if position != last:
-                is_rerun = failure is not None and repair.does == RERUN
-                is_covered = is_rerun and self._is_covered(index, repair, position)
+                is_covered = failure is not None and repair.does == RERUN and self._is_covered(index, repair, position)
+                if failure is not None and row is not None and repair.does == RESCUE:
+                    is_covered = self._rescue_plan(index.tenant, row[0].id).reason == RescuePlan.TAKEN_OVER
                 yield position, None if is_covered else failure, row
 
     def _search(
@@ -280,13 +298,9 @@ class RepairRunner:
 
     def _command(self, index: RunIndex, repair: RepairJob, failure: FailurePoint, row: RunWithNodes) -> Command:
         """Returns the command for a run, which applies only if the run still has its present status."""
-        id, thread = row[0].id, 0
-        if repair.does == RESCUE:
-            id, thread = rescue_target(row, partial(self._row, index), partial(_children, index))
+        id = row[0].id
         commands: dict[str, Any] = {
-            RESCUE: {"rescue_thread_run": RescueThreadRunRequest(
-                wf_run_id=id, thread_run_number=thread, skip_current_node=repair.skips
-            )},
+            RESCUE: {},  # `_with_rescue` replaces it
             RESUME: {"resume_wf_run": ResumeWfRunRequest(wf_run_id=id)},
             STOP: {"stop_wf_run": StopWfRunRequest(wf_run_id=id)},
             CANCEL: {"cancel_wf_run": CancelWfRun(wf_run_id=id, reason=f"repair {repair.id}")},
@@ -374,11 +388,6 @@ def _for_migration(action: PlannedAction, route: MigrationRoute | None, row: Run
         return replace(action, refusal=refusal)
     omitted = "" if route is None else ", ".join(route.omitted_steps(row))
     return replace(action, omitted=shorten(with_titles(omitted) if action.has_titles else omitted))
-
-
-def _children(index: RunIndex, parent: WfRunId) -> Iterator[WfRunId]:
-    for found in index.entries([index.prefix(Index.CHILD, run_name(parent))], TimeRange()):
-        yield WfRunId.FromString(decode(found.value).id)
 
 
 def _root(id: WfRunId) -> str:

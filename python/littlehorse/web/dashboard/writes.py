@@ -27,7 +27,7 @@ from littlehorse.connection.admin.admin_pb2 import (
 from littlehorse.connection.admin.struct_form import InvalidStruct, from_struct, to_struct
 from littlehorse.model import GetLatestWfSpecRequest, RescueThreadRunRequest, WfSpec, service_pb2
 from littlehorse.runs.fallback.names import node_title
-from littlehorse.runs.story.rescue_target import rescue_target
+from littlehorse.runs.story.rescue_target import planned_request, refusal_of_request, rescue_plan
 from littlehorse.web.dashboard.forms import FORMS, FormInput, changed_values
 from littlehorse.web.dashboard.graph import inputs_of
 from littlehorse.web.dashboard.query import Query
@@ -99,17 +99,20 @@ def write(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:
     if rpc not in RPCS:
         raise RequestError(404, "not found", f"The dashboard cannot call {rpc[:50]!r}.")
     request = _parse(body, _message(rpc))
-    if rpc == "RescueThreadRun" and not request.skip_current_node:
-        request = _at_failed_child(client, request)
+    if rpc == "RescueThreadRun":
+        request = _as_planned(client, request)
     logger.info("%s asks for %s of %s", user, rpc, _object_of(request))
     reply = client.call(rpc, request)
     return as_json(MessageToDict(reply))
 
 
-def _at_failed_child(client: ServerClient, request: RescueThreadRunRequest) -> RescueThreadRunRequest:
-    """Redirects a retry to the child run in which the failure began, if any. Its parent would fail again at once."""
-    run, thread = rescue_target(client.call, request.wf_run_id)
-    return request if run == request.wf_run_id else RescueThreadRunRequest(wf_run_id=run, thread_run_number=thread)
+def _as_planned(client: ServerClient, request: RescueThreadRunRequest) -> RescueThreadRunRequest:
+    """Refuses a rescue that would not be exact, and redirects a retry to the child run in which the failure began."""
+    plan = rescue_plan(client.call, request.wf_run_id)
+    if refusal := refusal_of_request(plan, request):
+        raise RequestError(409, "FAILED_PRECONDITION", refusal)
+    is_redirected = not request.skip_current_node and plan.wf_run_id != request.wf_run_id
+    return planned_request(plan, skips=False) if is_redirected else request
 
 
 def submit(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:

@@ -40,7 +40,7 @@ use std::{
 };
 
 use lh_machine::{
-    Command, MachineConfig, RejectionCode, Reply,
+    Command, MachineConfig, Read, RejectionCode, Reply,
     internal::{MetaWrite, command},
 };
 pub use settings::{AuthenticationKind, EngineSettings, ListenerSettings, PeerSettings};
@@ -468,6 +468,25 @@ impl Engine {
             Err(_) => Err(ShardError::Unavailable("the shard has stopped".to_owned()).into()),
         };
         outcomes.into_iter().map(rejection_reason).collect()
+    }
+
+    /// Reads run data from a run shard, including every acknowledged write. Returns `None` if they do not exist.
+    pub fn read(
+        &self,
+        shard: u32,
+        tenant: String,
+        read: Read,
+        timeout: Duration,
+    ) -> Result<Option<Vec<u8>>, EngineError> {
+        let (reply, receiver) = oneshot::channel();
+        let outcome = self.run_on_engine(timeout, |effects| {
+            effects.shards.send(shard, ShardMessage::Read { tenant, read, reply });
+            Box::pin(receiver)
+        })?;
+        match outcome.unwrap_or_else(|_| Err(ShardError::Unavailable("the shard has stopped".to_owned()))) {
+            Err(ShardError::Rejected(rejection)) if rejection.code == RejectionCode::NotFound => Ok(None),
+            found => Ok(Some(found?)),
+        }
     }
 
     /// Returns the time of the engine's clock, in ms since the epoch.

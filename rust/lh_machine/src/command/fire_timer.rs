@@ -11,7 +11,9 @@ use crate::{
     node::{external_event, sleep, task, task_heartbeats, user_task::trigger},
     pb::{self, TaskStatus},
     placement,
-    run::{self, NodeRunRef, Run, TaskRunRef, advance, clock_set_back, deadline, events, task_run_ref},
+    run::{
+        self, NodeRunRef, Run, TaskRunRef, advance, clock_set_back, control::retention, deadline, events, task_run_ref,
+    },
     state::Context,
 };
 
@@ -49,7 +51,12 @@ impl CommandBehavior for internal::FireTimer {
         }
         let Some(mut run) = state.take_run(&run_key) else { return Ok(Reply::Done) };
         if let Some(from) = delete_wf_run::due(&run, self.due_ms) {
-            delete_wf_run::delete(state, stamp, run, from, effects);
+            if MachineVersion::from_stamp(stamp).spares_needed_children() && retention::is_needed(state, &run) {
+                retention::extend(&mut run, &mut state.context(stamp, effects));
+                state.put_run(run);
+            } else {
+                delete_wf_run::delete(state, stamp, run, from, effects);
+            }
             return Ok(Reply::Done);
         }
         if is_early(&run, self.due_ms, stamp) && clock_set_back::restart_waits(&mut run, stamp.now_ms) {

@@ -1,20 +1,22 @@
 //! Executes RescueThreadRun: a thread that ended in ERROR retries its node, or
 //! continues after it (spec 03 section 8.1).
 
+pub(crate) mod targets;
+
 use super::stop_wf_run;
 use crate::{
-    Effects, Rejection, RejectionCode, Reply, Stamp, State,
+    Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     internal::{FailureOrigin, RescuedThread, deadline::Kind},
     key,
     limits::delayed_rescue,
-    missing_records::ancestor_records,
+    missing_records::{ancestor_records, family_records},
     pb::{self, LhStatus, node_run::NodeType, wait_for_threads_run::WaitingThreadStatus},
     read::public_wf_run,
     run::{
         NodeRunRef, Run,
         activation::{self, rescue::ChildRescue},
-        advance, edge, halt, handler, is_terminal,
+        advance, edge, halt, handler, history, is_terminal,
         related_runs::RelatedRuns,
     },
     state::Context,
@@ -27,41 +29,83 @@ impl CommandBehavior for pb::RescueThreadRunRequest {
             .advancing(self.wf_run_id.as_ref())
     }
 
-    fn records(&self, _state: &State, tenant: &str, _claims_before: usize) -> Vec<Vec<u8>> {
-        ancestor_records(tenant, self.wf_run_id.as_ref())
-    }
-
-    /// Checks the request in the order of 03/E-730, then changes a copy of the run, so that a
-    /// failed rescue has no effect (03/E-733).
-    fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
-        let mut run = stop_wf_run::take_to_continue(state, tenant, self.wf_run_id.as_ref(), self.thread_run_number)?;
-        let mut context = state.context_with_ancestors(tenant, &run.id(), stamp, effects);
-        let (thread_run_number, skip_current_node) = (self.thread_run_number, self.skip_current_node);
-        let rescued = RescuedThread { thread_run_number, skip_current_node, ..Default::default() };
-        let delayed = if context.machine_version.limits_rescued_ancestors() {
-            delayed_rescue::delay(&run, &rescued, &mut context)
-        } else {
-            let is_delayed = check(&run, thread_run_number).is_ok()
-                && delayed_rescue::delay_without_ancestors(&mut run, &rescued, &mut context);
-            Ok(is_delayed.then(|| run.clone()))
-        };
-        let outcome = delayed.transpose().unwrap_or_else(|| rescue(&run, &rescued, &mut context));
-        match outcome {
-            Ok(rescued) => {
-                let run = advance::advance(rescued, &mut context);
-                let reply = Reply::WfRun(Box::new(public_wf_run(&run, context.machine_version)));
-                let related_runs = context.related_runs;
-                state.put_back(run, related_runs);
-                Ok(reply)
-            }
-            Err(rejection) => {
-                let related_runs = context.related_runs;
-                state.return_run(run);
-                related_runs.into_runs().for_each(|(run, _)| state.return_run(run));
-                Err(rejection)
-            }
+    fn records(&self, state: &State, tenant: &str, _claims_before: usize) -> Vec<Vec<u8>> {
+        let id = self.wf_run_id.as_ref();
+        match id.and_then(|id| state.run(&key::run(tenant, id))) {
+            Some(run) if run.spec.is_resumable && !self.skip_current_node => family_records(state, tenant, id),
+            _ => ancestor_records(tenant, id),
         }
     }
+
+    /// Rescues the thread, or the failed children for which a run with activations would wait in vain (03/E-1202).
+    fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
+        let run = stop_wf_run::take_to_continue(state, tenant, self.wf_run_id.as_ref(), self.thread_run_number)?;
+        let (id, skip_current_node) = (run.id(), self.skip_current_node);
+        let is_whole = !skip_current_node && activation::rescue::applies(&run) && check(&run, 0).is_ok();
+        let mut threads = if is_whole { targets::all(state, &run) } else { vec![(id.clone(), self.thread_run_number)] };
+        state.return_run(run);
+        let (first, thread_run_number) = threads.remove(0);
+        let rescued = RescuedThread { thread_run_number, skip_current_node, ..Default::default() };
+        execute(state, stamp, (tenant, &first), &rescued, effects)?;
+        for (further, thread_run_number) in threads {
+            // A child that cannot be rescued stays failed, and its parent gets that failure.
+            let rescued = RescuedThread { thread_run_number, ..Default::default() };
+            drop(execute(state, stamp, (tenant, &further), &rescued, effects));
+        }
+        let shown = state.run(&key::run(tenant, &id)).map(|run| public_wf_run(run, MachineVersion::from_stamp(stamp)));
+        Ok(Reply::WfRun(Box::new(shown.unwrap_or_default())))
+    }
+}
+
+/// Checks the rescue of a thread in the order of 03/E-730, then changes a copy of its run, so that a failed rescue has
+/// no effect (03/E-733).
+fn execute(
+    state: &mut State,
+    stamp: &Stamp,
+    (tenant, id): (&str, &pb::WfRunId),
+    rescued: &RescuedThread,
+    effects: &mut Effects,
+) -> Result<(), Rejection> {
+    let mut run = stop_wf_run::take_to_continue(state, tenant, Some(id), rescued.thread_run_number)?;
+    let mut context = state.context_with_ancestors(tenant, id, stamp, effects);
+    let rerun = rerun_instead(&run, &context.related_runs).filter(|_| context.machine_version.takes_over_by_reruns());
+    let delayed = if let Some(rejection) = rerun.map(taken_over) {
+        Err(rejection)
+    } else if context.machine_version.limits_rescued_ancestors() {
+        delayed_rescue::delay(&run, rescued, &mut context)
+    } else {
+        let is_delayed = check(&run, rescued.thread_run_number).is_ok()
+            && delayed_rescue::delay_without_ancestors(&mut run, rescued, &mut context);
+        Ok(is_delayed.then(|| run.clone()))
+    };
+    let outcome = delayed.transpose().unwrap_or_else(|| rescue(&run, rescued, &mut context));
+    match outcome {
+        Ok(rescued) => {
+            let run = advance::advance(rescued, &mut context);
+            let related_runs = context.related_runs;
+            state.put_back(run, related_runs);
+            Ok(())
+        }
+        Err(rejection) => {
+            let related_runs = context.related_runs;
+            state.return_run(run);
+            related_runs.into_runs().for_each(|(run, _)| state.return_run(run));
+            Err(rejection)
+        }
+    }
+}
+
+/// Returns the rerun that does the work of a run, or of one above it, since that has failed (03/E-1201).
+pub(crate) fn rerun_instead<'a>(run: &'a Run, related_runs: &'a RelatedRuns) -> Option<&'a pb::WfRunId> {
+    std::iter::successors(Some(run), |below| related_runs.parent(&below.tenant, &below.id()))
+        .filter(|run| matches!(run.wf_run.status(), LhStatus::Error | LhStatus::Exception))
+        .find_map(|run| history::taken_over_by(&run.history))
+}
+
+/// Returns the rejection of a rescue whose work this rerun does.
+pub(crate) fn taken_over(rerun: &pb::WfRunId) -> Rejection {
+    let id = &rerun.id;
+    failed_precondition(format!("The rerun {id} has taken over, so a rescue would execute its steps a second time."))
 }
 
 fn failed_precondition(message: impl Into<String>) -> Rejection {
@@ -246,7 +290,7 @@ pub(crate) fn failed_ancestors<'a>(
 }
 
 /// Returns a thread, followed by the threads above it that have failed because of it.
-fn failed_threads(run: &Run, number: i32) -> Vec<i32> {
+pub(crate) fn failed_threads(run: &Run, number: i32) -> Vec<i32> {
     if activation::rescue::applies(run) {
         return vec![0];
     }
@@ -268,7 +312,7 @@ fn failed_because_of(run: &Run, number: i32) -> Option<i32> {
 
 /// Returns the node whose failure a thread has raised again, and which a rescue therefore retries (03/E-1003). After a
 /// migration, the ThreadSpec may lack it.
-fn origin(run: &Run, number: i32) -> Option<&FailureOrigin> {
+pub(crate) fn origin(run: &Run, number: i32) -> Option<&FailureOrigin> {
     let (origin, thread) = (run.threads.get(&number)?.origin.as_deref()?, run.thread(number)?);
     run.spec_of(number).node(&thread.thread_spec_name, &origin.node_name).map(|_| origin)
 }

@@ -80,9 +80,14 @@ fn must_wait(run: &Run, context: &Context<'_>) -> bool {
 fn add(run: &mut Run, mut rescued: RescuedThread, awaits_parent: bool) {
     run.wf_run.set_status(LhStatus::Starting);
     Requester::Run.state_mut(run);
+    let is_resumable = run.spec.is_resumable;
     let Some(limits) = run_start::limits_mut(run) else { return };
     limits.awaits_parent |= awaits_parent;
-    let is_same = |earlier: &mut RescuedThread| earlier.thread_run_number == rescued.thread_run_number;
+    // Several children may wait for the rescue of a run with activations.
+    let is_same = |earlier: &mut RescuedThread| {
+        let is_for_another = is_resumable && !earlier.child_id.is_empty() && earlier.child_id != rescued.child_id;
+        earlier.thread_run_number == rescued.thread_run_number && !is_for_another
+    };
     if let Some(earlier) = limits.rescues.extract_if(.., is_same).last().filter(|_| rescued.child_id.is_empty()) {
         rescued.child_id = earlier.child_id;
     }

@@ -3,7 +3,7 @@
 use prost::Message;
 
 use super::{
-    FetchedRecords, ReadInterrupt,
+    FetchedRecords, ReadInterrupt, rescue_plan,
     view::{corrupt, latest_value, not_found},
 };
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
     extensions::WORKFLOW_FRAMES,
     internal::{CorrectedTask, FailureCause, RunHistory, ThreadState, VariableChange},
     key, pb,
-    run::{encoding::record, timestamp},
+    run::{encoding::record, history::taken_over_by, timestamp},
     trace,
     value::{self, mask},
 };
@@ -23,10 +23,26 @@ pub(super) fn history(
     id: &pb::WfRunId,
     fetched: &FetchedRecords,
 ) -> Result<Vec<u8>, ReadInterrupt> {
+    let (mut found, status) = stored_history(state, tenant, id, fetched)?;
+    if status == pb::LhStatus::Error {
+        found.rescue = rescue_plan::plan(state, tenant, id, fetched)?;
+    } else if status != pb::LhStatus::Exception {
+        found.taken_over_by = None;
+    }
+    Ok(found.encode_to_vec())
+}
+
+/// Returns the part of the history that is in the record of the run, and the status of the run.
+fn stored_history(
+    state: &State,
+    tenant: &str,
+    id: &pb::WfRunId,
+    fetched: &FetchedRecords,
+) -> Result<(admin::WfRunHistory, pb::LhStatus), ReadInterrupt> {
     let run_key = key::run(tenant, id);
     let missing = || not_found("WfRun", &key::path(id).join("_"));
     if let Some(run) = state.run(&run_key) {
-        return Ok(public_history(&run.history, run.variables.values(), run.threads.get(&0)).encode_to_vec());
+        return Ok((public_history(&run.history, run.variables.values(), run.threads.get(&0)), run.wf_run.status()));
     }
     if state.is_deleted(&run_key) || state.record(&run_key).is_some() {
         return Err(missing());
@@ -36,9 +52,9 @@ pub(super) fn history(
         Some(None) => Err(missing()),
         Some(Some(value)) => {
             let record = record::decode(&value).map_err(corrupt)?;
-            record.wf_run.as_ref().ok_or_else(missing)?;
+            let status = record.wf_run.as_ref().ok_or_else(missing)?.status();
             let entrypoint = record.threads.iter().find(|thread| thread.number == 0);
-            Ok(public_history(&record.history.unwrap_or_default(), record.variables.iter(), entrypoint).encode_to_vec())
+            Ok((public_history(&record.history.unwrap_or_default(), record.variables.iter(), entrypoint), status))
         }
     }
 }
@@ -90,6 +106,8 @@ fn public_history<'a>(
         migration_refusal: history.migration_refusal.clone(),
         trace_id: history.trace.as_deref().map(trace::trace_id_text).unwrap_or_default(),
         trace_url: String::new(),
+        rescue: None,
+        taken_over_by: taken_over_by(history).cloned(),
     }
 }
 

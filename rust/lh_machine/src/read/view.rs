@@ -10,6 +10,7 @@ use crate::{
     run::{
         NodeRunRef, Run,
         encoding::{large_values::is_referring, record},
+        history::taken_over_by,
     },
     state::CorruptRecord,
     value::mask,
@@ -121,7 +122,7 @@ fn add_outcome<'a>(
     if let Some(original) = &mut outcome.original {
         mask_error(variables, &mut original.message);
     }
-    outcome.rerun = history.and_then(|it| it.reruns.last()).map(|id| key::path(id).join("_")).unwrap_or_default();
+    outcome.rerun = history.and_then(taken_over_by).map(|id| key::path(id).join("_")).unwrap_or_default();
     wf_run.outcome = outcome.encode_to_vec();
 }
 

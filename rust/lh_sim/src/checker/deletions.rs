@@ -109,7 +109,8 @@ fn is_expired(index: &HistoryIndex<'_>, run: &str, observation: &Observation<'_>
 /// Checks that runs are deleted when their retention ends.
 fn check_retention(index: &HistoryIndex<'_>, violations: &mut Vec<Violation>) {
     let Some(finished_ms) = index.finished_ms else { return };
-    for (run, view) in index.last_views() {
+    // A parent may still need its child (03/E-1203).
+    for (run, view) in index.last_views().filter(|(run, _)| !run.contains('_')) {
         let Some(retention_ms) = index.retention_ms.get(view.spec.as_str()) else { continue };
         if view.end_ms.is_some_and(|end_ms| end_ms + retention_ms + DELETION_DELAY_MAX_MS < finished_ms) {
             let text = format!("WfRun {run} ended at {:?} and is not deleted", view.end_ms);

@@ -27,7 +27,7 @@ from littlehorse.connection.admin.repair_outcome import count_left_behind, is_in
 from littlehorse.model import STARTING, SearchWfRunRequest, SearchWfSpecRequest, VariableMatch
 from littlehorse.runs.display.spelling import status_word, word
 from littlehorse.runs.display.statuses import run_status, status_words
-from littlehorse.runs.fallback.messages import is_of_child, is_of_task_group
+from littlehorse.runs.fallback.messages import is_of_child
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.values.readers.durations import second_text
 from littlehorse.values.readers.timestamps import earliest, latest
@@ -333,14 +333,8 @@ def _advice_after_stop(repair: Repair) -> str:
     errors = [run.text for run in repair.results if is_retry and run.result == "same"]
     if any(map(is_of_child, errors)):
         advice.append(
-            "If it is fixed already, several child runs may have failed. A rescue retries only one of them, so repeat "
+            "If it is fixed already, several child runs may have failed. A rescue of the builder retries one: repeat "
             "that command, or repair the workflow of the child runs."
-        )
-    if any(map(is_of_task_group, errors)):
-        advice.append(
-            "In versions that an earlier release has compiled, a rescue does not retry the tasks of a failed "
-            "TaskGroup. Rerun such runs from the group instead: "
-            f"lh repairs rerun {repair.wf_spec or 'WORKFLOW'} --status failed --from STEP, with the same filters"
         )
     return "\n".join(advice)
 

@@ -24,9 +24,10 @@ from littlehorse.model import (
     WfRun,
 )
 from littlehorse.runs.story.copies import open_copies
-from littlehorse.runs.story.corrections import describe_tasks, latest_correction
+from littlehorse.runs.story.corrections import describe_tasks, latest_correction, unreached
 from littlehorse.runs.story.declared_variables import declared_variables
 from littlehorse.runs.story.find_step import find_step
+from littlehorse.runs.story.rescue_target import rescue_plan
 from littlehorse.runs.story.run_data import fetch_source
 from littlehorse.text.run_ids import run_name
 
@@ -105,10 +106,11 @@ def set_variable(connection: Connection, arguments: argparse.Namespace) -> Comma
     variable: Variable = connection.call_admin("SetVariable", request)
     note = "Steps that start from now on use the new value"
     if wf_run.status == ERROR:
-        note = f"Next: lh runs rescue {arguments.wf_run}"
+        note = rescue_plan(connection.call, wf_run.id).refusal or f"Next: lh runs rescue {arguments.wf_run}"
     elif wf_run.status == HALTED:
         note = f"Next: lh runs resume {arguments.wf_run}"
-    tasks = describe_tasks(latest_correction(connection.call, wf_run.id, arguments.name, arguments.thread))
+    correction = latest_correction(connection.call, wf_run.id, arguments.name, arguments.thread)
+    tasks = describe_tasks(correction) + unreached(wf_run.id, correction, connection.call)
     copies = if_permitted(lambda: _copies(connection, wf_run, arguments.name), otherwise=list[str]())
     if fetch_source(connection.call, wf_run.wf_spec_id) is not None:
         copies.append(

@@ -14,7 +14,7 @@ from littlehorse.cli.display.show import end_text, wf_spec_id
 from littlehorse.cli.display.source_listing import Listing, listings
 from littlehorse.cli.display.wait_reasons import reasons
 from littlehorse.cli.input.values import parse_wf_run_id, time_text, value_text
-from littlehorse.connection.admin.admin_pb2 import WfRunHistory
+from littlehorse.connection.admin.admin_pb2 import RescuePlan, WfRunHistory
 from littlehorse.definitions.spec_extensions import ACTIVATION_NODE
 from littlehorse.model import (
     ExternalEventList,
@@ -31,7 +31,7 @@ from littlehorse.runs.story import ARCHIVED_THREADS, RunData, Story, describe_ru
 from littlehorse.runs.story.checkpoints import fetch_checkpoints
 from littlehorse.runs.story.corrections import describe_tasks
 from littlehorse.runs.story.failure_trace import failure_traceback
-from littlehorse.runs.story.outcome import failure_path, root_failure
+from littlehorse.runs.story.outcome import root_failure
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.readers.durations import duration_text
 
@@ -83,7 +83,7 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
     if history.trace_id:
         notes.append(f"Trace: {history.trace_url or history.trace_id}")
     if story.status == "ERROR" and is_current():
-        notes.append(f"After you have fixed the cause: {_repair_command(story)}")
+        notes.append(_advice(story, history.rescue))
     traceback = failure_traceback(connection.call, story)
     source = [*listings(story, arguments.all), *([Listing.of_error(traceback)] if traceback else [])]
     return CommandResult(
@@ -91,16 +91,15 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
     )
 
 
-def _repair_command(story: Story) -> str:
-    """Returns a rescue, unless the workflow has started operations because of the failure (03/E-1112)."""
-    main = story.threads[0]
-    *_, (thread, failed) = (main, None), *list(failure_path(story))[1:]
-    if failed is not None and failed.ended is not None:
-        later = [it for it in thread.steps if it.position > failed.position]
-        later += [it for it in main.steps if it.arrived.ToNanoseconds() > failed.ended.ToNanoseconds()]
-        if any(it.detail is not None and not it.role for it in later):
-            return f"lh runs rerun {run_name(story.id)} --from {thread.number}:{failed.position}"
-    return f"lh runs rescue {run_name(story.id)}"
+def _advice(story: Story, plan: RescuePlan) -> str:
+    """Returns the command that repairs a run in ERROR, after the reason if that is no rescue."""
+    if plan.reason == plan.TAKEN_OVER:
+        return f"The rerun {run_name(plan.rerun)} has taken over, so this run needs no repair"
+    if plan.reason == plan.HANDLED:
+        return f"It cannot be rescued. {plan.refusal}"
+    root = run_name(story.id).partition("_")[0]
+    command = f"lh runs rerun {root} --from STEP" if plan.refusal else f"lh runs rescue {run_name(story.id)}"
+    return f"{plan.refusal}\nAfter you have fixed the cause: {command}".lstrip()
 
 
 def _head(story: Story, data: RunData) -> FieldList:

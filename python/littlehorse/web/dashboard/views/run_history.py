@@ -7,7 +7,7 @@ from typing import Any
 from littlehorse.connection.admin.admin_pb2 import WfRunHistory, WfRunMoment
 from littlehorse.model import NodeRunId, WfRunId
 from littlehorse.runs.fallback.names import is_generated, is_internal, node_title
-from littlehorse.runs.story.corrections import describe_tasks
+from littlehorse.runs.story.corrections import describe_tasks, unreached
 from littlehorse.runs.story.program import variable_title
 from littlehorse.text.run_ids import run_name
 from littlehorse.web.dashboard.json_view import DETAIL_TEXT_MAX, LIST_TEXT_MAX, to_json_value
@@ -18,7 +18,8 @@ from littlehorse.web.dashboard.server_client import ServerClient
 def run_history(client: ServerClient, wf_run_id: WfRunId) -> dict[str, Any]:
     """Returns the corrections of a run, the oldest first, its origin if it is a rerun, its reruns and its trace."""
     history: WfRunHistory = client.call_admin("GetWfRunHistory", wf_run_id)
-    origin = history.origin
+    origin, latest = history.origin, history.corrections[-1:]
+    kept = [sentence for it in latest for sentence in unreached(wf_run_id, it, client.call)]
     return {
         "corrections": [
             {
@@ -28,7 +29,7 @@ def run_history(client: ServerClient, wf_run_id: WfRunId) -> dict[str, Any]:
                 "value": to_json_value(it.value, LIST_TEXT_MAX),
                 "time": to_json_value(it.time),
                 "principal": it.principal,
-                "tasks": describe_tasks(it),
+                "tasks": describe_tasks(it) + (kept if it in latest else []),
             }
             for it in history.corrections
         ],

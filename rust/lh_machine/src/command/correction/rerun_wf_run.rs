@@ -1,17 +1,18 @@
 //! Executes RerunWfRun: starts a new run with the history of another one up to a step, which is executed again
 //! (03/E-755).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::set_variable::accept;
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
-    command::{AdmissionClass, CommandBehavior, CommandProperties, empty_command, tree_has_moved},
+    command::{AdmissionClass, CommandBehavior, CommandProperties, empty_command, rescue_thread_run, tree_has_moved},
     extensions,
     internal::{self, NodeRecord, RerunOrigin},
     key,
     limits::run_start,
-    pb,
+    missing_records::descendants,
+    pb::{self, LhStatus},
     read::public_wf_run,
     run::{
         NodeRunRef, Run, StoreState, VariableRef, activation, advance, edge,
@@ -37,6 +38,7 @@ impl CommandBehavior for internal::RerunWfRun {
             let spilled = all_node_refs(run).filter(|node_ref| !run.nodes.contains_key(node_ref));
             keys.extend(spilled.map(|node_ref| run.node_key(node_ref)));
         }
+        keys.extend(relatives(state, tenant, id, |_| true).iter().map(|id| key::run(tenant, id)));
         keys
     }
 
@@ -79,6 +81,9 @@ impl CommandBehavior for internal::RerunWfRun {
             position: step.position,
             node_name: moment.node_name.clone(),
         });
+        if MachineVersion::from_stamp(stamp).takes_over_by_reruns() {
+            take_over(state, tenant, id, &new_id);
+        }
         if let Some(mut old) = state.take_run(&old_key) {
             old.history.reruns.push(new_id);
             state.put_run(old);
@@ -100,6 +105,42 @@ impl CommandBehavior for internal::RerunWfRun {
 
 fn new_id(command: &internal::RerunWfRun) -> pb::WfRunId {
     pb::WfRunId { id: command.id.clone(), parent_wf_run_id: None }
+}
+
+/// Returns the runs below a run, and its reruns with theirs, as far as `is_wanted` accepts the reruns on the way.
+fn relatives(state: &State, tenant: &str, id: &pb::WfRunId, is_wanted: impl Fn(&Run) -> bool) -> Vec<pb::WfRunId> {
+    let (mut found, mut origins) = (Vec::new(), vec![id.clone()]);
+    let mut seen = BTreeSet::from([&id.id]);
+    while let Some(origin) = origins.pop() {
+        found.extend(descendants(state, tenant, &origin));
+        for rerun in state.run(&key::run(tenant, &origin)).into_iter().flat_map(|run| &run.history.reruns) {
+            // Another run may have got the id of a deleted one.
+            let is_rerun = |run: &Run| run.history.origin.iter().any(|it| it.wf_run_id.as_ref() == Some(&origin));
+            let is_relative = state.run(&key::run(tenant, rerun)).is_none_or(|run| is_rerun(run) && is_wanted(run));
+            if is_relative && seen.insert(&rerun.id) {
+                found.push(rerun.clone());
+                origins.push(rerun.clone());
+            }
+        }
+    }
+    found
+}
+
+/// Tells the relatives of a failed run that a rerun does their work (03/E-1201).
+fn take_over(state: &mut State, tenant: &str, id: &pb::WfRunId, rerun: &pb::WfRunId) {
+    let has_failed = |run: &Run| matches!(run.wf_run.status(), LhStatus::Error | LhStatus::Exception);
+    if !state.run(&key::run(tenant, id)).is_some_and(has_failed) {
+        return;
+    }
+    for relative in relatives(state, tenant, id, has_failed) {
+        let Some(mut run) = state.take_run(&key::run(tenant, &relative)) else { continue };
+        if run.wf_run.status() == LhStatus::Completed || run.is_being_deleted() {
+            state.return_run(run);
+        } else {
+            run.history.taken_over_by = Some(Box::new(rerun.clone()));
+            state.put_run(run);
+        }
+    }
 }
 
 /// Returns the variables that the request changes, with their new values.
@@ -156,7 +197,9 @@ fn restore(state: &State, run: &Run, command: &internal::RerunWfRun) -> Result<(
         NodeRunRef::new(command.thread_run_number, command.position)
     } else {
         let named = nodes.iter().filter(|(_, record)| is_named(record, name));
-        let latest = named.max_by_key(|(node_ref, record)| history::arrival(**node_ref, record));
+        // Other branches may have executed the step after the one that has failed.
+        let failed = run.spec.is_resumable.then(|| rescue_thread_run::targets::failed_node(run, 0)).flatten();
+        let latest = named.max_by_key(|(at, record)| (Some(**at) == failed, history::arrival(**at, record)));
         *latest.ok_or_else(|| refused(run, &format!("It has no step {name}.")))?.0
     };
     let chosen_name = nodes.get(&step).and_then(|record| Some(record.node_run.as_ref()?.node_name.clone()));

@@ -81,6 +81,7 @@ pub(super) fn add_to(request: &mut ActivationRequest, run: &Run) {
         destination: Some(destination.id.clone()),
         header: header(destination).unwrap_or_default(),
         nodes: pairs.map(|(old, new)| (old.clone(), new.new_node_name.clone())).collect(),
+        retried: activations.uncancelled.clone(),
         shortcut: shortcut.map(|outcome| OperationOutcome { value: None, ..outcome }),
     });
 }
@@ -179,6 +180,10 @@ fn adopt(run: &mut Run, answer: &MigrationResult, context: &mut Context<'_>) {
         renamed(&mut outcome.node_name);
         if std::mem::take(&mut outcome.follows_shortcuts) {
             outcome.operation = answer.operation;
+        }
+        if outcome.kind() == Kind::Cancelled && answer.outdated.contains(&outcome.operation) {
+            activations.uncancelled.retain(|operation| *operation != outcome.operation);
+            outcome.set_kind(Kind::Outdated);
         }
         if let Some(retry) = &mut pending.retry {
             adapted(retry);

@@ -165,7 +165,7 @@ pub(super) fn schedule(run: &mut Run, context: &mut Context<'_>) -> bool {
     if activations.current.is_some() || is_ending {
         return false;
     }
-    if retries::retry_void(run, context) || migration::move_if_not_begun(run, context) {
+    if !migration::is_due(run) && retries::retry_void(run, context) || migration::move_if_not_begun(run, context) {
         return true;
     }
     let Some(activations) = run.history.activations.as_deref() else { return false };

@@ -3,23 +3,26 @@
 //! The *savepoint* has that state and everything that was delivered since. It is given up when an operation begins,
 //! because the workflow would start that again.
 
+use std::collections::BTreeMap;
+
 use super::{activations_mut, branch, branch_mut, has_mark, node_type, outcomes, rerun, retries, steps};
 use crate::{
     admin::{ActivationResult, ActivationVariable, BranchStep, OperationOutcome, operation_outcome::Kind},
     extensions::{RENEWING, title_of},
     internal::{Activations, PendingOutcome, Savepoint},
-    pb::{LhStatus, node_run::NodeType},
+    pb::{self, LhStatus, node_run::NodeType},
     run::{
         NodeRunRef, Run, edge, finish,
         history::{self, VariableWriter},
         is_terminal,
+        migration::whole,
         scope::ComputedValue,
     },
     state::Context,
 };
 
 /// Maximum number of nodes that a refusal names.
-const LATER_NODES_MAX: usize = 5;
+pub const LATER_NODES_MAX: usize = 5;
 
 /// Maximum number of outcomes in a savepoint. A handler may receive events for years after a failure was caught.
 const OUTCOMES_MAX: usize = 2_048;
@@ -118,6 +121,27 @@ fn causes(run: &Run) -> impl Iterator<Item = Option<&PendingOutcome>> {
     })
 }
 
+/// Returns the child run whose failure is the first cause of that of the run.
+pub fn causing_child(run: &Run) -> Option<pb::WfRunId> {
+    let child = retries::awaited_child(causes(run).next()??)?;
+    Some(child).filter(|id| id.parent_wf_run_id.as_deref() == run.wf_run.id.as_ref())
+}
+
+/// Returns the child runs for which a failed run waits again after its rescue.
+pub fn awaited_children(run: &Run) -> Vec<pb::WfRunId> {
+    if !applies(run) {
+        return Vec::new();
+    }
+    let current = run.wf_run.thread_runs.iter().filter_map(|thread| run.node_run(NodeRunRef::current(thread)));
+    let open = current.filter(|node_run| !is_terminal(node_run.status())).filter_map(|it| match &it.node_type {
+        Some(NodeType::WaitForChildWf(waiting)) => waiting.child_wf_run_id.clone(),
+        _ => None,
+    });
+    let all = undone(run).filter_map(retries::awaited_child).chain(open);
+    let own = all.filter(|id| id.parent_wf_run_id.as_deref() == run.wf_run.id.as_ref());
+    own.map(|id| (id.id.clone(), id)).collect::<BTreeMap<_, _>>().into_values().collect()
+}
+
 /// What the rescue of a child run means for its parent (03/E-1152).
 pub enum ChildRescue {
     /// The parent has failed because of the child, and is rescued with it.
@@ -153,18 +177,24 @@ pub fn check(run: &Run) -> Result<(), String> {
     if causes(run).all(|outcome| outcome.is_some()) {
         return Ok(());
     }
-    let mut later: Vec<&str> = activations.later_nodes.iter().map(|name| title_of(name)).collect();
+    let origin = run.threads.get(&0).and_then(|main| main.origin.as_deref());
+    let failed = origin.map_or("the step that failed", |origin| &origin.node_name);
+    Err(too_late(&activations.later_nodes, failed))
+}
+
+/// Returns why a run cannot be rescued after these nodes have followed the failure of another one.
+pub fn too_late(later_nodes: &[String], failed_node: &str) -> String {
+    let mut later: Vec<&str> = later_nodes.iter().map(|name| title_of(name)).collect();
     later.dedup();
     let later = match later.is_empty() {
         true => "gone on".to_owned(),
         false => format!("begun or cancelled {}", later.join(", ")),
     };
-    let origin = run.threads.get(&0).and_then(|main| main.origin.as_deref());
-    let failed = origin.map_or("the step that failed", |origin| title_of(&origin.node_name));
-    Err(format!(
+    format!(
         "Since its failure, the workflow has {later}, which a rescue cannot undo. Start a rerun \
-         from {failed} or an earlier step instead."
-    ))
+         from {} or an earlier step instead.",
+        title_of(failed_node)
+    )
 }
 
 /// Checks that the child runs still exist for which a rescue would wait again.
@@ -176,9 +206,13 @@ pub fn check_children(run: &Run) -> Result<(), String> {
         retries::awaited_child(pending).is_some_and(|id| history::child_result(run, &id).is_none())
     };
     let gone = causes(run).flatten().find(is_gone).and_then(|pending| pending.outcome.as_ref());
-    gone.map(|outcome| title_of(&outcome.node_name)).map_or(Ok(()), |step| {
-        Err(format!("The child WfRun of {step} has been deleted. Start a rerun from {step}, or skip that step."))
-    })
+    gone.map_or(Ok(()), |outcome| Err(child_is_gone(&outcome.node_name)))
+}
+
+/// Returns why a node cannot wait again for a child run that was deleted.
+pub fn child_is_gone(node_name: &str) -> String {
+    let step = title_of(node_name);
+    format!("The child WfRun of {step} has been deleted. Start a rerun from {step}, or skip that step.")
 }
 
 /// Returns to the savepoint, and retries or skips the failed operations. Thread 0 must have been revived.
@@ -211,8 +245,11 @@ pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
         let is_further = !skips && failure.further_operations.contains(&outcome.operation);
         match outcome.kind() {
             Kind::Finished if is_cause => retries::set_outdated(run, outcome.clone()),
-            Kind::Failed if is_cause && skips => skip(run, outcome.clone(), context),
-            Kind::Failed if is_cause || is_further => retried.push(pending),
+            Kind::Failed if is_cause && skips => skip(run, pending, context),
+            Kind::Failed | Kind::Skipped if !skips && (is_cause || is_further) => match whole::pending(run) {
+                Some(_) => retries::retry_later(run, pending),
+                None => retried.push(pending),
+            },
             _ if retries::is_void(run, &pending) => retried.push(pending),
             _ => activations_mut(run).inbox.push(pending),
         }
@@ -251,7 +288,9 @@ fn restore_variables(run: &mut Run, variables: Vec<ActivationVariable>, context:
     }
 }
 
-fn skip(run: &mut Run, mut outcome: OperationOutcome, context: &mut Context<'_>) {
+/// Keeps the retry of the operation, because the workflow may fail for the lack of its result.
+fn skip(run: &mut Run, pending: PendingOutcome, context: &mut Context<'_>) {
+    let PendingOutcome { outcome: Some(mut outcome), retry } = pending else { return };
     outcome.set_kind(Kind::Skipped);
     let node_ref = NodeRunRef::new(outcome.thread_run_number, outcome.position);
     if outcomes::may_continue(run, node_ref) {
@@ -265,5 +304,5 @@ fn skip(run: &mut Run, mut outcome: OperationOutcome, context: &mut Context<'_>)
         }
         outcomes::set_idle(run, 0);
     }
-    activations_mut(run).inbox.push(PendingOutcome { outcome: Some(outcome), retry: None });
+    activations_mut(run).inbox.push(PendingOutcome { outcome: Some(outcome), retry });
 }

@@ -78,6 +78,14 @@ pub(super) fn retry(run: &mut Run, pending: PendingOutcome, context: &mut Contex
     }
 }
 
+/// Starts the operation of an outcome again once the run has moved to another version, or has refused to (03/E-1204).
+pub(super) fn retry_later(run: &mut Run, mut pending: PendingOutcome) {
+    let (activations, Some(outcome)) = (activations_mut(run), &mut pending.outcome) else { return };
+    outcome.set_kind(Kind::Cancelled);
+    activations.uncancelled.push(outcome.operation);
+    activations.inbox.push(pending);
+}
+
 /// Has a worker start an operation again.
 pub(super) fn set_outdated(run: &mut Run, outcome: OperationOutcome) {
     let outcome = OperationOutcome { kind: Kind::Outdated as i32, value: None, is_masked: false, ..outcome };

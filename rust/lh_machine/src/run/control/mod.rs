@@ -1,11 +1,13 @@
 //! Makes the tasks of a run follow the commands that control it.
 //!
 //! `withdrawal` = no attempt begins after a stop · `cancellation` = a run ends for good, with the runs below it ·
-//! `corrected_inputs` = attempts that have not begun get corrected values · `abandonment` = a node stops waiting.
+//! `corrected_inputs` = attempts that have not begun get corrected values · `abandonment` = a node stops waiting ·
+//! `retention` = a child stays while its parent needs it.
 
 pub mod abandonment;
 pub mod cancellation;
 pub mod corrected_inputs;
+pub(crate) mod retention;
 pub mod withdrawal;
 
 use super::{Run, TaskRunRef, task_run_ref::is_open};

@@ -12,7 +12,7 @@ pub(crate) mod rerun_start;
 
 use super::{NodeRunRef, Run, VariableRef, related_runs};
 use crate::{
-    internal::{ChildRun, NodeRecord, VariableBefore, VariableChange},
+    internal::{ChildRun, NodeRecord, RunHistory, VariableBefore, VariableChange},
     pb,
     state::Context,
 };
@@ -58,6 +58,11 @@ pub fn child_result<'a>(run: &'a Run, id: &pb::WfRunId) -> Option<&'a ChildRun> 
         return related_runs::child(&run.children, &id.id);
     }
     run.history.ended_children.iter().find(|child| child.id.as_ref() == Some(id))?.result.as_ref()
+}
+
+/// Returns the rerun that does the work of a run with this history, provided that the run has failed (03/E-1201).
+pub fn taken_over_by(history: &RunHistory) -> Option<&pb::WfRunId> {
+    history.reruns.last().or(history.taken_over_by.as_deref())
 }
 
 /// Records a change of a variable, which had the value `before`. `correction` is its new value if a client has set it.

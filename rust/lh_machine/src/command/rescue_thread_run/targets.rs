@@ -1,0 +1,68 @@
+//! Follows the failure of a run down to the threads that a rescue must name.
+
+use std::collections::VecDeque;
+
+use super::{failed_because_of, origin};
+use crate::{
+    State, key,
+    pb::{self, LhStatus},
+    run::{NodeRunRef, Run, activation::rescue},
+};
+
+/// Returns the thread whose failure has ended a run.
+pub(crate) fn failed_thread(run: &Run) -> i32 {
+    let below = |parent: &i32| {
+        let thread = run.thread(*parent).filter(|_| !rescue::applies(run))?;
+        let is_raised_again = origin(run, *parent).is_some();
+        let failed = run.unarchived_children(thread).filter(|it| it.status() == LhStatus::Error).map(|it| it.number);
+        failed
+            .filter(|child| is_raised_again || !thread.handled_failed_children.contains(child))
+            .filter(|child| failed_because_of(run, *child) == Some(*parent))
+            .min()
+    };
+    std::iter::successors(Some(0), below).last().unwrap_or(0)
+}
+
+/// Returns the NodeRun at which the failure of a thread began.
+pub(crate) fn failed_node(run: &Run, thread: i32) -> Option<NodeRunRef> {
+    let raised = origin(run, thread).map(|it| NodeRunRef::new(it.thread_run_number.unwrap_or(thread), it.position));
+    raised.or_else(|| run.current_node_ref(thread))
+}
+
+/// Returns the child run for which that NodeRun has waited.
+pub(crate) fn failed_child(run: &Run, thread: i32) -> Option<pb::WfRunId> {
+    if rescue::applies(run) {
+        return rescue::causing_child(run);
+    }
+    let failed = failed_node(run, thread)?;
+    let child = run.children.values().find(|child| {
+        child.waiting.is_some_and(|waiting| NodeRunRef::new(waiting.thread_run_number, waiting.position) == failed)
+    })?;
+    Some(pb::WfRunId { id: child.id.clone(), parent_wf_run_id: Some(Box::new(run.id())) })
+}
+
+/// Returns the runs and threads whose rescues let a run with activations continue: first the origin of its failure, then
+/// those of the other failed children that it waits for, if they have activations too. The runs must be in memory.
+pub(super) fn all(state: &State, top: &Run) -> Vec<(pb::WfRunId, i32)> {
+    let failed = |id: &pb::WfRunId| {
+        state
+            .run(&key::run(&top.tenant, id))
+            .filter(|run| run.wf_run.status() == LhStatus::Error && !run.is_being_deleted())
+    };
+    let (mut found, mut pending) = (Vec::new(), VecDeque::from([top]));
+    while let Some(mut run) = pending.pop_front() {
+        // Only a plan can tell whether the rescue of another kind of run is exact, and it follows the first failure.
+        while found.is_empty() || rescue::applies(run) {
+            let thread = failed_thread(run);
+            let child = failed_child(run, thread);
+            let others = rescue::awaited_children(run).into_iter().filter(|id| Some(id) != child.as_ref());
+            pending.extend(others.filter_map(|id| failed(&id)));
+            let Some(child) = child.as_ref().and_then(failed) else {
+                found.push((run.id(), thread));
+                break;
+            };
+            run = child;
+        }
+    }
+    found
+}

@@ -1,0 +1,237 @@
+//! Reads how a failed run is rescued, or why it must not be (03/E-1200).
+//!
+//! It makes the checks of the command, and further ones for runs without activations, whose rescue the contract allows
+//! even if it is not exact.
+
+use super::{
+    FetchedRecords, ReadInterrupt,
+    view::{corrupt, latest_value, nodes_at, with_any_run},
+};
+use crate::{
+    Rejection, State,
+    admin::{RescuePlan, rescue_plan::Reason},
+    command::rescue_thread_run::{self as command, targets},
+    extensions::{COMPUTING_TASK, PYTHON_RULES, title_of},
+    internal::{NodeRecord, VariableBefore},
+    key,
+    pb::{self, LhStatus, node_run::NodeType, variable_value::Value},
+    run::{
+        NodeRunRef, Run, VariableRef,
+        activation::rescue::{self, LATER_NODES_MAX},
+        encoding::record,
+        history,
+        related_runs::RelatedRuns,
+    },
+    value,
+};
+
+/// Maximum number of NodeRuns that are read for the handling of one failure. With more, a rescue is refused.
+const HANDLING_NODE_RUNS_MAX: usize = 200;
+
+/// Returns the plan of a run; `None` unless it is in ERROR.
+pub(super) fn plan(
+    state: &State,
+    tenant: &str,
+    id: &pb::WfRunId,
+    fetched: &FetchedRecords,
+) -> Result<Option<RescuePlan>, ReadInterrupt> {
+    let reader = PlanReader { state, tenant, fetched };
+    let Some(mut run) = reader.failed_run(id)? else { return Ok(None) };
+    let mut above = RelatedRuns::default();
+    for id in std::iter::successors(id.parent_wf_run_id.as_deref(), |id| id.parent_wf_run_id.as_deref()) {
+        reader.run(id)?.into_iter().for_each(|ancestor| above.add_ancestor(ancestor));
+    }
+    let mut thread = targets::failed_thread(&run);
+    let own = match command::rerun_instead(&run, &above) {
+        Some(rerun) => {
+            let refusal = refused(Reason::TakenOver, command::taken_over(rerun).message);
+            Some(RescuePlan { rerun: Some(rerun.clone()), ..refusal })
+        }
+        None => reader.refusal(&run, 0)?,
+    };
+    let mut whole = None;
+    loop {
+        whole = whole.or_else(|| rescue::applies(&run).then(|| (run.id(), 0)));
+        let child = targets::failed_child(&run, thread).map(|id| reader.failed_run(&id)).transpose()?;
+        let Some(child) = child.flatten() else { break };
+        above.add_ancestor(std::mem::replace(&mut run, child));
+        thread = targets::failed_thread(&run);
+    }
+    let failed = reader.nodes(&run, targets::failed_node(&run, thread))?.pop().and_then(|record| record.node_run);
+    let failed = failed.unwrap_or_default();
+    let plan = match own {
+        Some(own) => RescuePlan { forbids_skip: true, ..own },
+        None => reader.refusal_above(&run, thread, &above)?.or_else(|| useless(&run, &failed)).unwrap_or_default(),
+    };
+    let (wf_run_id, thread_run_number) = whole.unwrap_or_else(|| (run.id(), thread));
+    Ok(Some(RescuePlan {
+        wf_run_id: Some(wf_run_id),
+        thread_run_number,
+        origin_wf_run_id: Some(run.id()),
+        origin_thread_run_number: thread,
+        node_name: failed.node_name,
+        ..plan
+    }))
+}
+
+fn refused(reason: Reason, refusal: String) -> RescuePlan {
+    RescuePlan { reason: reason as i32, refusal, ..Default::default() }
+}
+
+fn handled(rejection: Rejection) -> RescuePlan {
+    refused(Reason::Handled, rejection.message)
+}
+
+/// Returns the refusal for the NodeRun at which a failure began, if its retry is bound to fail.
+fn useless(run: &Run, failed: &pb::NodeRun) -> Option<RescuePlan> {
+    if rescue::applies(run) {
+        return rescue::check_children(run).err().map(|refusal| refused(Reason::ChildDeleted, refusal));
+    }
+    let raises = |id: &pb::NodeRunId| {
+        run.threads.get(&id.thread_run_number).is_some_and(|thread| thread.cause.is_some())
+            && run.spec_of(id.thread_run_number).wf_spec.thread_specs.contains_key(PYTHON_RULES)
+            && failed.failures.last().is_some_and(|failure| failure.failure_name != "VAR_ERROR")
+    };
+    match failed.node_type.as_ref()? {
+        NodeType::Exit(_) if failed.id.as_ref().is_some_and(raises) => {
+            let text =
+                "A rescue would only raise the same exception again. Start a rerun from an earlier step instead.";
+            Some(refused(Reason::SameFailure, text.to_owned()))
+        }
+        NodeType::WaitForChildWf(waiting)
+            if history::child_result(run, waiting.child_wf_run_id.as_ref()?).is_none() =>
+        {
+            Some(refused(Reason::ChildDeleted, rescue::child_is_gone(&failed.node_name)))
+        }
+        _ => None,
+    }
+}
+
+/// Reads the records of a tree of runs.
+struct PlanReader<'a> {
+    state: &'a State,
+    tenant: &'a str,
+    fetched: &'a FetchedRecords,
+}
+
+impl PlanReader<'_> {
+    /// Returns a copy of a run; `None` if there is none.
+    fn run(&self, id: &pb::WfRunId) -> Result<Option<Box<Run>>, ReadInterrupt> {
+        let run_key = key::run(self.tenant, id);
+        if self.state.is_deleted(&run_key) || self.state.record(&run_key).is_some() {
+            return Ok(self.state.run(&run_key).cloned().map(Box::new));
+        }
+        let Some(value) = latest_value(self.state, &run_key, self.fetched) else {
+            return Err(ReadInterrupt::Fetch(vec![run_key]));
+        };
+        let stored = value.map(|value| record::decode(&value)).transpose().map_err(corrupt)?;
+        let stored = stored.filter(|stored| stored.wf_run.is_some() && stored.spec_uid != 0);
+        stored.map(|stored| self.state.bind(&run_key, stored, 0).map(Box::new).map_err(corrupt)).transpose()
+    }
+
+    fn failed_run(&self, id: &pb::WfRunId) -> Result<Option<Box<Run>>, ReadInterrupt> {
+        Ok(self.run(id)?.filter(|run| run.wf_run.status() == LhStatus::Error))
+    }
+
+    fn nodes(&self, run: &Run, at: impl IntoIterator<Item = NodeRunRef>) -> Result<Vec<NodeRecord>, ReadInterrupt> {
+        let at: Vec<NodeRunRef> = at.into_iter().take(HANDLING_NODE_RUNS_MAX).collect();
+        if at.is_empty() {
+            return Ok(Vec::new());
+        }
+        with_any_run(self.state, self.tenant, &run.id(), self.fetched, |view| {
+            nodes_at(&view, self.tenant, &at, self.fetched)
+        })
+    }
+
+    /// Returns the refusal for a thread, or for one of those that its rescue revives, in any run.
+    fn refusal_above(&self, run: &Run, thread: i32, above: &RelatedRuns) -> Result<Option<RescuePlan>, ReadInterrupt> {
+        let ancestors = match command::failed_ancestors(run, thread, above) {
+            Ok(ancestors) => ancestors,
+            Err(rejection) => return Ok(Some(handled(rejection))),
+        };
+        for (run, thread) in ancestors.into_iter().rev().chain([(run, thread)]) {
+            for thread in command::failed_threads(run, thread) {
+                if let Some(refusal) = self.refusal(run, thread)? {
+                    return Ok(Some(refusal));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the refusal for one thread.
+    fn refusal(&self, run: &Run, number: i32) -> Result<Option<RescuePlan>, ReadInterrupt> {
+        if rescue::applies(run) {
+            let later_steps = run.history.activations.iter().flat_map(|it| it.later_nodes.clone()).collect();
+            let refusal = rescue::check(run).err();
+            return Ok(refusal.map(|refusal| RescuePlan { later_steps, ..refused(Reason::LaterSteps, refusal) }));
+        }
+        if let Err(rejection) = command::check(run, number) {
+            return Ok(Some(handled(rejection)));
+        }
+        let (Some(thread), Some(failed)) = (run.thread(number), targets::failed_node(run, number)) else {
+            return Ok(None);
+        };
+        let own = (failed.position..=thread.current_node_position).map(|position| NodeRunRef::new(number, position));
+        let handlers = run.unarchived_children(thread).filter(|child| {
+            child.r#type() == pb::ThreadType::FailureHandler
+                && child.status() != LhStatus::Completed
+                && !thread.handled_failed_children.contains(&child.number)
+        });
+        let theirs = handlers.flat_map(|it| (0..=it.current_node_position).map(|at| NodeRunRef::new(it.number, at)));
+        let nodes = self.nodes(run, own.chain(theirs))?;
+        let failed = nodes.first().and_then(|record| record.node_run.as_ref()).map_or("", |it| &it.node_name);
+        let later = nodes.iter().skip(1).filter(|record| has_effect(record)).filter_map(|it| it.node_run.as_ref());
+        let later_steps: Vec<String> = later.take(LATER_NODES_MAX).map(|it| it.node_name.clone()).collect();
+        if !later_steps.is_empty() || nodes.len() == HANDLING_NODE_RUNS_MAX {
+            let refusal = rescue::too_late(&later_steps, failed);
+            return Ok(Some(RescuePlan { later_steps, ..refused(Reason::LaterSteps, refusal) }));
+        }
+        let outlasts = |before: &&VariableBefore| {
+            run.thread(before.thread_run_number).is_some_and(|it| it.r#type() != pb::ThreadType::FailureHandler)
+        };
+        let changed =
+            nodes.iter().flat_map(|record| &record.overwritten).filter(outlasts).find(|it| is_changed(run, it));
+        Ok(changed.map(|VariableBefore { name, .. }| {
+            let text = format!(
+                "Since its failure, the workflow has changed {name}, which a rescue cannot undo. Correct that variable \
+                 first, or start a rerun from {}.",
+                title_of(failed)
+            );
+            refused(Reason::LaterSteps, text)
+        }))
+    }
+}
+
+/// Returns whether a NodeRun has done more than to compute or to wait for time to pass.
+fn has_effect(record: &NodeRecord) -> bool {
+    let Some(node_run) = record.node_run.as_ref().filter(|it| it.status() != LhStatus::Error) else { return false };
+    match &node_run.node_type {
+        Some(NodeType::Task(_)) => {
+            let task_def = record.task_run.as_ref().and_then(|task_run| task_run.task_def_id.as_ref());
+            task_def.is_some_and(|id| !id.name.ends_with(COMPUTING_TASK))
+        }
+        Some(
+            NodeType::ExternalEvent(_)
+            | NodeType::RunChildWf(_)
+            | NodeType::StartMultipleThreads(_)
+            | NodeType::StartThread(_)
+            | NodeType::ThrowEvent(_)
+            | NodeType::UserTask(_),
+        ) => true,
+        _ => false,
+    }
+}
+
+/// Returns whether a variable of the user no longer has this value, unless a client has corrected it since the failure.
+fn is_changed(run: &Run, before: &VariableBefore) -> bool {
+    let VariableBefore { thread_run_number: thread, name, value: before } = before;
+    let now = run.variables.get(&VariableRef::new(*thread, name)).and_then(|variable| variable.value.as_ref());
+    // The name after `except ... as` has the object of 03/E-1001.
+    let is_failure = matches!(now.and_then(|now| now.value.as_ref()), Some(Value::JsonObj(text))
+        if value::json::parse_any(text).is_ok_and(|it| it.get("classes").and(it.get("origin")).is_some()));
+    let is_corrected = run.history.changes.iter().any(|change| {
+        (change.thread_run_number, &change.name, change.arrivals) == (*thread, name, run.history.arrivals)
+    });
+    !name.starts_with('_') && now != before.as_ref() && !is_failure && !is_corrected
+}

@@ -1,0 +1,55 @@
+//! Keeps a child run beyond its retention period while its parent needs it (03/E-1203).
+
+use crate::{
+    State,
+    internal::deadline::Kind,
+    key,
+    pb::{self, LhStatus, node::Node},
+    run::{
+        NodeRunRef, Run,
+        activation::rescue::{self, ChildRescue},
+        deadline, history, is_terminal, milliseconds, related_runs,
+    },
+    state::Context,
+};
+
+/// Minimum time until such a run is examined again, in milliseconds. Beyond it, that time is the age of its end.
+const EXTENSION_MS_MIN: i64 = 1_000;
+
+/// Maximum of that time, in milliseconds: a run outlives its use by one day at most.
+const EXTENSION_MS_MAX: i64 = 86_400_000;
+
+/// Returns whether the parent of a run that has ended may still read its outcome, or be rescued with it.
+pub(crate) fn is_needed(state: &State, run: &Run) -> bool {
+    let id = run.id();
+    let is_deleted = run.is_being_deleted() || run.history.renewal.is_some();
+    let parent = id.parent_wf_run_id.as_deref().filter(|_| run.wf_run.parent_trigger.is_some() && !is_deleted);
+    let Some(parent) = parent.and_then(|parent| state.run(&key::run(&run.tenant, parent))) else { return false };
+    let is_rescuable = parent.wf_run.status() == LhStatus::Error && history::taken_over_by(&parent.history).is_none();
+    let child = related_runs::child(&parent.children, &id.id).filter(|_| is_rescuable || !parent.is_terminal());
+    let Some(child) = child else { return false };
+    let Some(waiting) = child.waiting else { return waits_for_children(&parent.spec.wf_spec) };
+    let waiting = NodeRunRef::new(waiting.thread_run_number, waiting.position);
+    let has_failed = run.wf_run.status() != LhStatus::Completed;
+    let is_unread = parent.current_node_ref(waiting.thread) == Some(waiting)
+        && parent.node_run(waiting).is_some_and(|node_run| has_failed || !is_terminal(node_run.status()));
+    is_unread
+        || is_rescuable && has_failed
+        || parent.spec.is_resumable && !matches!(rescue::of_child(parent, waiting), ChildRescue::TooLate)
+}
+
+fn waits_for_children(wf_spec: &pb::WfSpec) -> bool {
+    let mut nodes = wf_spec.thread_specs.values().flat_map(|thread| thread.nodes.values());
+    nodes.any(|node| matches!(node.node, Some(Node::WaitForChildWf(_))))
+}
+
+/// Moves the end of the retention period of a run whose timer has fired.
+pub(crate) fn extend(run: &mut Run, context: &mut Context<'_>) {
+    let age_ms = context.now_ms - run.wf_run.end_time.as_ref().map_or(0, milliseconds);
+    let due_ms = context.now_ms + age_ms.clamp(EXTENSION_MS_MIN, EXTENSION_MS_MAX);
+    for deadline in run.deadlines.iter_mut().filter(|it| matches!(it.kind, Some(Kind::Retention(_)))) {
+        deadline.due_ms = due_ms;
+    }
+    deadline::cancel_timer(run, context);
+    deadline::update_timer(run, context);
+}
