@@ -52,6 +52,8 @@ Calls = list[tuple[str, int, str]]
 class Verdict(enum.Enum):
     EQUAL = "equal"
     REFUSED = "refused"
+    HANDLED = "handled"
+    """Of a repair: the program has handled the failure, or its rescue was rightly refused."""
     DIFFERENT = "different"
     """Also a crash of the compiler, a WfSpec that the server rejects, and a run that does not end."""
 
@@ -68,7 +70,7 @@ class Finding:
 
     @property
     def is_fault(self) -> bool:
-        return self.verdict is not Verdict.EQUAL
+        return self.verdict not in (Verdict.EQUAL, Verdict.HANDLED)
 
     def __str__(self) -> str:
         return f"{str(self.program).rstrip()}\n# {self.verdict.value}: {self.details}"

@@ -29,11 +29,14 @@ class _Calls:
     def clear(self) -> None:
         self.by_lane = defaultdict[str, list[tuple[int, str]]](list)
         self.ordered: list[tuple[str, int, str]] = []
+        self.outages: dict[tuple[str, int], list[str]] = {}
+        """The calls that fail without an effect, by lane and index. Each lists what its execution has done since."""
 
 
 CALLS = _Calls()
 CALLS_MAX = 200
 """Number of calls in a lane after which all fail."""
+OUTAGE = "the service is down"
 FAILURE_PERCENT = 3
 RISKY_SITE_MIN = 1000
 """Calls from this site on fail in half of the cases; those with a negative site never do."""
@@ -206,12 +209,20 @@ async def leased(lane: str, suppresses: bool) -> AsyncIterator[int]:
 
 def _record(lane: str, site: int, value: object) -> None:
     calls = CALLS.by_lane[lane]
+    if (lane, len(calls)) in CALLS.outages and not (events := CALLS.outages[lane, len(calls)]):
+        events.append("outage")
+        raise ConnectionAbortedError(OUTAGE)
+    later = [it for (down, _), it in CALLS.outages.items() if it and down.split("/")[0] == lane.split("/")[0]]
+    for events in later:
+        events.append("call")
     calls.append((site, repr(value)))
     CALLS.ordered.append((lane, *calls[-1]))
     if len(calls) > CALLS_MAX:
         raise RuntimeError("too many calls")
     draw = zlib.crc32(f"{lane.partition(':')[2]} {site} {sum(call[0] == site for call in calls)}".encode())
     if site >= 0 and draw % 100 < (50 if site >= RISKY_SITE_MIN else FAILURE_PERCENT):
+        for events in later:
+            events.append("failure")
         raise FAILURES[draw // 100 % len(FAILURES)](("no", f"at site {site}: é", "", QUOTED)[draw // 1000 % 4])
 
 

@@ -35,6 +35,8 @@ RUN_SECONDS_MAX = 240
 """Time after which a run counts as stuck. The activation of a killed worker waits for its timeout."""
 RUNS_AT_ONCE = 32
 
+Check = Callable[[Program, Any, dict[str, Any], AsyncClient], Awaitable[Finding]]
+
 
 def _deployment(workflow: Any) -> Deployment:
     """Compiles a workflow. One with an odd number gets no shortcuts."""
@@ -43,11 +45,14 @@ def _deployment(workflow: Any) -> Deployment:
 
 
 async def compare(
-    programs: Sequence[Program], config: LHConfig, disturbed: ServerProcess | None = None
+    programs: Sequence[Program],
+    config: LHConfig,
+    disturbed: ServerProcess | None = None,
+    check_one: Check | None = None,
 ) -> list[Finding]:
     """Returns a finding for each program. With `disturbed`, that server restarts, and a worker is killed.
 
-    Half of the seeds get early activations.
+    Half of the seeds get early activations. `check_one` replaces the comparison of a deployed program.
     """
     numbers = [2 * next(comparison.numbers) + program.seed % 2 for program in programs]
     source = "\n".join(str(it.tree).replace(NUMBER, str(number)) for it, number in zip(programs, numbers, strict=True))
@@ -57,7 +62,7 @@ async def compare(
 
     async def check(index: int) -> None:
         async with slots:
-            findings[index] = await _compare(programs[index], workflows[index], vars(module), client)
+            findings[index] = await (check_one or _compare)(programs[index], workflows[index], vars(module), client)
 
     with comparison.imported(source) as module:
         workflows = [getattr(module, f"main_{number}") for number in numbers]
@@ -116,8 +121,8 @@ async def _compare(program: Program, workflow: Any, names: dict[str, Any], clien
         # The part after the colon decides which tasks fail.
         lanes = [f"{next(comparison.numbers)}:{program.seed}.{index}" for _ in range(2)]
         expected, found = await asyncio.gather(
-            _observe(lanes[0], workflow(lanes[0], *eval(f"[{inputs}]", names))),
-            _observe(lanes[1], on_server(lanes[1], *eval(f"[{inputs}]", names))),
+            observe(lanes[0], workflow(lanes[0], *eval(f"[{inputs}]", names))),
+            observe(lanes[1], on_server(lanes[1], *eval(f"[{inputs}]", names))),
         )
         if expected != found:
             kind, details = comparison.difference(expected, found)
@@ -125,7 +130,7 @@ async def _compare(program: Program, workflow: Any, names: dict[str, Any], clien
     return Finding(program, Verdict.EQUAL)
 
 
-async def _observe(lane: str, call: Awaitable[Any]) -> tuple[str, Calls]:
+async def observe(lane: str, call: Awaitable[Any]) -> tuple[str, Calls]:
     """Returns the ending, and the calls lane by lane."""
     try:
         ending = comparison.returning(await call)

@@ -13,9 +13,10 @@ from tests.durable.generated.programs import Program, generate
 PROGRAMS_PER_PROCESS = 250
 """Bounds the memory for code, of which a process keeps all."""
 PROGRAMS_PER_SERVER = 100
+REPAIRED_CONCURRENT_SHARE = 0.8
 
 
-def on_new_server(programs: Sequence[Program], is_disturbed: bool = False) -> list[Finding]:
+def on_new_server(programs: Sequence[Program], is_disturbed: bool = False, repairs: bool = False) -> list[Finding]:
     from littlehorse.config import LHConfig  # simulated runs need no gRPC
     from tests.durable.generated import on_server
     from tests.support.driver import ServerProcess
@@ -24,6 +25,11 @@ def on_new_server(programs: Sequence[Program], is_disturbed: bool = False) -> li
         config, (host, _, port) = LHConfig(), server.address.rpartition(":")
         config.load({"LHC_API_HOST": host, "LHC_API_PORT": port})
         try:
+            if repairs:
+                from tests.durable.generated.repairs import operator_of
+
+                with operator_of(config) as operator:
+                    return await on_server.compare(programs, config, check_one=operator.check)
             return await on_server.compare(programs, config, server if is_disturbed else None)
         finally:
             await config.aclose()
@@ -37,9 +43,11 @@ def on_new_server(programs: Sequence[Program], is_disturbed: bool = False) -> li
             server.kill()
 
 
-def findings_of(on_server: bool, disturbed_every: int, seeds: range) -> list[Finding]:
+def findings_of(on_server: bool, disturbed_every: int, repairs: bool, seeds: range) -> list[Finding]:
     logging.disable(logging.CRITICAL)  # tasks fail on purpose
     gc.set_threshold(50_000, 20, 100)  # syntax trees make the collector slow
+    if repairs:
+        return on_new_server([generate(seed, REPAIRED_CONCURRENT_SHARE, False) for seed in seeds], repairs=True)
     programs = [generate(seed, may_race=not on_server) for seed in seeds]
     is_disturbed = disturbed_every > 0 and seeds.start // PROGRAMS_PER_SERVER % disturbed_every == 0
     return on_new_server(programs, is_disturbed) if on_server else compare(programs)
