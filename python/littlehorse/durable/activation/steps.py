@@ -61,7 +61,7 @@ def frames_of(task: Task) -> list[Frame]:
 def _timed_task(timer: Operation) -> Any:
     """Returns the asyncio task that the timer of a timeout cancels. Each version has its own class of those."""
     timeouts = (getattr(getattr(handle, "callback", None), "__self__", None) for handle in timer.callbacks)
-    return next((it._task for it in timeouts if hasattr(it, "_task")), None)
+    return next(filter(None, (getattr(it, "_task", None) for it in timeouts)), None)
 
 
 def _timers_above(operation: Operation, timers: dict[Any, list[int]]) -> Iterator[int]:

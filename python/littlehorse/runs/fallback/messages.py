@@ -59,7 +59,7 @@ _OF_RUN_OR_THREAD = re.compile(rf"{OF_CHILD}|Child thread (?:\d{{1,10}}|…) fai
 _PASSED_ON = re.compile(rf"{_OF_RUN_OR_THREAD.pattern}|Task execution failed: ")
 
 
-def kind_of(run: WfRun) -> RunOutcome.Kind.ValueType:
+def kind_of(run: WfRun) -> RunOutcome.Kind:
     """Returns whether a run in ERROR or EXCEPTION has failed, or was cancelled or replaced."""
     message = run.thread_runs[0].error_message if run.status == EXCEPTION and run.thread_runs else ""
     if message.startswith(_CANCELLED):

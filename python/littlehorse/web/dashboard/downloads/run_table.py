@@ -11,7 +11,6 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.connection.admin.admin_pb2 import ListWfRunsResponse, WfRunRow
 from littlehorse.model import ERROR, EXCEPTION, LHStatus, SearchWfRunRequest, VariableValue
-from littlehorse.runs.story import describe_run
 from littlehorse.text.run_ids import run_name
 from littlehorse.web.dashboard.downloads.csv_table import Cell, csv_table
 from littlehorse.web.dashboard.json_view import to_milliseconds, value_text, version
@@ -71,7 +70,7 @@ def _cells(client: ServerClient, row: WfRunRow, query: Query, names: list[str]) 
     run = row.wf_run
     failure: dict[str, Any] = {}
     if run.status in (ERROR, EXCEPTION):
-        failure = next(iter(wait_reason_rows(describe_run(run_data_of(row)))), {})
+        failure = next(iter(wait_reason_rows(run_data_of(row))), {})
     if not passes(failure, query):
         return None
     ended = run.end_time if run.HasField("end_time") else None

@@ -6,8 +6,10 @@ from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import GetRepairRequest, ListRepairsRequest, ListRepairsResponse, Repair
 from littlehorse.connection.admin.repair_outcome import is_incomplete
-from littlehorse.model import SearchWfRunRequest
+from littlehorse.model import ERROR, SearchWfRunRequest
 from littlehorse.runs.fallback.names import node_title
+from littlehorse.runs.story.outcome import outcome_of
+from littlehorse.runs.story.rescue_target import rescue_plan
 from littlehorse.web.dashboard.gaps import first_of
 from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value
 from littlehorse.web.dashboard.query import Query
@@ -50,18 +52,21 @@ def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
 def view_plan(client: ServerClient, query: Query) -> dict[str, Any]:
     """Previews the runs that a repair with these filters would change: their number, and the newest of them.
 
-    `isMore` is True if not all runs were examined.
+    `isMore` is True if not all runs were examined. `refusal` says why the newest one cannot be rescued.
     """
     query.required_text("workflow")
     search = search_of(client, query)
     found: list[ListedRun] = []
+    is_failed = search.status == ERROR
     examined, bookmark = 0, ""
     while True:
         page = fetch_page(client, search, _AT_ONCE, bookmark)
         examined, bookmark = examined + page.examined, page.bookmark
-        found += matching(page.runs, query)
+        found += (it for it in matching(page.runs, query) if not outcome_of(it.found.wf_run).rerun or not is_failed)
         if not bookmark or examined >= LOOKED_AT_MAX:
-            return {"count": len(found), "isMore": bool(bookmark), "rows": [run.row() for run in found[:MOST]]}
+            rows = [run.row() for run in found[:MOST]]
+            refusal = rescue_plan(client.call, found[0].found.wf_run.id).refusal if found and is_failed else ""
+            return {"count": len(found), "isMore": bool(bookmark), "rows": rows, "refusal": refusal}
 
 
 def search_of(client: ServerClient, query: Query) -> SearchWfRunRequest:

@@ -13,6 +13,7 @@ from littlehorse.model import (
     ListVariablesRequest,
     NodeRun,
     NodeRunId,
+    RescueThreadRunRequest,
     SearchWfRunRequest,
     VariableDef,
     WfRun,
@@ -25,8 +26,10 @@ from littlehorse.runs.story.attempts import equal_attempts
 from littlehorse.runs.story.checkpoints import fetch_checkpoints
 from littlehorse.runs.story.failure_trace import failure_traceback
 from littlehorse.runs.story.model import Problem, Step, Task, Thread
+from littlehorse.runs.story.outcome import outcome_of
 from littlehorse.runs.story.positions import positions
 from littlehorse.runs.story.program import Program
+from littlehorse.runs.story.rescue_target import refusal_of_request, rescue_plan
 from littlehorse.runs.story.run_data import count_steps, with_programs
 from littlehorse.runs.story.wait_reasons import handled_events
 from littlehorse.text.run_ids import run_name
@@ -70,6 +73,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         "result": to_json_value(next((it.output for it in story.threads if it.number == 0), None), DETAIL_TEXT_MAX),
         "about": key_values(client, run),
         "stands": [_with_event_type(client, wait) for wait in waits[:_WAITS_MAX]],
+        "rescue": _rescue(client, run) if story.status == "ERROR" else None,
         "handlers": [_with_event_type(client, wait_reason_row(it)) for it in handled_events(story)[:_WAITS_MAX]],
         "others": max(0, len(waits) - _WAITS_MAX),
         "threads": [_thread(thread, program) for thread in story.threads],
@@ -84,6 +88,13 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         "stepsLeftOut": left_out,
         "threadsLeftOut": data.left_out,
     }
+
+
+def _rescue(client: ServerClient, run: WfRun) -> dict[str, Any]:
+    """Returns why the failed step of a run cannot be tried again, if so, and whether it can be skipped."""
+    plan, thread = rescue_plan(client.call, run.id), outcome_of(run).failed_thread
+    skip = RescueThreadRunRequest(wf_run_id=run.id, thread_run_number=thread, skip_current_node=True)
+    return {"refusal": plan.refusal, "canSkip": not refusal_of_request(plan, skip)}
 
 
 def _fetch(client: ServerClient, query: Query) -> tuple[RunData, int]:

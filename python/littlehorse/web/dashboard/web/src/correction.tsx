@@ -144,12 +144,12 @@ function RunState({ run, thread, position }: Place) {
 }
 
 /** Starts a new run with the results of all earlier steps, and with other values if the user enters some. */
-export function Rerun(place: Place) {
+export function Rerun({ isMain, ...place }: Place & { isMain: boolean }) {
   const { run, thread, position } = place;
   const declared = declaredIn(run, [0, thread]);
   const draft = useDraft(`rerun ${run.id} ${thread} ${position}`, maskedNames(declared));
   const [isOpen, open] = useState(Object.keys(draft.texts).length > 0);
-  if (!isOpen) return <p><button type="button" onClick={() => open(true)}>Run again from here</button></p>;
+  if (!isOpen) return <p><button type="button" class={isMain ? "main" : undefined} onClick={() => open(true)}>Run again from here</button></p>;
   const close = () => {
     draft.discard();
     open(false);

@@ -94,7 +94,7 @@ export interface TaskProgress { thread: number; position: number; task: string; 
 
 export interface Run {
   id: string; parent: string | null; workflow: Workflow; status: string; started: number; ended: number | null;
-  result: Value | null; about: Named[]; stands: WaitReason[]; handlers: WaitReason[]; others: number; threads: Thread[];
+  result: Value | null; about: Named[]; stands: WaitReason[]; handlers: WaitReason[]; rescue: { refusal: string; canSkip: boolean } | null; others: number; threads: Thread[];
   events: { name: string; guid: string; came: number; content: Value }[];
   children: { id: string; workflow: string; status: string }[];
   origin: { run: string; step: string } | null; reruns: string[];

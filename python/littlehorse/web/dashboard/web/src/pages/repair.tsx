@@ -146,10 +146,10 @@ function All() {
 
 /** Previews a repair and the runs that it would change. */
 function Plan({ filter }: { filter: Record<string, string> }) {
-  const { data, error } = useView<{ count: number; isMore: boolean; rows: Row[] }>("repair-plan", filter, 10);
+  const { data, error } = useView<{ count: number; isMore: boolean; rows: Row[]; refusal: string }>("repair-plan", filter, 10);
   const choices = CHOICES[filter.status ?? ""] ?? CHOICES.ERROR!;
   const [chosen, choose] = useState("");
-  const choice = choices.includes(chosen) ? chosen : choices[0]!;
+  const choice = choices.includes(chosen) ? chosen : data?.refusal && !data.rows[0]?.id.includes("_") ? "rerun" : choices[0]!;
   if (!data) return <Blank error={error} />;
   const does = choice === "skip" ? "rescue" : choice;
   const { act } = wordsOf(does);
@@ -170,6 +170,7 @@ function Plan({ filter }: { filter: Record<string, string> }) {
       )}
       {data.count > 0 ? (
         <section class="repair" aria-label={act}>
+          {data.refusal && <p>The newest run cannot be rescued. <bdi>{data.refusal}</bdi></p>}
           {data.count > 1 && <p>The server begins with one run. The others follow only after you have seen the result.</p>}
           <div class="actions">
             {choices.length > 1 && (

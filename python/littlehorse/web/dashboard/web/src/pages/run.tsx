@@ -47,6 +47,7 @@ export function RunPage({ fields }: { fields: URLSearchParams }) {
       {data.status === "COMPLETED" && data.result && data.result.type !== "null" && <Values of={[{ name: "Result", value: data.result }]} />}
       <OtherReasons run={data} />
       <Reruns run={data} />
+      {data.rescue?.refusal && <p><bdi>{data.rescue.refusal}</bdi></p>}
       <Actions run={data} />
       <p class="soft">
         Started <Moment at={data.started} />{data.ended === null ? <>, <Ago at={data.started} /></> : `, took ${duration(data.ended - data.started)}`}
@@ -125,12 +126,14 @@ function Actions({ run }: { run: Run }) {
   const awaited = run.stands.filter(({ kind }) => kind === "event");
   const rescue = (skipCurrentNode: boolean) => () =>
     write("RescueThreadRun", { wfRunId, threadRunNumber: failed!.number, skipCurrentNode });
+  const refusal = run.rescue?.refusal, rerun = run.stands[0]?.rerun;
   const abandoned = run.stands.find(({ kind }) => kind === "no worker");
   return (
     <div class="actions">
+      {rerun && <a class="button" href={to("run", { id: rerun })}>Open the rerun</a>}
       {run.stands[0]?.child && <a class="button" href={to("run", { id: run.stands[0].child })}>Open the failed run</a>}
-      {failed && <Action isMain act={rescue(false)} done={() => change({ step: undefined })}>Try the step again</Action>}
-      {failed && <Action act={rescue(true)} ask={`Continue ${run.id} without ${run.stands[0]?.subject ?? "this step"}?`}>Skip the step</Action>}
+      {failed && !refusal && <Action isMain act={rescue(false)} done={() => change({ step: undefined })}>Try the step again</Action>}
+      {failed && run.rescue?.canSkip && <Action act={rescue(true)} ask={`Continue ${run.id} without ${run.stands[0]?.subject ?? "this step"}?`}>Skip the step</Action>}
       {awaited.slice(0, 1).map((stands) => <SendEvent key={stands.subject} run={run} stands={stands} isAwaited />)}
       {run.handlers.map((stands) => <SendEvent key={`on ${stands.subject}`} run={run} stands={stands} />)}
       {abandoned && <a class="button" href={to("tasks", { name: abandoned.queue })}>Open the queue</a>}
@@ -214,7 +217,7 @@ function History({ run, thread, position, view, fields }: { run: Run; thread: Th
       {view !== "text" && <div class="panel" aria-live="off">
         {panel.position >= 0 ? <StepPanel {...panel} /> : <p class="soft">Choose a step to see its input and output.</p>}
         {panel.position > 0 && panel.run === run.id && <AsItWas run={run} thread={panel.thread} position={panel.position} />}
-        {panel.position > 0 && panel.run === run.id && !run.parent && <Rerun key={`${run.id} ${panel.thread} ${panel.position}`} run={run} thread={panel.thread} position={panel.position} />}
+        {panel.position > 0 && panel.run === run.id && !run.parent && <Rerun key={`${run.id} ${panel.thread} ${panel.position}`} run={run} thread={panel.thread} position={panel.position} isMain={Boolean(run.rescue?.refusal) && !run.stands[0]?.rerun} />}
       </div>}
     </section>
   );
