@@ -76,6 +76,12 @@ AWAITED = "@awaited"
 GUARDED = "@guarded"
 """The mark of an awaited node whose failure or cancellation executes code of the workflow."""
 
+EXCEPTION, CANCELLING, TIMEOUT = "_@exception", "_@cancelling", "_@timeout"
+"""The variables by which shortcuts catch and raise, clean up after a cancellation, and limit a wait (03/E-1190)."""
+
+ACTION_VARIABLE, OPERAND_VARIABLE, ERROR_VARIABLE = "_@action", "_@operand", "_@error-"
+"""Prefixes of the variables with what a handler has interrupted, its exception or result, and the name after `as`."""
+
 REPEATED = "@repeated"
 """The mark of an awaited node that its thread enters again after each outcome."""
 
@@ -135,6 +141,22 @@ def is_resumable(spec: WfSpec | PutWfSpecRequest) -> bool:
     """Returns whether activations decide what the runs of a WfSpec do."""
     threads, entrypoint = spec.thread_specs, spec.entrypoint_thread_name
     return PYTHON_RULES in threads and entrypoint in threads and ACTIVATION_NODE in threads[entrypoint].nodes
+
+
+def needs_worker(spec: WfSpec) -> bool:
+    """Returns whether the runs of a WfSpec need a Python worker for their own code, even with ordinary values."""
+    if is_resumable(spec):
+        return all(it.var_def.name != EXCEPTION for it in spec.thread_specs[spec.entrypoint_thread_name].variable_defs)
+    for thread in spec.thread_specs.values():
+        reached = [name for name, node in thread.nodes.items() if node.HasField("entrypoint")]
+        for node in (thread.nodes[name] for name in reached):
+            if node.task.task_def_id.name.endswith(COMPUTING_TASK):
+                return True
+            for edge in node.outgoing_edges:
+                reached += [edge.sink_node_name] * (edge.sink_node_name not in reached)
+                if edge.condition.format_string.format.literal_value.bytes == b"ok":  # the next is for unusual values
+                    break
+    return False
 
 
 def activation_header(spec: WfSpec | PutWfSpecRequest) -> str:

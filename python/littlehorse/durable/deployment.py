@@ -12,13 +12,14 @@ from google.protobuf.message import Message
 
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
-from littlehorse.definitions.spec_extensions import PYTHON_RULES, is_resumable
+from littlehorse.definitions.spec_extensions import PYTHON_RULES, is_resumable, needs_worker
 from littlehorse.definitions.workflow_release import set_release
 from littlehorse.durable.activation.masks import shown_values
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.compat import BUILT_IN_STEPS, BUILT_IN_TASK, task_of_workflow
 from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.compiler.refusal import CompileError, Location
+from littlehorse.durable.compiler.source_map import shown_path
 from littlehorse.durable.definitions import TaskDefinition, TaskMethod, WorkflowDefinition
 from littlehorse.durable.limit import Limit
 from littlehorse.durable.stored_code import put_with_code, waiting_runs
@@ -86,6 +87,11 @@ class _Registration(Workflow):
             function = inspect.unwrap(self.definition.function).__code__
             reason = f"workers of later versions could not continue the runs of this workflow. {error}"
             raise CompileError(reason, Location(function.co_filename, function.co_firstlineno)) from error
+        if (place := self.compiled.worker_location) and (stored := self._stored(config)) and not needs_worker(stored):
+            self.warn(
+                f"Workflow {self.name} now needs a Python worker, because the server cannot execute "
+                f"{shown_path(place.file)}:{place.line} by itself. Its new runs wait until `lh work` serves it"
+            )
         for text in waiting_runs(self.name, code.bundle, config, _CALL_SECONDS):
             self.warn(f"Workflow {self.name}: {text}")
 
@@ -113,9 +119,12 @@ class _Registration(Workflow):
             if not self._keeps_earlier_release(config, advice):
                 raise DeploymentError(f"Workflow {self.name} cannot run yet, because {advice}") from error
 
+    def _stored(self, config: LHConfig) -> Any:
+        return _find(config.stub().GetLatestWfSpec, GetLatestWfSpecRequest(name=self.name))
+
     def _keeps_earlier_release(self, config: LHConfig, reason: str) -> bool:
         """Returns whether a version of an earlier release is in force, and warns if so."""
-        stored = _find(config.stub().GetLatestWfSpec, GetLatestWfSpecRequest(name=self.name))
+        stored = self._stored(config)
         if stored is None or is_resumable(stored):
             return False
         number = f"{stored.id.major_version}.{stored.id.revision}"

@@ -35,6 +35,16 @@ pub const END_NODE: &str = "@end";
 /// Key among the fields of a failure: the file, the line and the function of each frame in the workflow (03/E-1141).
 pub const WORKFLOW_FRAMES: &str = "_@workflow-frames";
 
+/// Variable in which shortcuts get the failure of their node, and leave the one that they raise. A resumable WfSpec that
+/// has it is *standalone* (03/E-1190).
+pub const EXCEPTION: &str = "_@exception";
+
+/// Variable that is 0 if shortcuts must cancel the next await, and greater inside later handlers (03/E-1192).
+pub const CANCELLING: &str = "_@cancelling";
+
+/// Variable with the timeout of the node that a shortcut has entered, in milliseconds (03/E-1193).
+pub const TIMEOUT: &str = "_@timeout";
+
 /// Marks a node at which no other thread takes a step (03/E-1009).
 pub const EXCLUSIVE: &str = "@exclusive";
 

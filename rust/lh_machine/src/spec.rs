@@ -48,6 +48,8 @@ pub struct CompiledWfSpec {
     pub has_python_rules: bool,
     /// Whether activations decide what its runs do (03/E-1101).
     pub is_resumable: bool,
+    /// Whether its shortcuts also handle exceptions, cancellations and timeouts (03/E-1190).
+    pub is_standalone: bool,
     /// Whether the exceptions behind its failures may be read.
     pub reads_failures: bool,
     /// Description of a feature that the WfSpec uses and this server does not support;
@@ -120,6 +122,7 @@ impl CompiledWfSpec {
             access_levels.values().any(|level| *level == pb::WfRunVariableAccessLevel::InheritedVar);
         let has_python_rules = wf_spec.thread_specs.contains_key(extensions::PYTHON_RULES);
         let is_resumable = extensions::is_resumable(&wf_spec);
+        let is_standalone = is_resumable && variable_types.contains_key(extensions::EXCEPTION);
         let reads_failures =
             has_python_rules || variable_types.keys().any(|name| name.starts_with(extensions::FAILURE_VARIABLE));
         Self {
@@ -138,6 +141,7 @@ impl CompiledWfSpec {
             uses_user_tasks,
             has_python_rules,
             is_resumable,
+            is_standalone,
             reads_failures,
             unsupported_feature,
             schemas: OnceLock::new(),

@@ -7,6 +7,7 @@ import contextlib
 import functools
 import gc
 import hashlib
+import json
 from collections.abc import Callable
 from types import NoneType
 from typing import Any, cast
@@ -17,6 +18,8 @@ from littlehorse.connection.admin.workflow_activation_pb2 import (
     ActivationVariable,
     OperationOutcome,
 )
+from littlehorse.definitions.spec_extensions import ACTION_VARIABLE, CANCELLING, ERROR_VARIABLE, OPERAND_VARIABLE
+from littlehorse.durable.activation import failures
 from littlehorse.durable.activation.borders import json_value, read_value
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.run_state import RunState
@@ -51,6 +54,9 @@ _BYTES_MAX = 1 << 20
 _BYTES_PER_ACTIVATION = 8 << 10
 """Size of the variables whose check each activation pays for. Larger ones are checked less often."""
 
+_EARLIER_OPERATION = 2**64 - 1
+"""Stands for an operation whose failure shortcuts have caught, so that no rescue can retry it."""
+
 _SCALARS = (NoneType, bool, int, float, str)
 
 
@@ -69,6 +75,7 @@ class Shortcuts:
         self._state, self._request, self._variables, self._masks = state, request, variables, masks
         self._loop, self._program, self._notes = state.loop, state.program, state.notes
         self._facts = state.program.facts["shortcuts"]
+        self._exceptions: dict[str, BaseException] = {}
 
     def outcomes(self, start: Callable[[], None]) -> list[OperationOutcome]:
         """Returns the outcomes to deliver, after moving the function. Named variables must have been bound.
@@ -79,7 +86,8 @@ class Shortcuts:
         hidden = [each for each in request.variables if each.name.startswith(HIDDEN)]
         hidden += [ActivationVariable.FromString(base64.b64decode(each)) for each in notes.pop("hidden", ())]
         cancellation = OperationOutcome(kind=OperationOutcome.RUN_CANCELLED, branch=MAIN_BRANCH)
-        outcomes = [cancellation] * notes.pop("is_cancelled", False) + list(request.outcomes)
+        is_due = any(it.name == CANCELLING and it.value == VariableValue(int=0) for it in request.variables)
+        outcomes = [cancellation] * (notes.pop("is_cancelled", False) or is_due) + list(request.outcomes)
         own = next((it for it in outcomes if it.branch == MAIN_BRANCH and it.kind != it.RUN_CANCELLED), None)
         if own is None and request.branch == MAIN_BRANCH and (notes.get("is_behind") or self._loop.main is None):
             notes |= {"hidden": [base64.b64encode(it.SerializeToString()).decode() for it in hidden]} if hidden else {}
@@ -101,7 +109,9 @@ class Shortcuts:
         request, shortcut = self._request, self._request.migration.shortcut
         has_hidden = any(it.name.startswith(HIDDEN) and not it.is_corrected for it in request.variables)
         has_moved = request.migration.HasField("shortcut") or has_hidden or "hidden" in self._notes
-        if shortcut.follows_shortcuts and shortcut.node_name in self._facts.get("points", ()):
+        if shortcut.follows_shortcuts and (point := self._facts.get("points", {}).get(shortcut.node_name)):
+            if point.get("is_timed"):
+                raise Fault("The server keeps the timeout of its step: migrate it again at a later step")
             request.outcomes.append(shortcut)
             self.outcomes(start)
         elif has_moved and (self._loop.main is None or self._notes.get("is_behind")):
@@ -125,10 +135,14 @@ class Shortcuts:
         loop.operations[outcome.operation] = loop.operations.pop(operation.number)
         operation.number, main.node = outcome.operation, outcome.node_name
         operation.add_done_callback(main)
-        # No shortcut enters a handler, so the frame already has what such a one has interrupted.
+        handlers = enumerate(point["handlers"])
         frame.blocks = tuple(
-            frame.blocks[at] if it[1] is None else tuple(it) for at, it in enumerate(point["handlers"])
+            self._interrupted(frame, at, hidden) if it[1] is None else tuple(it) for at, it in handlers
         )
+        if CANCELLING in hidden and (count := hidden[CANCELLING].value.int):
+            main.cancels, main.deferral = 1, count
+        for each in (it for name, it in hidden.items() if name.startswith(ERROR_VARIABLE) and it.value.json_obj):
+            self._bind(each.name.removeprefix(ERROR_VARIABLE), self._exception(each))
         frame.pc, frame.is_awaiting = point["pc"], True
         for name, source in point["kept"].items():
             if source in hidden:
@@ -137,6 +151,25 @@ class Shortcuts:
             self._advance(name, hidden, *point["loops"][name])
         for name, source in point["copies"].items():
             self._bind(name, self._value(source))
+
+    def _interrupted(self, frame: Frame, at: int, hidden: dict[str, ActivationVariable]) -> tuple[str, Any]:
+        """Returns the entry of `Frame.blocks` for a running handler. The frame has one that a worker has entered."""
+        if (shape := hidden.get(f"{ACTION_VARIABLE}{at}")) is None:
+            return frame.blocks[at]
+        action = json.loads(shape.value.str)
+        if action[0] == "raise":
+            action.append(self._exception(hidden[f"{OPERAND_VARIABLE}{at}"]))
+        elif action[0] == "return":
+            action.append(self._read(hidden[f"{OPERAND_VARIABLE}{at}"], self._program.signature.result))
+        return "interrupted", tuple(action)
+
+    def _exception(self, variable: ActivationVariable) -> BaseException:
+        if (text := variable.value.json_obj) not in self._exceptions:
+            outcome = OperationOutcome(operation=_EARLIER_OPERATION, value=variable.value, is_masked=variable.is_masked)
+            self._exceptions[text] = failures.exception_of(outcome, None, self._program)
+            if variable.is_masked:
+                self._masks.on_variable(variable.name, variable.value)
+        return self._exceptions[text]
 
     def _call(self, outcome: OperationOutcome, point: dict[str, Any]) -> tuple[Call, Any]:
         """Returns the call that a node has executed, and what the frame waits for."""
@@ -156,8 +189,8 @@ class Shortcuts:
             return call, Converted(call, annotation)
         return (call := Call(SLEEP, None, (0,))), call
 
-    def _read(self, variable: ActivationVariable) -> Any:
-        annotation = self._program.types.get(variable.name, Any)
+    def _read(self, variable: ActivationVariable, default: Any = Any) -> Any:
+        annotation = self._program.types.get(variable.name, default)
         value = read_value(variable.value, annotation, "a value in the workflow", variable.is_masked)
         if variable.is_masked:
             self._masks.on_variable(variable.name, value)

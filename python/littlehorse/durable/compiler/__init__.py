@@ -20,7 +20,7 @@ from __future__ import annotations
 import ast
 import inspect
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
@@ -48,7 +48,8 @@ from littlehorse.durable.compiler.masked_sources import MaskedSources
 from littlehorse.durable.compiler.names import UNKNOWN, local_names, own_nodes
 from littlehorse.durable.compiler.places import Place, Places
 from littlehorse.durable.compiler.refusal import CompileError, Location
-from littlehorse.durable.compiler.shortcuts import Shortcuts
+from littlehorse.durable.compiler.shortcuts import NeedsWorker, Shortcuts, may_stand_alone
+from littlehorse.durable.compiler.shortcuts.expansion import Expansion
 from littlehorse.durable.compiler.source_map import source_map
 from littlehorse.durable.compiler.sources import Project
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
@@ -74,19 +75,36 @@ class CompiledWorkflow:
     """Requests that register its events and forms."""
     code: OwnCode | None = None
     """Its frozen code."""
+    worker_location: Location | None = None
+    """If all its tasks are external: the first line for which it needs a Python worker nevertheless."""
 
 
 def compile_workflow(definition: WorkflowDefinition[..., Any]) -> CompiledWorkflow:
     """Compiles a workflow. Raises CompileError with all places that a run could not execute as Python does."""
     code = inspect.unwrap(definition.function).__code__
     location = Location(code.co_filename, code.co_firstlineno)
+    try:
+        return _compile(definition, location, may_expand=True)
+    except NeedsWorker as need:
+        compiled = _compile(definition, location, may_expand=False)
+        return replace(compiled, worker_location=Location(location.file, need.args[0]))
+
+
+def _compile(definition: WorkflowDefinition[..., Any], location: Location, may_expand: bool) -> CompiledWorkflow:
     freezer, annotations, facts = _freeze(definition, location)
     main, interfaces, is_wrapped = freezer.main, Interfaces(freezer), freezer.main.value is not definition.function
+    named, declared, expansion = dict(facts["variables"]), dict(annotations), None
+    if may_expand and may_stand_alone(freezer):
+        if is_wrapped:
+            raise NeedsWorker(location.line)
+        expansion = Expansion(freezer)
+        facts["variables"] |= {name: name for name in expansion.variables}
+        annotations |= {name: it for name, it in local_annotations(main).items() if name not in named.values()}
     places, shared = Places(freezer), shared_classes(freezer)
     for place in places.all:
         for target in (it for it in place.targets if isinstance(it, (TaskDefinition, WorkflowDefinition))):
             interfaces.require_signature(target, Location(place.unit.file, place.line) if place.unit else location)
-    flow, shortcuts = Flow(places, main.tree), Shortcuts(definition, freezer)
+    flow, shortcuts = Flow(places, main.tree), Shortcuts(definition, freezer, places, expansion)
     _require_no_unset_fields(definition, freezer, location)
     given = {name: each.annotation for name, each in definition.signature.parameters.items()}
     guessed = {} if is_wrapped else guessed_types(main.tree, annotations | given)
@@ -95,19 +113,20 @@ def compile_workflow(definition: WorkflowDefinition[..., Any]) -> CompiledWorkfl
     sites = _lower(freezer, places, None if is_wrapped else main)
     graph = Graph(definition, places.all, interfaces)
     freezer.refusals.check()
-    declared = dict(annotations)
     flows = derivation.data()
     masked_sources = MaskedSources(graph, definition, flows, derivation.returned_sources())
     has_no_shortcuts = is_wrapped or masked_sources.spares_result
+    if expansion and has_no_shortcuts:
+        raise NeedsWorker(location.line)
     facts["shortcuts"] = {} if has_no_shortcuts else shortcuts.add_to(graph, facts["variables"], annotations)
     facts["types"] |= _types(freezer, {name: it for name, it in annotations.items() if declared.get(name) is not it})
     _declare_variables(definition, graph, interfaces, facts["variables"], annotations | guessed, location)
     freezer.refusals.check()
     masked_sources.mark_nodes()
     graph.draw(flow)
-    typed = {name: stated[name] for name in facts["variables"] if name in stated and name not in given}
+    typed = {name: stated[name] for name in named if name in stated and name not in given}
     set_schemas(graph.request, interfaces.schemas(definition, typed))
-    source = source_map(main, graph, places.all, facts["variables"])
+    source = source_map(main, graph, places.all, named)
     inputs = {input_name(each): each.annotation for each in definition.signature.parameters.values()}
     source.signature = signature_text(inputs, definition.signature.return_annotation)
     mark_returns(main.tree)

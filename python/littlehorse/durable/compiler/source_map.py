@@ -33,12 +33,9 @@ def source_map(main: Unit, graph: Graph, places: list[Place], variables: dict[st
     def number_of(unit: Unit, line: int) -> int:
         assert unit.source is not None
         trees = [it for same in unit.source.functions.values() for it in same if not isinstance(it, ast.Lambda)]
-        around = [
-            it
-            for it in trees
-            if first_line(it) <= line <= (it.end_lineno or 0) and it.lineno >= getattr(unit.tree, "lineno", 0)
-        ]
-        tree: Any = min(around, key=first_line, default=unit.tree)
+        around = [it for it in trees if first_line(it) <= line <= (it.end_lineno or 0)]
+        inside = [it for it in around if it.lineno >= getattr(unit.tree, "lineno", 0)]
+        tree: Any = min(inside or around, key=first_line, default=unit.tree)  # a standalone function contains helpers
         first = first_line(tree) if hasattr(tree, "lineno") else line
         if (unit, first) not in numbers:
             numbers[unit, first] = len(numbers)
@@ -66,6 +63,8 @@ def source_map(main: Unit, graph: Graph, places: list[Place], variables: dict[st
             entry.role = SourceNode.UNKNOWN if entry.is_hidden else role or _ROLES.get(step.place.kind, entry.OPERATION)
             if (call := step.place.call) is not None and name == step.name:
                 entry.call_end_line, entry.call_end_column = call.end_lineno or 0, call.end_col_offset or 0
+            for line in getattr(call, "callers_", ()):
+                entry.frames.add(function=number_of(main, line), line=line, end_line=line)
             entry.frames.extend([message.places[step.place.number]] if step.place.unit else [])
     for name in graph.request.thread_specs.keys() - {ENTRYPOINT, PYTHON_RULES}:  # a `gather` that needs no worker
         message.threads[name].label = "gather"

@@ -7,6 +7,7 @@ use serde_json::{Map, Value as Json, json};
 
 use super::{
     NodeRunRef, Run,
+    activation::shortcuts::TIMED_OUT,
     control::cancellation::CANCELLED,
     failure, history,
     scope::{ComputedValue, RunScope},
@@ -18,6 +19,8 @@ use crate::{
     pb::{self, LhStatus, TaskStatus, node_run::NodeType},
     value::{self, VarSubError, mask},
 };
+
+const TIMEOUT_CLASSES: &[&str] = &["TimeoutError", "OSError", "Exception", "BaseException"];
 
 /// Returns whether a handler of the run or of one above it may read causes. Other runs store none.
 pub fn is_kept(run: &Run, version: MachineVersion) -> bool {
@@ -59,6 +62,9 @@ pub(super) fn of_node(run: &Run, node_ref: NodeRunRef, failure: &pb::Failure) ->
         let node_run = record.node_run.as_ref().filter(|node_run| node_run.failures.len() == 1)?;
         if record.is_abandoned && failure.failure_name == CANCELLED {
             return Some(new_cause(&["asyncio.exceptions.CancelledError", "BaseException"], ""));
+        }
+        if record.is_abandoned && run.spec.is_standalone && failure.message == TIMED_OUT {
+            return Some(new_cause(TIMEOUT_CLASSES, ""));
         }
         if let Some(delivery) = record.delivery.as_ref().filter(|delivery| delivery.refusal.is_some()) {
             let class = if delivery.is_missing { "LookupError" } else { "ValueError" };
@@ -119,7 +125,7 @@ pub(super) fn failed_child(run: &Run, node_ref: NodeRunRef, failure: &pb::Failur
 /// Returns the cause of a failure that no Python exception describes. Errors of the server have no class.
 pub(super) fn by_name(failure: &pb::Failure) -> FailureCause {
     let classes: &[&str] = match failure.failure_name.as_str() {
-        "TIMEOUT" => &["TimeoutError", "OSError", "Exception", "BaseException"],
+        "TIMEOUT" => TIMEOUT_CLASSES,
         "TASK_FAILURE" | "CHILD_FAILURE" => &["Exception", "BaseException"],
         name if name == "USER_TASK_CANCELLED" || failure::status_of(name) == LhStatus::Exception => {
             &["littlehorse.exceptions.LHTaskException", "Exception", "BaseException"]

@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 
 use super::{
-    NodeRunRef, Run, VariableRef, activation, advance,
+    NodeRunRef, Run, VariableRef,
+    activation::shortcuts,
+    advance,
     encoding::archived_parts,
     failure,
     history::{self, VariableWriter},
@@ -32,21 +34,26 @@ pub fn take_edge(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>)
     }
 }
 
-/// Takes the first edge of an awaited node whose condition holds (03/E-1105). Returns false, and changes nothing, if
-/// there is none or something cannot be evaluated.
+/// Takes a shortcut after an awaited node that has not failed (03/E-1105). Returns whether the thread has moved.
 pub(super) fn take_shortcut(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) -> bool {
-    let spec = run.spec_of(node_ref.thread).clone();
-    let Some(node_run) = run.node_run(node_ref) else { return false };
-    let Some(node) = spec.node(&node_run.thread_spec_name, &node_run.node_name) else { return false };
-    let source = EdgeSource { thread: node_ref.thread, name: &node_run.node_name, node, node_ref: None, mutates: true };
-    let Ok((sink, written)) = choose_from(run, &source, context) else { return false };
-    activation::outcomes::on_shortcut(run, written.keys().map(|(_, _, name)| name));
-    write_all(run, node_ref, written, context);
-    advance::activate(run, node_ref.thread, &sink, context);
-    true
+    shortcuts::take(run, node_ref, None, context) == shortcuts::Shortcut::Taken
 }
 
-fn write_all(run: &mut Run, left: NodeRunRef, written: VariableWrites, context: &mut Context<'_>) {
+/// Returns the sink and the writes of the first edge of a node of thread 0 whose condition holds, if the variables had
+/// the `given` values. Returns `None` if there is none, or something cannot be evaluated.
+pub(super) fn choose_shortcut(
+    run: &Run,
+    name: &str,
+    given: VariableWrites,
+    context: &Context<'_>,
+) -> Option<(String, VariableWrites)> {
+    let node = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, name)?;
+    let source = EdgeSource { thread: 0, name, node, node_ref: None, mutates: true, given };
+    choose_from(run, &source, context).ok()
+}
+
+/// Applies the mutations of an edge that leaves a NodeRun.
+pub(super) fn write_all(run: &mut Run, left: NodeRunRef, written: VariableWrites, context: &mut Context<'_>) {
     for (variable, value) in written {
         write(run, VariableWriter::Edge(left), variable, value, context);
     }
@@ -68,7 +75,8 @@ fn pass_nop_nodes(run: &mut Run, left: NodeRunRef, mut name: String, context: &m
         if migration::is_planned_at(run, left.thread, &name) || !context.work.record_node(limit) {
             break;
         }
-        let source = EdgeSource { thread: left.thread, name: &name, node, node_ref: None, mutates: true };
+        let given = VariableWrites::new();
+        let source = EdgeSource { thread: left.thread, name: &name, node, node_ref: None, mutates: true, given };
         let Ok((sink, written)) = choose_from(run, &source, context) else { break };
         write_all(run, left, written, context);
         name = sink;
@@ -83,7 +91,8 @@ fn pass_nop_nodes(run: &mut Run, left: NodeRunRef, mut name: String, context: &m
 pub fn sink_of_node(run: &Run, thread: i32, name: &str, context: &Context<'_>) -> Result<String, VarSubError> {
     let node = run.thread(thread).and_then(|it| run.spec_of(thread).node(&it.thread_spec_name, name));
     let node = node.ok_or_else(|| VarSubError::new(format!("Node {name} is gone from the WfSpec.")))?;
-    choose_from(run, &EdgeSource { thread, name, node, node_ref: None, mutates: false }, context).map(|(sink, _)| sink)
+    let source = EdgeSource { thread, name, node, node_ref: None, mutates: false, given: VariableWrites::new() };
+    choose_from(run, &source, context).map(|(sink, _)| sink)
 }
 
 /// Returns the sink of the first edge whose condition holds (03/E-732). The mutations of a
@@ -95,7 +104,7 @@ pub fn sink(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -> Result<St
     choose(run, node_ref, context).map(|(sink, _)| sink)
 }
 
-type VariableWrites = BTreeMap<VariableLocation, ComputedValue>;
+pub(super) type VariableWrites = BTreeMap<VariableLocation, ComputedValue>;
 
 /// A node that a thread leaves.
 struct EdgeSource<'a> {
@@ -106,6 +115,8 @@ struct EdgeSource<'a> {
     node_ref: Option<NodeRunRef>,
     /// Whether the mutations of the edge are evaluated.
     mutates: bool,
+    /// Writes that precede its conditions.
+    given: VariableWrites,
 }
 
 /// Sets a variable of this run or, if it is inherited, of an ancestor, which is then advanced (03/E-805).
@@ -158,8 +169,8 @@ fn choose(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -> Result<(Str
         .ok_or_else(|| VarSubError::new(format!("Node {} is gone from the WfSpec.", node_run.node_name)))?;
     // Mutations are skipped if the NodeRun had any failure, even a handled one (03/E-321).
     let mutates = node_run.failures.is_empty();
-    let source =
-        EdgeSource { thread: node_ref.thread, name: &node_run.node_name, node, node_ref: Some(node_ref), mutates };
+    let (name, given) = (&node_run.node_name, VariableWrites::new());
+    let source = EdgeSource { thread: node_ref.thread, name, node, node_ref: Some(node_ref), mutates, given };
     choose_from(run, &source, context)
 }
 
@@ -168,7 +179,7 @@ fn choose_from(
     source: &EdgeSource<'_>,
     context: &Context<'_>,
 ) -> Result<(String, VariableWrites), VarSubError> {
-    let scope = RunScope::of(run, source.thread, context);
+    let scope = RunScope::of(run, source.thread, context).with_written(&source.given);
     for edge in &source.node.outgoing_edges {
         let named = |error: VarSubError| {
             VarSubError::new(format!(
@@ -192,7 +203,7 @@ fn mutate(
     edge: &pb::Edge,
     context: &Context<'_>,
 ) -> Result<VariableWrites, VarSubError> {
-    let mut written = VariableWrites::new();
+    let mut written = source.given.clone();
     let source_output = source.node_ref.and_then(|node_ref| output_of(run, node_ref));
     for mutation in &edge.variable_mutations {
         let scope = RunScope::of(run, source.thread, context).with_written(&written);

@@ -28,7 +28,7 @@ pub fn status_of(failure_name: &str) -> pb::LhStatus {
 pub fn fail_node(run: &mut Run, node_ref: NodeRunRef, failure: pb::Failure, context: &mut Context<'_>) {
     let is_first = run.node_run(node_ref).is_some_and(|node_run| node_run.failures.is_empty());
     record(run, node_ref, failure.clone(), context);
-    if activation::outcomes::on_failed(run, node_ref, &failure) {
+    if activation::outcomes::on_failed(run, node_ref, &failure, context) {
         return;
     }
     match is_first.then(|| handler::of_node(run, node_ref, &failure)).flatten() {

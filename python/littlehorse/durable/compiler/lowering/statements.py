@@ -13,6 +13,8 @@ from littlehorse.durable.compiler.names import SCOPES, bound_names, own_nodes, s
 from littlehorse.durable.library.substitutes import substitute
 
 _AWAIT_FIRST = "assign the result of this `await` to a variable first"
+_BRANCHING = (ast.If, ast.For, ast.While, ast.Try)
+"""The statements that become blocks in any case if shortcuts are to execute the whole function."""
 _WITH = """\
 MANAGER = E
 EXIT = _rt_.exit_method(MANAGER, {a!r})
@@ -59,7 +61,7 @@ class _Jumps(ast.NodeTransformer):
         if isinstance(node, ast.Return):
             return statements("return 'return', V", node, V=node.value or expression("None", node))[0]
         if isinstance(node, (ast.Break, ast.Continue)) and not self._depth:
-            again, end, depth = self._function.loops[-1]
+            again, end, depth = self._function.loops[-1 - getattr(node, "inner_loops_", 0)]
             return statements(self._function.goto(end if isinstance(node, ast.Break) else again, depth), node)[0]
         if isinstance(node, ast.Nonlocal) or (isinstance(node, ast.AnnAssign) and not node.value):
             return statements("pass", node)[0]
@@ -80,7 +82,7 @@ class Statements(Expressions):
         outer = self.at
         for node in body:
             self.at, before = at if at is not None and node.lineno == at.lineno else node, len(self.in_use)
-            if suspends(node):
+            if suspends(node) or (isinstance(node, _BRANCHING) and hasattr(self.node, "lowers_all_")):
                 getattr(self, "_" + type(node).__name__.removeprefix("Async").lower(), self._simple)(node)
             else:
                 self.emit("S", S=[_Jumps(self).visit(node)])

@@ -5,16 +5,21 @@ which its mutations give Python's result. If no edge applies, a worker executes 
 
 | File | Job |
 |---|---|
-| `terms.py` | the server's expressions, and the annotations that they can handle |
+| `terms.py`, `annotations.py`, `conversions.py` | the server's expressions, and the values that they can hold |
 | `expressions.py`, `paths.py` | execute expressions and statements symbolically |
+| `exceptions.py`, `handlers.py` | do that for exceptions and `try` statements |
 | `calls.py`, `fan_outs.py` | give nodes their arguments, and turn a plain `gather` into threads |
-| `edges.py` | follows the paths, and builds their edges |
+| `plan.py`, `edges.py` | follow the paths, and build their edges |
+| `expansion.py` | rewrites a standalone function with fewer kinds of statements |
 | `activation/shortcuts.py` | allows shortcuts after an activation, and catches up with them |
+
+A workflow is *standalone* if it has no task of its own program, and shortcuts can execute all of it (03/E-1190).
 """
 
 from __future__ import annotations
 
 import ast
+import asyncio
 import contextlib
 import heapq
 from collections import Counter
@@ -23,35 +28,54 @@ from functools import partial
 from types import GenericAlias, NoneType
 from typing import Any
 
-from littlehorse.definitions.spec_extensions import GUARDED
+from littlehorse.definitions.spec_extensions import CANCELLING, EXCEPTION, GUARDED
 from littlehorse.durable.compiler.freezing import Freezer
 from littlehorse.durable.compiler.graph import START, Graph, Step
 from littlehorse.durable.compiler.interfaces import local_of
 from littlehorse.durable.compiler.lowering.blocks import Blocks
 from littlehorse.durable.compiler.lowering.liveness import successors
 from littlehorse.durable.compiler.lowering.templates import statements
-from littlehorse.durable.compiler.names import SCOPES, bound_names, own_nodes
+from littlehorse.durable.compiler.names import SCOPES, bound_names, own_nodes, static_value
+from littlehorse.durable.compiler.places import Places
 from littlehorse.durable.compiler.shortcuts import calls
-from littlehorse.durable.compiler.shortcuts.edges import Plan
-from littlehorse.durable.compiler.shortcuts.expressions import Value
+from littlehorse.durable.compiler.shortcuts.annotations import Opaque
+from littlehorse.durable.compiler.shortcuts.conversions import Value
+from littlehorse.durable.compiler.shortcuts.expansion import Expansion
 from littlehorse.durable.compiler.shortcuts.fan_outs import FanOut, position_of
 from littlehorse.durable.compiler.shortcuts.paths import Cursor, Kept, Locals, Loop, Path, Point
+from littlehorse.durable.compiler.shortcuts.plan import Plan
 from littlehorse.durable.compiler.shortcuts.terms import Unsupported
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
-from littlehorse.durable.machine.operations import ASK, RECEIVE, TASK
+from littlehorse.durable.machine.operations import ASK, CHILD, RECEIVE, TASK
 
 IS_ENABLED = True
 """Tests turn shortcuts off, to compare results."""
 
 
-class Shortcuts:
-    """The shortcuts of a workflow function. It is created before the function is lowered."""
+def may_stand_alone(freezer: Freezer) -> bool:
+    """Returns whether a workflow has only external tasks, so that a Python worker may exist for nothing else."""
+    tasks = [each for each in freezer.definitions.values() if isinstance(each, TaskDefinition)]
+    return IS_ENABLED and all(each.is_external for each in tasks)
 
-    def __init__(self, definition: WorkflowDefinition[..., Any], freezer: Freezer) -> None:
+
+class NeedsWorker(Exception):
+    """The workflow is not standalone after all. The argument is the first line that shortcuts cannot execute."""
+
+
+class Shortcuts:
+    """The shortcuts of a workflow function. It is created before that is lowered; with an expansion if standalone."""
+
+    def __init__(
+        self, definition: WorkflowDefinition[..., Any], freezer: Freezer, places: Places, expansion: Expansion | None
+    ) -> None:
         self._definition, self._freezer, self._tree = definition, freezer, (tree := freezer.main.tree)
         names = freezer.namespaces[freezer.main.stored["namespace"]]["names"]
         self._computed = {name for name, it in names.items() if it[:2] == "u:" and freezer.unit(it).data is not None}
         nodes = list(own_nodes(*tree.body))
+        self._expansion = expansion
+        self._errors = {it.name for it in nodes if isinstance(it, ast.ExceptHandler) and it.name}
+        raising = [it for it in nodes if isinstance(it, ast.Raise) and expansion]
+        self._raising_places = {it.lineno: places.add(freezer.main, tree, it).number for it in raising}
         self._generators = {position_of(it): it for it in nodes if isinstance(it, ast.GeneratorExp)}
         self._inner = _names(it.target for it in nodes if isinstance(it, ast.comprehension))
         self._captured = _names(it for it in nodes if isinstance(it, SCOPES))
@@ -62,22 +86,24 @@ class Shortcuts:
         self._rebound = {name for name, count in Counter(bound).items() if count > 1}
 
     def add_to(self, graph: Graph, variables: dict[str, str], annotations: dict[str, Any]) -> dict[str, Any]:
-        """Changes the WfSpec, adds to the annotations of the variables, and returns what a worker must know."""
+        """Changes the WfSpec, adds to the annotations of the variables, and returns what a worker must know.
+
+        Raises NeedsWorker.
+        """
         self._function: Blocks = self._tree.blocks_
         self._graph, self._first = graph, self._split_definitions()
         self._steps = {it.place.call: it for it in graph.steps if len(it.place.targets) == 1 and calls.is_plain(it)}
-        tasks = [each for each in self._freezer.definitions.values() if isinstance(each, TaskDefinition)]
-        is_external = IS_ENABLED and bool(tasks) and all(each.is_external for each in tasks)
-        plan = self._plan(variables, annotations, is_external)
-        if is_external and not plan.is_complete():
-            plan = self._plan(variables, annotations, False)
+        plan = self._plan(variables, annotations)
+        if self._expansion and (line := plan.first_gap()) is not None:
+            raise NeedsWorker(line)
         self._add_corrections(plan.variables)
         annotations |= {
             name: it for name, it in plan.variables.annotations.items() if name not in plan.variables.parameters
         }
         if not IS_ENABLED:
             return {}
-        graph.thread.variable_defs.extend(local_of(name, None, False) for name in sorted(plan.apply()))
+        hidden = plan.edges.apply() | ({EXCEPTION, CANCELLING} if self._expansion else set())
+        graph.thread.variable_defs.extend(local_of(name, None, False) for name in sorted(hidden))
         points: dict[str, Any] = {}
         for point in (it for it in plan.points.values() if it.node in graph.thread.nodes and it.node != START):
             step = plan.steps.get(point.pc)
@@ -97,8 +123,7 @@ class Shortcuts:
         blocks[0][count:] = statements(f"return 'jump', {len(blocks) - 1}, 0", blocks[0][0])
         return len(blocks) - 1
 
-    def _plan(self, variables: dict[str, str], annotations: dict[str, Any], is_standalone: bool) -> Plan:
-        """Visits the blocks in the order of the source, to find the points, and then explores those."""
+    def _plan(self, variables: dict[str, str], annotations: dict[str, Any]) -> Plan:
         function, parameters = self._function, self._definition.signature.parameters
         known = Locals(
             stored={name: stored for stored, name in variables.items()},
@@ -108,30 +133,47 @@ class Shortcuts:
             unbound=function.live[0] & set(variables.values()) - set(parameters),
             captured=self._captured,
             computed=self._computed,
-            is_standalone=is_standalone,
+            is_standalone=self._expansion is not None,
+            errors=self._errors,
+            moved=self._expansion.moved if self._expansion else set(),
         )
-        plan, queued = Plan(self._definition, self._graph, function, known), {self._first}
+        plan, earlier = Plan(self._definition, self._graph, function, known), None
+        while earlier != known.annotations and (earlier is None or known.is_standalone):
+            earlier = dict(known.annotations)  # an item may show the annotation of a list after its use
+            known.loops.clear()
+            self._find_points(plan)
+        plan.has_one_return, plan.raising_places = self._has_one_return, self._raising_places
+        if IS_ENABLED:
+            plan.explore()
+        return plan
+
+    def _find_points(self, plan: Plan) -> None:
+        """Visits the blocks in the order of the source."""
+        blocks, queued = self._function.blocks, {self._first}
         pending: list[tuple[int, int, dict[str, Any]]] = [(0, self._first, {})]
         while pending:
             _, pc, slots = heapq.heappop(pending)
             plan.points[pc] = point = Point(pc, dict(slots), START if pc == self._first else "")
             with contextlib.suppress(Unsupported):
                 self._add_await(plan, point)
-            for statement in function.blocks[pc]:
-                self._survey(path := Path(known, Point(pc, slots, result=point.result)), statement)
+            for statement in blocks[pc]:
+                self._survey(path := Path(plan.variables, Point(pc, slots, result=point.result)), statement)
                 for label in {*successors(statement), *(it[1] for it in path.handlers if it[1])} - queued:
                     queued.add(label)
-                    heapq.heappush(pending, (function.blocks[label][0].lineno, label, dict(slots)))
-        plan.has_one_return = self._has_one_return
-        if IS_ENABLED:
-            plan.explore()
-        return plan
+                    heapq.heappush(pending, (blocks[label][0].lineno, label, dict(slots)))
 
     def _add_await(self, plan: Plan, point: Point) -> None:
         """Gives a point the node that precedes it, if the function itself awaits one."""
         if (site := self._function.sites.get(point.pc)) is None:
             return
         step: Step | FanOut | None = self._steps.get(site.operand)  # type: ignore[call-overload]
+        match site.operand:
+            case ast.Call(f, [inner, seconds], []) | ast.Call(f, [inner], [ast.keyword("timeout", seconds)]) if (
+                static_value(f) is asyncio.wait_for and self._expansion and inner in self._steps
+            ):
+                if (step := self._steps[inner]).place.kind == CHILD:  # a worker would wait for it to stop
+                    raise Unsupported
+                plan.timeouts[point.pc] = seconds
         if step is None and plan.variables.is_standalone and not site.handlers:
             is_read = site.after is None or not isinstance(site.statement, ast.Expr)
             step = FanOut(point.pc, site.operand, self._generators, self._steps, is_read)
@@ -152,7 +194,7 @@ class Shortcuts:
                 slots[name] = value.loop if isinstance(value, Cursor) else value
             elif len(value.origin) == 1 and value.origin[0] in path.variables.stored:
                 slots[name] = Kept(value.origin[0], value.annotation, True)
-            elif not value.is_shared and not value.parts:
+            elif not (value.is_shared or value.parts or isinstance(value.annotation, Opaque)):
                 slots[name] = Kept(f"_@kept{path.start.pc}{name.strip('_')}", value.annotation, False)
 
     def _add_corrections(self, variables: Locals) -> None:
@@ -168,11 +210,13 @@ class Shortcuts:
 
     def _point_data(self, plan: Plan, point: Point, annotations: dict[str, Any]) -> dict[str, Any]:
         """Returns what a worker must know of a point, and adds the annotations of its hidden variables."""
-        data: dict[str, Any] = {"pc": point.pc, "handlers": point.handlers, "needs": plan.needs_of(point)}
+        data: dict[str, Any] = {"pc": point.pc, "handlers": point.handlers, "needs": plan.edges.needs_of(point)}
+        data |= {"is_timed": True} if point.pc in plan.timeouts else {}
         data |= {"loops": {}, "kept": {}, "copies": {}}
-        for name, slot in plan.slots_of(point).items():
+        for name, slot in plan.edges.slots_of(point).items():
             if isinstance(slot, Loop):
-                data["loops"][name] = [slot.name, slot.step, slot.origin, slot.target]
+                origin = slot.origin if slot.origin[:1] and slot.origin[0] in plan.variables.stored else ()
+                data["loops"][name] = [slot.name, slot.step, origin, slot.target]
                 annotations[f"{slot.name}-end"] = int if slot.step else GenericAlias(list, slot.item)
             elif isinstance(slot, Kept):
                 data["copies" if slot.is_copy else "kept"][name] = slot.name

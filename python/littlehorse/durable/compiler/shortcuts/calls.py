@@ -16,14 +16,16 @@ from littlehorse.durable.compiler.graph import Graph, Step
 from littlehorse.durable.compiler.interfaces import evaluated
 from littlehorse.durable.compiler.names import static_value
 from littlehorse.durable.compiler.shortcuts import terms
-from littlehorse.durable.compiler.shortcuts.expressions import Value
+from littlehorse.durable.compiler.shortcuts.conversions import Value
+from littlehorse.durable.compiler.shortcuts.expressions import bound_arguments
 from littlehorse.durable.compiler.shortcuts.paths import Locals, Path, Point
-from littlehorse.durable.compiler.shortcuts.terms import Term, Unsupported, leaves, message, term, variable
+from littlehorse.durable.compiler.shortcuts.terms import Term, Unsupported, is_present, leaves, message, term, variable
 from littlehorse.durable.machine.operations import ASK, CHILD, EMIT, RECEIVE, SLEEP, TASK
 from littlehorse.model.wf_spec_pb2 import Node, ThreadSpec
 from littlehorse.worker.task_definition import input_name
 
-_SLEEP_SECONDS_MAX = 1e10
+_SECONDS_MAX = 1e10
+"""Longer waits are left to a worker, because their end may have no timestamp."""
 _OPTIONS_OF_ASK = {"user", "group", "notes", "reassign_after", "reassign_to"}
 
 Operand = Callable[[Path], Term]
@@ -59,12 +61,12 @@ def result(step: Step, path: Path) -> Value:
     """Returns what awaiting a step gives."""
     found, annotation = terms.output(step.awaited), result_of(step)
     if annotation is NoneType:
-        return Value(terms.constant(None), NoneType)
+        return Value(terms.NONE, NoneType)
     if step.place.kind == RECEIVE:
-        path.require(term("not", term("is_none", found)))
+        path.require(is_present(found))
         return path.part(found, annotation, ())
     path.check(found, annotation)
-    return path.stored(found, annotation)
+    return Value(found, path.held_as(annotation))
 
 
 def passed(node: Any, annotation: Any, path: Path) -> Term:
@@ -72,15 +74,22 @@ def passed(node: Any, annotation: Any, path: Path) -> Term:
     return path.passed(node, annotation, accepts_int=True).term
 
 
+def milliseconds(node: Any, path: Path) -> Term:
+    """Returns a duration in seconds, rounded up."""
+    seconds = path.passed(node, float, accepts_int=True).term
+    if seconds.function == "@constant":
+        path.require(terms.constant(seconds != terms.NONE and 0 < seconds.arguments[0] < _SECONDS_MAX))
+        return terms.constant(math.ceil(seconds.arguments[0] * 1000))
+    path.require(term("le" if path.is_standalone else "lt", 0, seconds))  # a worker needs no timer for 0
+    path.require(term("lt", seconds, _SECONDS_MAX))
+    return term("int", term("neg", term("floordiv", term("mul", seconds, -1000), 1)))
+
+
 def inputs_of(step: Step) -> dict[str, tuple[Any, Operand]]:
     """Returns the expression and the operand of each input of a task or a child run."""
     call, signature = step.place.call, step.target.signature
-    if call is None or any(isinstance(each, ast.Starred) for each in call.args):
-        raise Unsupported
-    try:
-        given = signature.bind(*call.args, **{str(each.arg): each.value for each in call.keywords}).arguments
-    except TypeError as error:
-        raise Unsupported from error
+    assert call is not None
+    given = bound_arguments(signature, call)
     nodes = [(each, given.get(name) or ast.Constant(each.default)) for name, each in signature.parameters.items()]
     return {input_name(each): (node, partial(passed, node, each.annotation)) for each, node in nodes}
 
@@ -97,10 +106,10 @@ def filled(node: Node, inputs: dict[str, Term]) -> Node:
 
 def _from_variables(operand: Operand, variables: Locals, result: Any = None) -> Term:
     """Returns an operand as a node evaluates it. At a correction, a large list may be only a description."""
-    found = operand(Path(variables, Point(0, {}, result=result)))
+    found = operand(path := Path(variables, Point(0, {}, result=result)))
     read = set(leaves(found, "@variable"))
     for name, stored in variables.stored.items() if len(read) > 1 else ():
-        if stored in read and get_origin(terms.plain(variables.annotations.get(name, Any))):
+        if stored in read and get_origin(path.held_as(variables.annotations.get(name, Any))):
             found = term("if", term("ok", term("concat", "", variable(stored))), term("argument"), found)
     return found
 
@@ -140,6 +149,9 @@ class Arrival:
             own = _from_variables(operand, self.path.variables, self.path.start.result)
             if is_direct and not (any(leaves(own, "@output")) and (any(leaves(own, "@variable")) or not has_outputs)):
                 return own
+        return self._kept(found)
+
+    def _kept(self, found: Term) -> Term:
         self.writes[hidden := f"{self._prefix}-{len(self.writes)}"] = found
         return variable(hidden)
 
@@ -150,10 +162,9 @@ class Arrival:
         inputs = {name: self.operand(it[1]) for name, it in inputs_of(step).items()} if kind in (TASK, CHILD) else {}
         self.nodes[step.name] = node = filled(self.graph.thread.nodes[step.name], inputs)
         if kind == SLEEP:
-            seconds = self.path.known(call.args[0])
-            if type(seconds) not in (int, float) or not 0 < seconds < _SLEEP_SECONDS_MAX:
-                raise Unsupported
-            node.sleep.timestamp.CopyFrom(message(term("add", variable(NOW), math.ceil(seconds * 1000))))
+            duration = milliseconds(call.args[0], self.path)
+            end = term("add", variable(NOW), self._kept(duration) if duration.depth else duration)
+            node.sleep.timestamp.CopyFrom(message(end))
         elif kind == EMIT:
             content = self.operand(partial(passed, [*call.args, ast.Constant(None)][1], Any))
             node.throw_event.content.CopyFrom(message(content))
@@ -170,6 +181,4 @@ class Arrival:
             node.external_event.correlation_key.CopyFrom(message(self._text(call.keywords[0].value)))
 
     def _text(self, node: ast.expr) -> Term:
-        text = partial(passed, node, str)
-        self.path.require(term("not", term("is_none", text(self.path))))
-        return self.operand(text)
+        return self.operand(lambda path: path.text(node))

@@ -13,8 +13,9 @@ from littlehorse.durable import primitives
 from littlehorse.durable.compiler.graph import START, Step
 from littlehorse.durable.compiler.interfaces import local_of
 from littlehorse.durable.compiler.names import static_value
+from littlehorse.durable.compiler.shortcuts.annotations import plain
 from littlehorse.durable.compiler.shortcuts.calls import Arrival, Operand, filled, inputs_of, result, result_of
-from littlehorse.durable.compiler.shortcuts.expressions import Value
+from littlehorse.durable.compiler.shortcuts.conversions import Value
 from littlehorse.durable.compiler.shortcuts.paths import Path, Point, indexed
 from littlehorse.durable.compiler.shortcuts.terms import (
     Term,
@@ -22,7 +23,6 @@ from littlehorse.durable.compiler.shortcuts.terms import (
     constant,
     message,
     output,
-    plain,
     term,
     variable,
 )
@@ -96,7 +96,7 @@ class FanOut:
                 raise Unsupported
             arrival.writes[items] = indexed(source)
             item = term("getitem", iterable, variable(index))
-            inner.values[self._target] = inner.stored(item, annotation)
+            inner.values[self._target] = Value(item, plain(annotation))
         thread = ThreadSpec(variable_defs=[local_of(index, int, False)], nodes={START: Node(entrypoint={})})
         for number, step in enumerate(self._steps):
             is_chosen = None if self._source else message(term("eq", variable(index), number))

@@ -1,27 +1,21 @@
-"""Represents expressions of the server (01/FUN-1), and the annotations whose values it can hold without a worker."""
+"""Represents expressions of the server (01/FUN-1)."""
 
 from __future__ import annotations
 
-import dataclasses
 import enum
 from collections.abc import Iterator, Sequence
-from datetime import date, time, timedelta
-from decimal import Decimal
-from types import GenericAlias, NoneType
-from typing import Any, Literal, NamedTuple, get_args, get_origin
-from uuid import UUID
+from types import NoneType
+from typing import Any, NamedTuple
 
 from littlehorse.durable.values.assignments import call, literal
 from littlehorse.exceptions import SerdeException
-from littlehorse.lh_struct import is_lh_struct
 from littlehorse.model import TypeDefinition, VariableAssignment
-from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.converter.type_hints import to_typed_value
-from littlehorse.values.passing.passage import classes_with_validators, is_checked
-from littlehorse.values.passing.unions import members_of
 
 SCALARS = (NoneType, bool, int, float, str)
-_TEXTS = (Decimal, date, time, timedelta, UUID)
+
+_SIZE_MAX, _DEPTH_MAX = 200, 14
+"""Parts and nesting of one expression. Decoders limit the nesting of messages, and each call takes two levels."""
 
 
 class Unsupported(Exception):
@@ -39,7 +33,7 @@ class Term(NamedTuple):
 
 def term(function: str, *arguments: Any) -> Term:
     """Returns a call. Arguments that are no terms are constants."""
-    parts = tuple(each if isinstance(each, Term) else constant(each) for each in arguments)
+    parts = tuple(map(constant, arguments))
     return Term(function, parts, 1 + sum(it.size for it in parts), 1 + max((it.depth for it in parts), default=0))
 
 
@@ -54,13 +48,41 @@ def output(node: str) -> Term:
 
 
 def constant(value: Any) -> Term:
-    """Returns a scalar. Raises Unsupported if the contract has no such value."""
+    """Returns JSON data, which may contain terms and members of enums. Raises Unsupported for other values."""
+    if isinstance(value, (Term, enum.Enum)):
+        return value if isinstance(value, Term) else constant(value.value)
+    if type(value) is list:
+        return term("list", *value)
+    if type(value) is dict and all(type(key) is str for key in value):
+        return term("dict", *(each for pair in value.items() for each in pair))
     if type(value) not in SCALARS:
         raise Unsupported
     try:
         return Term("@constant", (value, to_typed_value(value, TypeDefinition()).SerializeToString()))
     except (SerdeException, ValueError) as error:
         raise Unsupported from error
+
+
+TRUE, FALSE, NONE = constant(True), constant(False), constant(None)
+
+
+def bounded(found: Term) -> Term:
+    """Returns a term unless it is too large."""
+    if found.size > _SIZE_MAX or found.depth > _DEPTH_MAX:
+        raise Unsupported
+    return found
+
+
+def negated(test: Term) -> Term:
+    """Returns the opposite of a truth value."""
+    if test in (TRUE, FALSE):
+        return constant(test == FALSE)
+    return test.arguments[0] if test.function == "not" else term("not", test)
+
+
+def is_present(value: Term) -> Term:
+    """Returns whether a value is not None."""
+    return term("not", term("is_none", value))
 
 
 def leaves(whole: Term, kind: str) -> Iterator[str]:
@@ -83,7 +105,7 @@ def has_class(value: Term, cls: type, accepts_int: bool = False) -> Term:
     if value.function == "@constant":
         return constant(type(value.arguments[0]) in (cls, NoneType, int if is_number else cls))
     if cls is str or cls is NoneType:
-        test = term("ok", term("concat", "", value)) if cls is str else constant(False)
+        test = term("ok", term("concat", "", value)) if cls is str else FALSE
     else:  # the text of a number shows its class, and arithmetic turns a bool into an int
         same = (
             term("le", 1, value) if cls is bool else term("mul", value, 1) if is_number else term(cls.__name__, value)
@@ -104,51 +126,3 @@ def message(whole: Term, is_part: bool = False) -> VariableAssignment:
     else:
         leaf = VariableAssignment(node_output={"node_name": name})
     return leaf if is_part else call("same", leaf)
-
-
-def plain(annotation: Any) -> Any:
-    """Returns an annotation without None, metadata and literals. Raises Unsupported if reading it executes code."""
-    members = [each for each in members_of(annotation) if each not in (None, NoneType)] or [NoneType]
-    cls, arguments = get_origin(members[0]) or members[0], get_args(members[0])
-    if len(members) > 1:
-        raise Unsupported
-    if cls is Literal and type(arguments[0]) in SCALARS:
-        return type(arguments[0])
-    if cls is list:
-        return GenericAlias(list, plain(arguments[0]) if arguments else Any)
-    if cls is dict and (not arguments or arguments[0] is str):
-        return GenericAlias(dict, (str, plain(arguments[1]) if arguments else Any))
-    if cls in (Any, object):
-        return Any
-    if cls in SCALARS or cls in _TEXTS or (isinstance(cls, enum.EnumType) and is_checked(cls)):
-        return cls
-    if not arguments and _is_plain_record(cls) and is_checked(cls) and not classes_with_validators(cls):
-        return cls
-    raise Unsupported
-
-
-def _is_plain_record(cls: Any) -> bool:
-    if not isinstance(cls, type) or is_lh_struct(cls) or any("__getattribute__" in vars(it) for it in cls.__mro__[:-1]):
-        return False
-    if not is_pydantic_model(cls):
-        return dataclasses.is_dataclass(cls) and all(each.init for each in dataclasses.fields(cls))
-    model: Any = cls
-    decorators = model.__pydantic_decorators__
-    return not (
-        model.__pydantic_root_model__
-        or model.model_config.keys() - {"frozen", "title"}
-        or any((decorators.field_serializers, decorators.model_serializers, decorators.computed_fields))
-        or any(it.metadata or it.validation_alias or it.exclude for it in model.model_fields.values())
-    )
-
-
-def is_immutable(annotation: Any) -> bool:
-    """Returns whether a copy of a value of a plain annotation is as good as the value."""
-    return annotation in SCALARS or annotation in _TEXTS or isinstance(annotation, enum.EnumType)
-
-
-def is_json(annotation: Any) -> bool:
-    """Returns whether the values of a plain annotation are read as they are stored."""
-    if get_origin(annotation):
-        return is_json(get_args(annotation)[-1])
-    return annotation in (Any, NoneType, bool, int, str)

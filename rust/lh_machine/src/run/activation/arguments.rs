@@ -8,6 +8,7 @@ use prost::Message;
 
 use crate::{
     admin::UserTaskPrefill,
+    extensions::RAISE,
     pb::{self, node::Node, ut_action_trigger::Action, variable_assignment::Source, variable_value::Value},
     run::{NodeRunRef, Run},
     value,
@@ -73,6 +74,13 @@ pub(super) fn combine(declared: &pb::Node, arguments: &[u8]) -> Option<Node> {
 /// Returns the arguments of a step for a node.
 pub(super) fn encode(node: Node) -> Vec<u8> {
     pb::Node { node: Some(node), ..Default::default() }.encode_to_vec()
+}
+
+/// Returns the arguments with which the node `@raise` fails the run with an object as in 03/E-1001.
+pub(super) fn raising(failure: pb::VariableValue, is_masked: bool) -> Vec<u8> {
+    let content = Some(literal(failure, is_masked));
+    let raised = pb::FailureDef { failure_name: RAISE.to_owned(), content, ..Default::default() };
+    encode(Node::Exit(pb::ExitNode { result: Some(pb::exit_node::Result::FailureDef(raised)) }))
 }
 
 /// Returns an assignment of a value.

@@ -112,10 +112,7 @@ pub(super) fn on_failed(run: &mut Run, node_ref: NodeRunRef, failure: &pb::Failu
         (true, _) => "The code of the workflow did not reach an await in time, or its workers died.".to_owned(),
     };
     let content = serde_json::json!({"name": failure.failure_name, "message": message}).to_string();
-    let content = Some(arguments::literal(value::of(Value::JsonObj(content)), false));
-    let raised = pb::FailureDef { failure_name: RAISE.to_owned(), content, ..Default::default() };
-    let arguments =
-        arguments::encode(Node::Exit(pb::ExitNode { result: Some(pb::exit_node::Result::FailureDef(raised)) }));
+    let arguments = arguments::raising(value::of(Value::JsonObj(content)), false);
     activations_mut(run).failure = Some(ActivationFailure { arguments, ..Default::default() });
 }
 
@@ -175,6 +172,7 @@ fn apply(
 
 /// Makes the rows of an activation the state of the run.
 pub(super) fn store(run: &mut Run, node_ref: NodeRunRef, mut activation: ActivationRecord, result: &ActivationResult) {
+    let is_cancelled = run.history.cancellation.is_some();
     let activations = activations_mut(run);
     for name in std::mem::take(&mut activation.variables) {
         activations.written.remove(&name);
@@ -184,7 +182,7 @@ pub(super) fn store(run: &mut Run, node_ref: NodeRunRef, mut activation: Activat
     if activation.outcomes > 0 {
         activations.assignments.clear();
     }
-    activations.allows_shortcuts = result.allows_shortcuts;
+    activations.allows_shortcuts = result.allows_shortcuts && !is_cancelled;
     activations.has_conditions = result.has_conditions;
     activations.needs_cleanup = result.needs_cleanup;
     if let Some(change) = &result.change {

@@ -1,6 +1,8 @@
 //! Tells the activations of a run that it was cancelled, or that a variable was corrected (03/E-1110, E-1111).
 
-use super::{MAIN_BRANCH, activations_mut, branch, has_mark, is_last, is_parked, node_ref_of, outcomes, steps};
+use super::{
+    MAIN_BRANCH, activations_mut, branch, has_mark, is_last, is_parked, node_ref_of, outcomes, shortcuts, steps,
+};
 use crate::{
     admin::{OperationOutcome, operation_outcome::Kind},
     extensions::GUARDED,
@@ -28,9 +30,13 @@ pub(super) fn is_in_shortcut(run: &Run) -> bool {
 /// Has the workflow function cancelled. Its own operation stops at once, without waiting for a worker.
 pub fn on_cancelled(run: &mut Run, context: &mut Context<'_>) {
     let Some(main) = run.current_node_ref(0).filter(|_| run.history.activations.is_some()) else { return };
-    let outcome = OperationOutcome { kind: Kind::RunCancelled as i32, branch: MAIN_BRANCH, ..Default::default() };
-    activations_mut(run).inbox.push(PendingOutcome { outcome: Some(outcome), retry: None });
-    discard_result(run);
+    if outcomes::may_continue(run, main) {
+        shortcuts::cancel(run, context);
+    } else {
+        let outcome = OperationOutcome { kind: Kind::RunCancelled as i32, branch: MAIN_BRANCH, ..Default::default() };
+        activations_mut(run).inbox.push(PendingOutcome { outcome: Some(outcome), retry: None });
+        discard_result(run);
+    }
     if branch(run, 0).is_some_and(|it| it.step.is_some() || it.follows_shortcuts && !it.is_idle)
         && !is_parked(run, main)
         && !is_last(run, main)

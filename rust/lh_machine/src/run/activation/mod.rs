@@ -9,7 +9,8 @@
 //! `retries` starts operations again · `rerun` restores an earlier moment · `migration` moves to another version ·
 //! `staging` takes large rows before the result · `resumption` orders what has happened during a stop ·
 //! `renewal` continues a run as new · `node_request` executes what a run requests of another one ·
-//! `early` takes an activation together with the report that causes it.
+//! `early` takes an activation together with the report that causes it ·
+//! `shortcuts` continues without a worker.
 
 pub mod arguments;
 pub mod commit;
@@ -24,6 +25,7 @@ pub mod rerun;
 pub mod rescue;
 pub(super) mod resumption;
 mod retries;
+pub(super) mod shortcuts;
 pub mod staging;
 mod steps;
 
@@ -165,7 +167,9 @@ pub(super) fn schedule(run: &mut Run, context: &mut Context<'_>) -> bool {
     if activations.current.is_some() || is_ending {
         return false;
     }
-    if !migration::is_due(run) && retries::retry_void(run, context) || migration::move_if_not_begun(run, context) {
+    if !migration::is_due(run) && (retries::retry_void(run, context) || shortcuts::repeat(run, context))
+        || migration::move_if_not_begun(run, context)
+    {
         return true;
     }
     let Some(activations) = run.history.activations.as_deref() else { return false };

@@ -1,6 +1,9 @@
 //! Handles the end of an operation: takes a shortcut, or adds the outcome to the inbox (03/E-1103 to E-1106).
 
-use super::{activations_mut, arguments, branch, branch_mut, has_mark, node_type, operation_mut};
+use super::{
+    activations_mut, arguments, branch, branch_mut, has_mark, is_awaited, node_type, operation_mut,
+    shortcuts::{self, Shortcut},
+};
 use crate::{
     admin::{ActivationFailure, BranchStep, OperationOutcome, operation_outcome::Kind},
     extensions::{GUARDED, RENEWING, REPEATED},
@@ -22,7 +25,7 @@ pub(super) fn may_continue(run: &Run, node_ref: NodeRunRef) -> bool {
         let is_busy = activations.current.is_some() || activations.failure.is_some();
         activations.allows_shortcuts && activations.inbox.is_empty() && !is_busy
     });
-    is_quiet && node_ref.thread == 0 && run.history.cancellation.is_none()
+    is_quiet && node_ref.thread == 0 && (run.history.cancellation.is_none() || run.spec.is_standalone)
 }
 
 /// Continues after an awaited NodeRun that has completed.
@@ -80,23 +83,13 @@ fn add(run: &mut Run, node_ref: NodeRunRef, pending: PendingOutcome) {
     }
 }
 
-/// Records that thread 0 takes a shortcut, which writes these variables.
-pub(in crate::run) fn on_shortcut<'a>(run: &mut Run, variables: impl Iterator<Item = &'a String>) {
-    let activations = activations_mut(run);
-    activations.savepoint = None;
-    for name in variables {
-        activations.written.insert(name.clone(), false);
-    }
-    if let Some(branch) = branch_mut(run, 0) {
-        branch.follows_shortcuts = true;
-        if let Some(step) = &mut branch.step {
-            *step = BranchStep { operation: step.operation, ..Default::default() };
-        }
-    }
-}
-
 /// Gives the failure of a NodeRun to an activation. Returns false if it ends its thread instead.
-pub(in crate::run) fn on_failed(run: &mut Run, node_ref: NodeRunRef, failure: &pb::Failure) -> bool {
+pub(in crate::run) fn on_failed(
+    run: &mut Run,
+    node_ref: NodeRunRef,
+    failure: &pb::Failure,
+    context: &mut Context<'_>,
+) -> bool {
     let Some(record) = run.nodes.get(&node_ref).filter(|_| run.spec.is_resumable) else { return false };
     let node_type = record.node_run.as_ref().and_then(|node_run| node_run.node_type.as_ref());
     // Only shortcuts wait for threads, which then follow the contract's rules.
@@ -122,17 +115,36 @@ pub(in crate::run) fn on_failed(run: &mut Run, node_ref: NodeRunRef, failure: &p
         }
         _ => Kind::Failed,
     };
-    let is_uncaught = kind == Kind::Failed && may_continue(run, node_ref) && !has_mark(run, node_ref, GUARDED);
+    let shortcut = match kind != Kind::Outdated && may_continue(run, node_ref) {
+        true => catch(run, node_ref, failure, context),
+        false => Shortcut::Missing,
+    };
+    if shortcut == Shortcut::Taken {
+        return true;
+    }
     let pending = failed(run, node_ref, failure, kind);
     let operations = pending.outcome.iter().map(|outcome| outcome.operation).collect();
     add(run, node_ref, pending);
-    if is_uncaught {
+    if shortcut == Shortcut::Uncaught {
         activations_mut(run).failure = Some(ActivationFailure { operations, ..Default::default() });
         return false;
     }
     set_handled(run, node_ref);
     set_idle(run, node_ref.thread);
     true
+}
+
+/// Handles the failure of a NodeRun without an activation, if that is possible (03/E-1106, E-1190).
+fn catch(run: &mut Run, node_ref: NodeRunRef, failure: &pb::Failure, context: &mut Context<'_>) -> Shortcut {
+    let is_server_error = || cause::of_node(run, node_ref, failure).classes.is_empty();
+    if !has_mark(run, node_ref, GUARDED) || run.spec.is_standalone && is_server_error() {
+        return Shortcut::Uncaught;
+    }
+    if !run.spec.is_standalone || !is_awaited(run, node_ref) {
+        return Shortcut::Missing;
+    }
+    let caught = cause::node_failure_value(run, node_ref, failure);
+    shortcuts::take(run, node_ref, Some(caught), context)
 }
 
 pub(super) fn set_handled(run: &mut Run, node_ref: NodeRunRef) {

@@ -224,7 +224,7 @@ pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
         let step = outcomes::retry_step(run, main);
         return steps::enter(run, step, false, context);
     }
-    let is_from_worker = matches!(node_type(run, main), Some(NodeType::Exit(_)));
+    let is_from_worker = matches!(node_type(run, main), Some(NodeType::Exit(_))) && !failure.is_from_shortcut;
     let savepoint = activations_mut(run).savepoint.take().filter(|_| is_from_worker);
     // Otherwise the code that has failed may not be executed again.
     if !failure.operations.is_empty() || savepoint.as_ref().is_some_and(|it| it.outcomes.iter().any(was_delivered)) {

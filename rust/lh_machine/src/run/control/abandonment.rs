@@ -15,7 +15,7 @@ use crate::{
     key,
     node::{self, NodeProgress, task, user_task},
     pb::{self, LhStatus, TaskStatus, node::Node, node_run::NodeType, variable_value::Value},
-    run::{NodeRunRef, Run, TaskRunRef, deadline, failure, halt, is_terminal, scope::RunScope},
+    run::{NodeRunRef, Run, TaskRunRef, activation::shortcuts, deadline, failure, halt, is_terminal, scope::RunScope},
     state::Context,
     value::Scope,
 };
@@ -32,6 +32,9 @@ fn awaits_cancellation(run: &Run, thread: i32) -> bool {
 /// Returns the times at which variables cancel the node, each with the index of its handler. A handler that has stored a
 /// failure cancels nothing, so that the cleanup can wait.
 fn due_times(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -> Vec<(u32, i64)> {
+    if run.spec.is_resumable {
+        return shortcuts::due_ms(run, node_ref).map(|due_ms| (0, due_ms)).into_iter().collect();
+    }
     let scope = RunScope::of(run, node_ref.thread, context);
     let value = |name: &str| scope.variable(name).ok().and_then(|value| value.value.as_ref());
     let handlers = (0..).zip(run.node_of(node_ref).into_iter().flat_map(|node| &node.failure_handlers));
@@ -75,7 +78,7 @@ pub(super) fn abandon_if_due(run: &mut Run, node_ref: NodeRunRef, context: &mut 
     if is_abandoned(run, node_ref) {
         return true;
     }
-    if run.spec.is_resumable {
+    if run.spec.is_resumable && !run.spec.is_standalone {
         return false;
     }
     if !run.node_of(node_ref).is_some_and(is_wait) || run.node_run(node_ref).is_none_or(|it| !it.failures.is_empty()) {
@@ -133,9 +136,12 @@ pub fn progress(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) 
         return node::progress(run, node_ref, context);
     }
     let at = TaskRunRef::node(node_ref);
-    let mut failure = cancelled();
+    let is_late = run.spec.is_resumable && run.nodes.get(&node_ref).is_some_and(|it| it.cancelling_handler.is_some());
+    let mut failure = if is_late { failure::technical("TASK_FAILURE", shortcuts::TIMED_OUT) } else { cancelled() };
     match (run.task(at).map(pb::TaskRun::status), run.node_run(node_ref).and_then(|it| it.node_type.as_ref())) {
-        (Some(TaskStatus::TaskRunning | TaskStatus::TaskSuccess), _) => return node::progress(run, node_ref, context),
+        (Some(TaskStatus::TaskRunning | TaskStatus::TaskSuccess), _) if !is_late => {
+            return node::progress(run, node_ref, context);
+        }
         (Some(TaskStatus::TaskPending), _) => task::end_withdrawn(run, at, context),
         (_, Some(NodeType::WaitForChildWf(_))) => match node::progress(run, node_ref, context) {
             NodeProgress::Failed(own) if own.failure_name != CANCELLED => failure = own,
@@ -165,7 +171,7 @@ fn has_live_children(run: &Run, number: i32) -> bool {
 
 /// Sets the deadline for the earliest time at which a variable cancels a node.
 pub fn update_deadline(run: &mut Run, context: &Context<'_>) {
-    let is_compiled = run.spec.has_python_rules && !run.spec.is_resumable;
+    let is_compiled = run.spec.has_python_rules && (!run.spec.is_resumable || run.spec.is_standalone);
     if !is_compiled && run.migration.is_none() || !context.machine_version.knows_extensions() {
         return;
     }

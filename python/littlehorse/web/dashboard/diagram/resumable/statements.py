@@ -269,7 +269,12 @@ class _Walk:
         if not isinstance(call, ast.Call):
             return []
         names = self._source.calls.get((scope.function.file, call.end_lineno, call.end_col_offset), ())
-        return [it for it in names if step_info(self._source.program, it).role == role]
+        return [it for it in names if step_info(self._source.program, it).role == role and self._is_on_path(it, scope)]
+
+    def _is_on_path(self, name: str, scope: _Scope) -> bool:
+        """Returns False for a node that a helper has for another call, as in a workflow that needs no worker."""
+        callers = self._source.program.frames_of(self._outline.branches[0].name, name)[:-1]
+        return not callers or tuple(callers) == scope.path
 
     def _callee(self, call: ast.Call, scope: _Scope) -> _Definition | None:
         """Returns the function of the workflow that a call names, unless that is recursive."""

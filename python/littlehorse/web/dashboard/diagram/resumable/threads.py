@@ -297,7 +297,12 @@ class BranchProgress(Progress):
         """Returns the node of the statement that has raised the exception of the run, if that is drawn."""
         program, raises = self._client.program(self.run.wf_spec_id), self._outline.branches[0].raises
         entries = traceback_entries(fetch_exception_fields(self._client.call, self.run.id)) if raises else ()
-        return raises.get(program.frame_at(entries[-1])) if program and entries else None
+        if program is None:
+            return None
+        frames = (
+            [program.frame_at(entries[-1])] if entries else program.frames_of_path(context_of(self._last).call_path)
+        )
+        return raises.get(frames[-1]) if frames else None  # a shortcut has no traceback
 
 
 def _exception_step(thread: ThreadRun, last: NodeRun, is_end: bool) -> list[NodeRun]:

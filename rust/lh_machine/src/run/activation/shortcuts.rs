@@ -1,0 +1,164 @@
+//! Continues thread 0 without a worker, by the edges of an awaited node (03/E-1105, E-1190 to E-1193).
+//!
+//! The shortcuts of a *standalone* WfSpec also catch and raise exceptions, and clean up after a cancellation.
+
+use super::{MAIN_BRANCH, activations_mut, arguments, branch, branch_mut, node_type, outcomes};
+use crate::{
+    admin::{ActivationFailure, BranchStep, operation_outcome::Kind},
+    extensions::{CANCELLING, EXCEPTION, RAISE, TIMEOUT},
+    pb::{self, LhStatus, node_run::NodeType, variable_value::Value},
+    run::{
+        NodeRunRef, Run, VariableRef, advance,
+        edge::{self, VariableWrites},
+        failure, finish,
+        history::VariableWriter,
+        milliseconds,
+        scope::{ComputedValue, VariableLocation},
+    },
+    state::Context,
+    value,
+};
+
+/// Stands for a failed operation after which the workflow has begun others, so that no rescue can retry it.
+const EARLIER_OPERATION: u64 = u64::MAX;
+
+/// The message of an operation whose timeout has expired.
+pub(in crate::run) const TIMED_OUT: &str = "TimeoutError";
+
+/// What the edges of a node have done.
+#[derive(PartialEq, Eq)]
+pub(in crate::run) enum Shortcut {
+    /// The thread has entered the next node.
+    Taken,
+    /// The workflow raises an exception, and the run is about to fail.
+    Raises,
+    /// The failure of the node ends the run.
+    Uncaught,
+    /// No edge applies, and nothing has changed.
+    Missing,
+}
+
+fn location(name: &str) -> VariableLocation {
+    (0, 0, name.to_owned())
+}
+
+fn number(run: &Run, name: &str) -> Option<i64> {
+    match run.variables.get(&VariableRef::new(0, name))?.value.as_ref()?.value {
+        Some(Value::Int(number)) => Some(number),
+        _ => None,
+    }
+}
+
+/// Takes the first edge whose condition holds. `caught` is the failure of the node, as in 03/E-1001.
+pub(in crate::run) fn take(
+    run: &mut Run,
+    node_ref: NodeRunRef,
+    caught: Option<ComputedValue>,
+    context: &mut Context<'_>,
+) -> Shortcut {
+    let mut given = VariableWrites::new();
+    if let Some(caught) = &caught {
+        given.insert(location(EXCEPTION), caught.clone());
+        // The failure of the cancelled operation replaces the cancellation.
+        if number(run, CANCELLING) == Some(0) {
+            given.insert(location(CANCELLING), pb::VariableValue::default().into());
+        }
+    }
+    let chosen = run.node_run(node_ref).and_then(|it| edge::choose_shortcut(run, &it.node_name, given, context));
+    let Some((sink, mut written)) = chosen else { return Shortcut::Missing };
+    let raised = run.spec.is_standalone.then(|| written.remove(&location(EXCEPTION))).flatten();
+    if let Some(raised) = raised.filter(|_| sink == RAISE) {
+        if caught.is_some_and(|caught| caught.value == raised.value) {
+            return Shortcut::Uncaught;
+        }
+        // A rescue takes the shortcut again, so its mutations must not count twice.
+        if raise(run, node_ref, raised) == LhStatus::Exception {
+            edge::write_all(run, node_ref, written, context);
+        }
+        return Shortcut::Raises;
+    }
+    activations_mut(run).savepoint = None;
+    if let Some(branch) = branch_mut(run, 0) {
+        branch.follows_shortcuts = true;
+        if let Some(step) = &mut branch.step {
+            *step = BranchStep { operation: step.operation, ..Default::default() };
+        }
+    }
+    if caught.is_some() {
+        outcomes::set_handled(run, node_ref);
+    }
+    let sink = follow(run, node_ref, (sink, written), context);
+    advance::activate(run, node_ref.thread, &sink, context);
+    Shortcut::Taken
+}
+
+/// Applies the mutations of an edge, and passes NOP nodes without NodeRuns. Returns the node to enter, which is a NOP if
+/// no edge leaves it, if that raises, or if the slice has ended.
+fn follow(run: &mut Run, left: NodeRunRef, mut edge: (String, VariableWrites), context: &mut Context<'_>) -> String {
+    let limit = context.work.limit();
+    loop {
+        let (sink, written) = edge;
+        activations_mut(run).written.extend(written.keys().map(|(_, _, name)| (name.clone(), false)));
+        edge::write_all(run, left, written, context);
+        let node = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, &sink).and_then(|it| it.node.as_ref());
+        let is_passed = matches!(node, Some(pb::node::Node::Nop(_))) && context.work.record_node(limit);
+        match is_passed.then(|| edge::choose_shortcut(run, &sink, VariableWrites::new(), context)).flatten() {
+            Some(next) if next.0 != RAISE => edge = next,
+            _ => return sink,
+        }
+    }
+}
+
+/// Has the run fail as if an activation had raised an exception after a NodeRun. Returns the status that it will get.
+fn raise(run: &mut Run, node_ref: NodeRunRef, raised: ComputedValue) -> LhStatus {
+    let object = value::json::from_value(&raised.value).unwrap_or_default();
+    let operation = |position: i64| match position == i64::from(node_ref.position) {
+        true => outcomes::outcome(run, node_ref, Kind::Failed).operation,
+        false => EARLIER_OPERATION,
+    };
+    let failure = ActivationFailure {
+        arguments: arguments::raising(raised.value, raised.is_masked),
+        operations: object["origin"]["position"].as_i64().map(operation).into_iter().collect(),
+        call_path: object["place"].as_u64().and_then(|place| u32::try_from(place).ok()).into_iter().collect(),
+        is_from_shortcut: true,
+        ..Default::default()
+    };
+    activations_mut(run).failure = Some(failure);
+    failure::status_of(object["name"].as_str().unwrap_or_default())
+}
+
+/// Tries the shortcuts again by which a rescued run had raised an exception. Returns whether anything has changed.
+pub(super) fn repeat(run: &mut Run, context: &mut Context<'_>) -> bool {
+    let main = run.current_node_ref(0).unwrap_or_default();
+    if !run.spec.is_standalone || !matches!(node_type(run, main), Some(NodeType::Exit(_))) {
+        return false;
+    }
+    let activations = activations_mut(run);
+    let only = activations.inbox.first().filter(|_| activations.inbox.len() == 1 && activations.allows_shortcuts);
+    let finished = only.and_then(|it| it.outcome.clone()).filter(|it| it.kind() == Kind::Finished);
+    let Some(outcome) = finished.filter(|it| it.branch == MAIN_BRANCH) else { return false };
+    let (inbox, node_ref) = (std::mem::take(&mut activations.inbox), NodeRunRef::new(0, outcome.position));
+    finish::store_output(run, 0, &outcome.node_name, outcome.value, context);
+    if let Some(branch) = branch_mut(run, 0) {
+        (branch.is_idle, branch.step) =
+            (false, Some(BranchStep { operation: outcome.operation, ..Default::default() }));
+    }
+    let shortcut = take(run, node_ref, None, context);
+    if shortcut != Shortcut::Taken {
+        activations_mut(run).inbox = inbox;
+        outcomes::set_idle(run, 0);
+    }
+    shortcut != Shortcut::Missing
+}
+
+/// Leaves the cancellation of the run to the next shortcuts.
+pub(super) fn cancel(run: &mut Run, context: &mut Context<'_>) {
+    activations_mut(run).written.insert(CANCELLING.to_owned(), false);
+    edge::write(run, VariableWriter::Other, location(CANCELLING), value::of(Value::Int(0)), context);
+}
+
+/// Returns the time at which the timeout expires that a shortcut has given a NodeRun, in ms since the epoch.
+pub(in crate::run) fn due_ms(run: &Run, node_ref: NodeRunRef) -> Option<i64> {
+    branch(run, node_ref.thread).filter(|it| it.follows_shortcuts && !it.is_idle)?;
+    Some(milliseconds(run.node_run(node_ref)?.arrival_time.as_ref()?).saturating_add(number(run, TIMEOUT)?))
+}
