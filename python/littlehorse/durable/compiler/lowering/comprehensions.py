@@ -44,7 +44,7 @@ class Comprehensions(ast.NodeTransformer):
         inside = "BODY" if is_lazy else "_out_ = START; BODY; return _out_"
         empty = expression({ast.ListComp: "[]", ast.DictComp: "{}"}.get(type(node), "{*()}"), node)
         self.functions += statements(
-            "async " * is_async + f"def {name}(_items_): {start}{inside}", node, BODY=_loops(node), START=empty
+            "async " * is_async + f"def {name}(_items_): {start}{inside}", node, BODY=loops_of(node), START=empty
         )
         self.functions += [it for each in assigned for it in statements("if False: N = None", node, N=each)]
         call = f"{name}(_rt_.aiter(S))" if first.is_async else f"{name}(_rt_.iterate(S))"
@@ -55,13 +55,15 @@ def _name(call: ast.Call) -> str:
     return str(getattr(call.func, "id", getattr(call.func, "attr", "")))
 
 
-def _loops(node: Any) -> list[Any]:
+def loops_of(node: Any, **names: str) -> list[Any]:
+    """Returns the statements of a comprehension. They use the variables `_out_` and `_key_`, or their `names`."""
     if isinstance(node, ast.DictComp):
-        body = statements("_key_ = K; _out_[_key_] = V", node, K=node.key, V=node.value)
+        body = statements("_key_ = K; _out_[_key_] = V", node, K=node.key, V=node.value, **names)
     elif isinstance(node, ast.GeneratorExp):
         body = statements("yield V", node, V=node.elt)
     else:
-        body = statements("_out_.append(V)" if isinstance(node, ast.ListComp) else "_out_.add(V)", node, V=node.elt)
+        method = "append" if isinstance(node, ast.ListComp) else "add"
+        body = statements(f"_out_.{method}(V)", node, V=node.elt, **names)
     for loop in reversed(node.generators):
         for test in reversed(loop.ifs):
             body = statements("if C: BODY", node, C=test, BODY=body)

@@ -8,15 +8,16 @@ from __future__ import annotations
 import ast
 import asyncio
 import contextlib
-import copy
 import inspect
 from typing import Any
 
 from littlehorse.durable.compiler.freezing import Freezer, Unit
+from littlehorse.durable.compiler.lowering.comprehensions import loops_of
 from littlehorse.durable.compiler.lowering.templates import expression, statements
 from littlehorse.durable.compiler.names import SCOPES, local_names, own_nodes, static_value, suspends
 from littlehorse.durable.compiler.shortcuts.expressions import bound_arguments
 from littlehorse.durable.compiler.shortcuts.terms import Unsupported
+from littlehorse.durable.compiler.sources import copied
 
 _HELPERS_MAX = 200
 """Number of calls that are replaced. Helpers that call each other several times multiply."""
@@ -33,12 +34,10 @@ for ITEM in FIRST:
 
 def _renamed(node: Any, names: dict[str, str]) -> Any:
     """Returns a copy of a tree, with the attributes of its nodes, in which some variables have other names."""
-    if not isinstance(node, ast.AST):
-        return [_renamed(each, names) for each in node] if isinstance(node, list) else node
-    other = copy.copy(node)
-    vars(other).update((name, _renamed(part, names)) for name, part in ast.iter_fields(node))
-    if key := {ast.Name: "id", ast.ExceptHandler: "name", ast.MatchAs: "name"}.get(type(node)):
-        vars(other)[key] = names.get(vars(node)[key], vars(node)[key])
+    other = copied(node)
+    for each in (it for root in (other if isinstance(other, list) else [other]) for it in ast.walk(root)):
+        if key := {ast.Name: "id", ast.ExceptHandler: "name", ast.MatchAs: "name"}.get(type(each)):
+            vars(each)[key] = names.get(vars(each)[key], vars(each)[key])
     return other
 
 
@@ -140,16 +139,9 @@ class Expansion(ast.NodeTransformer):
                 targets = [it.id for each in loops for it in ast.walk(each.target) if isinstance(it, ast.Name)]
                 inner, result = _renamed(value, {name: self._variable(name) for name in targets}), self._result()
                 inner.generators[0].iter = loops[0].iter
-                if isinstance(inner, ast.ListComp):
-                    start, body = "R = []", statements("R.append(V)", value, R=result, V=inner.elt)
-                else:
-                    parts = {"R": result, "KEY": self._variable("key"), "K": inner.key, "V": inner.value}
-                    start, body = "R = {}", statements("KEY = K; R[KEY] = V", value, **parts)
-                for loop in reversed(inner.generators):
-                    for test in reversed(loop.ifs):
-                        body = statements("if C: BODY", value, C=test, BODY=body)
-                    body = statements("for T in I: BODY", value, T=loop.target, I=loop.iter, BODY=body)
-                return statements(start, value, R=result) + body, expression(result, value)
+                start = statements("R = []" if isinstance(inner, ast.ListComp) else "R = {}", value, R=result)
+                key = self._variable("key") if isinstance(inner, ast.DictComp) else ""
+                return start + loops_of(inner, _out_=result, _key_=key), expression(result, value)
             case ast.Await(ast.Call(callee) as call) if inspect.iscoroutinefunction(function := static_value(callee)):
                 return self._call(function, call)
         raise Unsupported
