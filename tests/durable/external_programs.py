@@ -111,7 +111,7 @@ def hold() -> int:
     return 1
 
 
-EXTERNAL = [hold, charge, note, load, weigh_item, look_up, redeem, book]
+EXTERNAL: list[Any] = [hold, charge, note, load, weigh_item, look_up, redeem, book]
 BODIES = [task(name=each.name)(each.function) for each in EXTERNAL]
 
 

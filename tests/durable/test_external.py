@@ -32,7 +32,7 @@ LARGE = 2**40
 SERVED = [programs.supervising, programs.overflowing, programs.releasing]
 """The only workflows that have a worker; `holding` as their child."""
 ALONE = [*CASES, programs.approving, programs.expecting, programs.lingering, programs.hurrying]
-COMPARED = [programs.refusing, programs.translating, programs.compensating, programs.releasing]
+COMPARED: list[Any] = [programs.refusing, programs.translating, programs.compensating, programs.releasing]
 WITHOUT = {each: workflow(name=f"{each.name}-without")(each.function) for each in COMPARED}
 
 

@@ -129,9 +129,9 @@ class Plan:
                 case ast.Return(ast.Tuple() as jump):
                     return self._leave(path, ast.literal_eval(jump))
                 case ast.Return():  # the end of a handler
-                    for test, action in path.interrupted(len(path.handlers) - 1):
+                    for is_it, action in path.interrupted(len(path.handlers) - 1):
                         with self._attempt(other := path.fork()):
-                            other.require(test or TRUE)
+                            other.require(is_it or TRUE)
                             self._leave(other, action)
                     return None
             path.execute(statement)
