@@ -4,7 +4,7 @@
 |---|---|
 | `worker.py` | the task function: finds the code and the state of a run, and keeps the runs that it has just served |
 | `early.py` | executes the activation that follows a task before its report, to send both together |
-| `bundle.py`, `program.py` | the stored form of frozen code, and its execution |
+| `bundle.py`, `entries.py`, `program.py` | the stored form of frozen code, its execution, and its objects' names |
 | `live.py` | the variables of the worker's own program, and the objects that runs take from them |
 | `versions.py`, `trust.py` | fetch the code of other versions, and decide by its signatures whether it may run |
 | `transfer.py` | reads and stages rows that do not fit into a request or a report |

@@ -1,54 +1,20 @@
-"""Executes the frozen code of a version in modules of its own, and names its objects for the rows of its runs."""
+"""Names the objects of a version for the rows of its runs, and says what its bundle knows about them."""
 
 from __future__ import annotations
-import __future__
 
-import ast
-import builtins
-import contextlib
-import decimal
 import functools
 import gc
-import itertools
 import json
 import operator
-import sys
-import weakref
-from collections import deque
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
-from types import CodeType, FunctionType, ModuleType
+from collections.abc import Iterator
+from types import CodeType, FunctionType
 from typing import Any
 
-from littlehorse.definitions.spec_extensions import FROZEN_MODULE, class_name
-from littlehorse.durable.activation.bundle import FUNCTION_LINE, Bundle, tree_of
-from littlehorse.durable.activation.live import PLACE, LiveVariables, module_named
-from littlehorse.durable.machine import runtime
-from littlehorse.durable.machine.operations import Definition
-from littlehorse.durable.machine.scope import Fault
+from littlehorse.definitions.spec_extensions import class_name
+from littlehorse.durable.activation.entries import ATOMS, Entries, OwnCode
 from littlehorse.durable.machine.tracking import Tracked
-from littlehorse.durable.state import loading
-from littlehorse.durable.state.heap import Heap
-from littlehorse.durable.state.table import Table
-from littlehorse.worker.calling.activations import CannotExecute
 
-_CONTAINERS = (list, dict, set, deque)
-_ATOMS = (type(None), bool, int, float, str, bytes, tuple)
-_programs = itertools.count(1)
-_unused_modules: list[str] = []
-"""Modules of collected programs. A finalizer must not remove them, because it may interrupt a loop over all modules."""
-
-
-@dataclass(frozen=True)
-class OwnCode:
-    """The version of a workflow that this process has compiled."""
-
-    bundle: Bundle
-    classes: Mapping[str, type]
-    """The classes that need no frozen copy, by their entries."""
-    variables: Mapping[str, tuple[Any, str]]
-    """The namespace and the name of each live entry."""
-    decimal_context: decimal.Context = field(default_factory=lambda: decimal.getcontext().copy())
+__all__ = ["OwnCode", "Program"]
 
 
 def _strings(data: Any) -> Iterator[str]:
@@ -60,263 +26,14 @@ def _strings(data: Any) -> Iterator[str]:
             pending += item.values() if isinstance(item, dict) else item
 
 
-def _live_places(units: list[dict[str, Any]], own: OwnCode) -> dict[str, tuple[Any, str]]:
-    """Returns the variables that another version has in common with the worker's."""
-
-    def entries(listed: list[dict[str, Any]]) -> dict[tuple[str, str], str]:
-        return {(it["module"], it["name"]): f"u:{at}" for at, it in enumerate(listed) if it["kind"] == "live"}
-
-    current = entries(own.bundle.code["units"])
-    return {entry: own.variables[current[key]] for key, entry in entries(units).items() if key in current}
-
-
-class Program(Table):
+class Program(Entries):
     """A version, executed. Raises CannotExecute."""
-
-    def __init__(self, bundle: Bundle, own: OwnCode, shares_classes: bool = True) -> None:
-        super().__init__(bundle.code["packages"])
-        if bundle.code["machine"] > runtime.VERSION:
-            raise CannotExecute("This version was deployed with a newer release of littlehorse: upgrade the worker")
-        self.bundle, self.facts, self.decimal_context = bundle, bundle.code, own.decimal_context
-        is_own = bundle.code_digest == own.bundle.code_digest
-        # Anybody may have stored the computed constants of a version with this worker's code.
-        self._trusted = [bundle.code, own.bundle.data if is_own else bundle.data]
-        units = self.facts["units"]
-        self._live = LiveVariables(units, own.variables if is_own else _live_places(units, own))
-        self._entries: dict[str, Any] = dict(own.classes) if is_own and shares_classes else {}
-        self._names: dict[int, str] = {}
-        self._codes: dict[int, tuple[CodeType, dict[str, Any]]] = {}
-        self._loading: set[str] = set()
-        self._constants: list[Any] = []
-        """The containers that all runs share."""
-        self._originals: list[tuple[str, list[Any]]] = []
-        """The name and the content of each of them."""
-        self._class_attributes: list[tuple[type, str]] = []
-        number = next(_programs)
-        self._modules = [
-            self._new_module(f"_littlehorse_{number}_{at}", it) for at, it in enumerate(self.facts["namespaces"])
-        ]
-        try:
-            self._load()
-        except (Exception, Fault) as error:
-            raise CannotExecute(
-                f"The code of this version cannot be loaded here: {type(error).__name__}: {error}"
-            ) from error
-
-    def _new_module(self, name: str, stored: dict[str, Any]) -> ModuleType:
-        with contextlib.suppress(IndexError):  # other threads take from the list, too
-            while True:
-                sys.modules.pop(_unused_modules.pop(), None)
-        weakref.finalize(self, _unused_modules.append, name)
-        module = sys.modules[name] = ModuleType(name)
-        vars(module).update(
-            {FROZEN_MODULE: stored["module"], "_rt_": runtime, "_live_": self._live, "__builtins__": builtins}
-        )
-        return module
-
-    def _load(self) -> None:
-        units, shared = self.facts["units"], dict(self._entries)
-        self._bindings: dict[str, list[tuple[dict[str, Any], str]]] = {}
-        for module, stored in zip(self._modules, self.facts["namespaces"], strict=True):
-            for name, entry in stored["names"].items():
-                self._bindings.setdefault(entry, []).append((vars(module), name))
-        for entry in (each for each in self._bindings if each.startswith("rt:")):
-            self._define(entry, runtime.scope if entry == "rt:scope" else self.entry(entry))
-        for entry, cls in shared.items():
-            self._define(entry, cls)
-        # Later units are those that earlier ones need. Annotations as text need imports without saying so.
-        for at in sorted(range(len(units)), key=lambda at: (units[at]["kind"] != "import", -at)):
-            if units[at]["kind"] != "live" or f"u:{at}" in self._bindings:
-                self.own_entry(f"u:{at}")
-        for at, unit in enumerate(units):
-            for name, entry in unit.get("attributes", {}).items():
-                setattr(self._entries[f"u:{at}"], name, self.entry(entry))
-            if "watched" in unit and self._entries[f"u:{at}"] is not shared.get(f"u:{at}"):
-                self._watch(f"u:{at}", unit["watched"])
-        self._names |= {id(value): entry for entry, value in self._entries.items() if not isinstance(value, _ATOMS)}
-        self._live.classes = {id(it) for entry, it in self._entries.items() if self._is_own_class(entry, it)}
-        self._live.caches = [self._entries[f"u:{at}"] for at, it in enumerate(units) if it["kind"] == "decorated"]
-        self.main: Any = self.entry(self.facts["main"])
-        self.signature: Definition = self._value(self.facts["signature"], "signature")
-        self.types = {name: self._value(rows, f"type.{name}") for name, rows in self.facts["types"].items()}
-        for entry, value in list(self._entries.items()):
-            if type(value) is FunctionType and self.function(value.__code__).get("kind") == "Coroutine":
-                defaults = (*(value.__defaults__ or ()), *(value.__kwdefaults__ or {}).values())
-                self._share({f"{entry}.{at}": it for at, it in enumerate(defaults) if isinstance(it, _CONTAINERS)})
-        self._unchanged = self._shared_parts()
-        self._originals = [
-            (it[0], gc.get_referents(now)) for it, now in zip(self._originals, self._constants, strict=True)
-        ]
-
-    def _watch(self, entry: str, names: list[str]) -> None:
-        cls = self._entries[entry]
-        self._class_attributes += [(cls, name) for name in names]
-        self._share({f"{entry}.{it}": vars(cls)[it] for it in names if isinstance(vars(cls).get(it), _CONTAINERS)})
-
-    def _share(self, objects: dict[str, Any]) -> None:
-        """Names objects that all runs share, so that rows refer to them, and watches those that could change."""
-        self._entries |= objects
-        for name, value in objects.items():
-            self._names[id(value)] = name
-            if isinstance(value, _CONTAINERS):
-                self._constants.append(value)
-            elif hasattr(value, "__dict__") and not (callable(value) or _caches(value)):
-                self._constants.append(vars(value))
-            else:
-                continue
-            self._originals.append((name, []))
-
-    def _shared_parts(self) -> list[Any]:
-        return gc.get_referents(*self._constants) + [vars(cls).get(name) for cls, name in self._class_attributes]
-
-    def changed_constant(self) -> str | None:
-        """Returns the name of an object that all runs share, if a run has changed one."""
-        if _are_same(now := self._shared_parts(), self._unchanged):
-            return None
-        for (entry, before), value in zip(self._originals, self._constants, strict=True):
-            if not _are_same(gc.get_referents(value), before):
-                places = self._bindings.get(root := entry.partition(".")[0])
-                return (
-                    places[0][1].replace("__", ".")
-                    if places
-                    else getattr(self._entries.get(root), "__name__", "a global")
-                )
-        attributes = zip(reversed(self._class_attributes), reversed(now), reversed(self._unchanged), strict=False)
-        return next((f"{cls.__name__}.{name}" for (cls, name), new, old in attributes if new is not old), "a global")
-
-    def _define(self, entry: str, value: Any) -> Any:
-        for namespace, name in self._bindings.get(entry, ()):
-            namespace[name] = value
-        if not entry.startswith("rt:"):
-            self._entries[entry] = value
-        for name, member in vars(value).items() if self._is_own_class(entry, value) else ():
-            function = member.__func__ if type(member) in (classmethod, staticmethod) else member
-            if issubclass(type(function), (FunctionType, type)):
-                self._entries[f"{entry}.{name}"] = function
-        return value
-
-    def _is_own_class(self, entry: str, value: Any) -> bool:
-        is_class = isinstance(value, type) and entry.startswith("u:") and entry[2:].isdigit()
-        return is_class and self.facts["units"][int(entry[2:])]["kind"] != "import"
-
-    def own_entry(self, name: str) -> Any:
-        """Returns an entry of the version's table, and loads it first if necessary. Raises LookupError."""
-        if name in self._entries:
-            return self._entries[name]
-        if name.startswith(PLACE):
-            return self._live.at(name)
-        if name.startswith("error:"):
-            return self._error_class(name)
-        if not (name.startswith("u:") and name[2:].isdigit()) or name in self._loading:
-            raise LookupError(f"the version has no entry {name}")
-        unit = self.facts["units"][int(name[2:])]
-        if unit["kind"] == "live" and name not in self._bindings:
-            return self._live[name]
-        self._loading.add(name)
-        try:
-            return self._define(name, self._built(name, unit))
-        finally:
-            self._loading.remove(name)
-
-    def _built(self, entry: str, unit: dict[str, Any]) -> Any:
-        if "after" in unit and unit["after"] not in self._loading:
-            self.own_entry(unit["after"])
-        match unit["kind"]:
-            case "generic":
-                origin, arguments = self._value(unit["rows"], entry)
-                return origin[arguments]
-            case "import":
-                return functools.reduce(getattr, filter(None, unit["path"].split(".")), module_named(unit["module"]))
-            case "live":
-                return self._live[entry]
-            case "member":
-                return getattr(self.entry(unit["owner"]), unit["name"])
-            case "value":
-                return self._value(unit.get("rows") or self.bundle.data[entry], entry)
-            case "decorated":
-                decorator = self._callable(unit["decorator"])
-                if "rows" in unit:
-                    function, args, kwargs = self._value(unit["rows"], entry)
-                    decorator = decorator(function)(*args, **kwargs)
-                return (decorator(**unit["options"]) if unit["options"] else decorator)(self.entry(unit["function"]))
-        return self._executed(entry, unit)
-
-    def _callable(self, entry: str) -> Any:
-        """Returns a function whose globals are all defined."""
-        unit = self.facts["units"][int(entry[2:])]
-        for needed in self.facts["namespaces"][unit["namespace"]]["names"].values() if "namespace" in unit else ():
-            if needed not in self._loading and needed.startswith("u:"):
-                self.own_entry(needed)
-        return self.own_entry(entry)
-
-    def _value(self, rows: list[Any], entry: str) -> Any:
-        heap = Heap(self)
-        (value,) = loading.load(heap, dict(enumerate(rows, 1)))
-        objects = (each for each in heap.by_number.values() if each.number > 1 and not isinstance(each.value, _ATOMS))
-        self._share({f"{entry}.{each.number}": each.value for each in objects})
-        return value
-
-    def _executed(self, entry: str, unit: dict[str, Any]) -> Any:
-        """Executes a definition. What it needs at that time is loaded when it is missed."""
-        located, namespace = self.bundle.lines["units"][entry], vars(self._modules[unit["namespace"]])
-        tree = tree_of(unit["tree"], iter(located["lines"]))
-        if isinstance(tree, ast.expr):
-            tree = ast.copy_location(ast.Assign([ast.copy_location(ast.Name("_", ast.Store()), tree)], tree), tree)
-        body = tree.body if isinstance(tree, ast.Module) else [tree]
-        flags = __future__.annotations.compiler_flag if unit["is_lazy"] else 0
-        codes = [
-            self._renamed(compile(ast.Module([it], []), located["file"], "exec", flags, True), namespace) for it in body
-        ]
-        own: dict[str, Any] = {}
-        self._exec(codes[0], namespace, own)
-        value = own.popitem()[1]
-        if "qualname" in unit:
-            value.__qualname__, value.__name__ = unit["qualname"], unit.get("name", value.__name__)
-        self._define(entry, value)
-        for code in codes[1:]:
-            self._exec(code, namespace, {})
-        return value
-
-    def _exec(self, code: CodeType, namespace: dict[str, Any], own: dict[str, Any]) -> None:
-        while True:
-            try:
-                return exec(code, namespace, own)
-            except NameError as error:
-                missing = [
-                    entry
-                    for entry, places in self._bindings.items()
-                    if entry not in self._entries
-                    and entry not in self._loading
-                    and any(name == error.name for _, name in places)
-                ]
-                if not any(each.startswith("u:") for each in missing):
-                    raise
-                for entry in missing:
-                    self.entry(entry)
-
-    def _renamed(self, code: CodeType, namespace: dict[str, Any], outer: CodeType | None = None) -> CodeType:
-        """Returns code in which steps are named after their functions, and lists the functions."""
-        named = outer if code.co_name == "_step_" and outer is not None else code
-        name = outer.co_name if outer is not None and code.co_name.startswith("_comprehension") else named.co_name
-        code = code.replace(co_name=name)
-        constants = tuple(
-            self._renamed(it, namespace, code) if isinstance(it, CodeType) else it for it in code.co_consts
-        )
-        qualname = named.co_qualname.replace("._step_.<locals>", "")
-        code = code.replace(co_consts=constants, co_qualname=qualname)
-        if (
-            code.co_firstlineno >= FUNCTION_LINE
-            and code.co_name not in ("__annotate__", "<module>")
-            and not code.co_name.startswith("<generic")
-        ):
-            self._codes.setdefault(code.co_firstlineno - FUNCTION_LINE, (code, namespace))
-        return code
 
     def own_name(self, value: Any) -> str | None:
         """Returns the name of an entry of the version's table."""
         name = self._names.get(id(value))
         is_frozen = type(value) is FunctionType and self.code_number(value.__code__) is not None
-        if name is not None or is_frozen or issubclass(type(value), (*_ATOMS, Tracked)):
+        if name is not None or is_frozen or issubclass(type(value), (*ATOMS, Tracked)):
             return name
         return self._live.name_of(value)
 
@@ -331,20 +48,6 @@ class Program(Table):
     @functools.cached_property
     def _texts(self) -> set[str]:
         return set(_strings(self._trusted))
-
-    def code_number(self, code: CodeType) -> int | None:
-        """Returns the number of a function of the frozen code."""
-        number = code.co_firstlineno - FUNCTION_LINE
-        return number if number in self._codes and self._codes[number][0] is code else None
-
-    def code(self, number: int) -> tuple[CodeType, dict[str, Any]]:
-        """Returns a function of the frozen code with its globals. Raises LookupError."""
-        return self._codes[number]
-
-    def function(self, code: CodeType) -> dict[str, Any]:
-        """Returns what the bundle says about a function; nothing for one that is not frozen."""
-        number = self.code_number(code)
-        return {} if number is None else self.facts["functions"][number]
 
     def site(self, frame: Any) -> dict[str, Any]:
         """Returns what the bundle says about the place at which a frame waits; nothing before its first statement."""
@@ -366,30 +69,27 @@ class Program(Table):
         entry = "error:" + json.dumps([name, [self.name_of(base) for base in bases], replaced])
         return self._entries.get(entry) or self._error_class(entry)
 
-    def _error_class(self, entry: str) -> type:
-        name, base_names, replaced = json.loads(entry.removeprefix("error:"))
-        bases = tuple(map(self.entry, base_names))
-        if not all(issubclass(base, BaseException) for base in bases):
-            raise LookupError(f"{name} is no exception")
-        members: dict[str, Any] = {"__module__": name.rpartition(".")[0] or "builtins"}
-        members |= {it: None for it in replaced if not it.startswith("_")}
-        members |= {it: lambda error, it=it: vars(error)[f"_lh_{it}"] for it in {"__str__", "__repr__"} & {*replaced}}
-        cls = self._entries.setdefault(entry, type(name.rpartition(".")[2], bases, members))
-        self._names[id(cls)] = entry
-        return cls  # type: ignore[no-any-return]
-
     @functools.cached_property
     def classes(self) -> dict[str, type]:
         """The classes that the code names, by their names in failures."""
         named = (it for entry, it in self._entries.items() if not entry.startswith("error:"))
         return {class_name(it): it for it in named if isinstance(it, type)}
 
+    def changed_constant(self) -> str | None:
+        """Returns the name of an object that all runs share, if a run has changed one."""
+        if _are_same(now := self._shared_parts(), self._unchanged):
+            return None
+        for (entry, before), value in zip(self._originals, self._constants, strict=True):
+            if not _are_same(gc.get_referents(value), before):
+                places = self._bindings.get(root := entry.partition(".")[0])
+                return (
+                    places[0][1].replace("__", ".")
+                    if places
+                    else getattr(self._entries.get(root), "__name__", "a global")
+                )
+        attributes = zip(reversed(self._class_attributes), reversed(now), reversed(self._unchanged), strict=False)
+        return next((f"{cls.__name__}.{name}" for (cls, name), new, old in attributes if new is not old), "a global")
+
 
 def _are_same(first: list[Any], second: list[Any]) -> bool:
     return len(first) == len(second) and all(map(operator.is_, first, second))
-
-
-def _caches(value: Any) -> bool:
-    """Returns whether an object changes itself only by being read."""
-    members = (member for base in type(value).__mro__ for member in vars(base).values())
-    return any(isinstance(each, functools.cached_property) for each in members)

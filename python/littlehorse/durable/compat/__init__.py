@@ -8,7 +8,8 @@ operation and values, never code.
 | `execution.py` | the task |
 | `operations.py`, `attributes.py` | the operations of the standard library; the limits on attributes and methods |
 | `encoding.py` | the stored form of values |
-| `user_code.py`, `reach.py` | the user's functions and classes by their names; the search for them in a workflow |
+| `user_code.py` | the user's functions and classes by their names |
+| `reach.py`, `scopes.py` | the search for them in a workflow |
 """
 
 from littlehorse.durable.compat.execution import BUILT_IN_STEPS, BUILT_IN_TASK, step_function, task_of_workflow

@@ -13,21 +13,21 @@ unreachable, for code that was compiled where it is used, and for classes that o
 from __future__ import annotations
 
 import ast
-import builtins
 import contextlib
 import functools
 import inspect
 import linecache
-import re
 import sysconfig
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, get_args
 
 from littlehorse.durable import primitives
 from littlehorse.durable.compat.encoding import ContentReader
+from littlehorse.durable.compat.scopes import Scope
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.values.converter import UnsupportedAnnotation
 from littlehorse.values.passing.annotations import known_fields, type_of
+from littlehorse.values.passing.contents import form_name
 from littlehorse.values.passing.types import JSON, Kind, Type
 from littlehorse.worker.task_definition import resolved_signature
 
@@ -44,60 +44,6 @@ def _bodies(source: str) -> dict[tuple[str, int], list[ast.stmt]]:
 
 def _arguments(parameters: list[str], call: ast.Call) -> dict[str, ast.expr]:
     return dict(zip(parameters, call.args, strict=False)) | {str(each.arg): each.value for each in call.keywords}
-
-
-class _Scope:
-    """One call of a function. `constants` has the objects that each name may stand for."""
-
-    def __init__(self, function: Any, constants: Mapping[str, list[Any]], varying: set[str]) -> None:
-        code = function.__code__
-        self.globals = vars(builtins) | function.__globals__
-        for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
-            with contextlib.suppress(ValueError):  # the variable has no value
-                self.globals[name] = cell.cell_contents
-        self.constants: dict[str, list[Any]] = {name: [] for name in (*code.co_varnames, *code.co_cellvars)}
-        self.constants |= constants
-        self.inner: dict[str, Any] = {}
-        """The syntax trees of the inner functions, by their names."""
-        self.varying = varying
-        """The variables whose values only a run knows."""
-
-    def objects(self, node: ast.AST | None) -> list[Any]:
-        """Returns the objects that a literal, a name or a dotted name may stand for."""
-        match node:
-            case ast.Constant(value=value):
-                return [value]
-            case ast.Name(id=name):
-                return self.constants.get(name, [self.globals[name]] if name in self.globals else [])
-            case ast.Attribute(value=owner, attr=name):
-                return [getattr(each, name) for each in self.objects(owner) if hasattr(each, name)]
-        return []
-
-    def annotations(self, node: ast.expr | None) -> list[Any]:
-        """Returns the type that an expression such as `list[Item]` stands for, if it is known."""
-        if isinstance(node, ast.Constant) and isinstance(node.value, str):
-            node = ast.parse(node.value, mode="eval").body
-        if node is None or any(isinstance(each, ast.Call) for each in ast.walk(node)):
-            return []
-        names = {each.id: self.objects(each) for each in ast.walk(node) if isinstance(each, ast.Name)}
-        if not all(names.values()):
-            return []
-        return [eval(ast.unparse(node), {name: found[0] for name, found in names.items()})]
-
-    def varies(self, node: ast.AST) -> bool:
-        """Returns whether only a run knows the value of an expression."""
-        return any(isinstance(it, ast.Await) or getattr(it, "id", None) in self.varying for it in ast.walk(node))
-
-    def is_open(self, test: ast.expr) -> bool:
-        """Returns whether neither constants nor types decide a condition."""
-        match test:
-            case ast.BoolOp(values=parts):
-                return all(map(self.is_open, parts))
-            case ast.UnaryOp(operand=part):
-                return self.is_open(part)
-            case ast.Compare(ops=[ast.Is() | ast.IsNot()]) | ast.Call(func=ast.Name(id="isinstance")):
-                return False
-        return self.varies(test)
 
 
 class Reach:
@@ -225,7 +171,7 @@ class Reach:
         self._entered.append(key)
         self._use_signature(function)
         source = "".join(linecache.getlines(code.co_filename, function.__globals__))
-        scope = _Scope(function, constants, varying)
+        scope = Scope(function, constants, varying)
         for each in inspect.signature(function).parameters.values():
             if each.default is not each.empty and each.name not in constants:
                 self._use(each.default)
@@ -234,7 +180,7 @@ class Reach:
         self._block(_bodies(source).get((code.co_name, code.co_firstlineno), ()), scope, is_workflow)
         self._callers.pop()
 
-    def _block(self, statements: Sequence[ast.stmt], scope: _Scope, is_outermost: bool = False) -> None:
+    def _block(self, statements: Sequence[ast.stmt], scope: Scope, is_outermost: bool = False) -> None:
         with self._certain_if(True):
             for statement in statements:
                 doubts = self._doubts
@@ -245,7 +191,7 @@ class Reach:
                 if may_leave and not is_outermost:  # if the workflow ends here, the earlier numbers are the same
                     self._is_certain = False
 
-    def _visit(self, node: Any, scope: _Scope) -> None:
+    def _visit(self, node: Any, scope: Scope) -> None:
         match node:
             case [ast.stmt(), *_]:
                 self._block(node, scope)
@@ -275,7 +221,7 @@ class Reach:
             case ast.AST():
                 self._branch(node, scope)
 
-    def _branch(self, node: ast.AST, scope: _Scope) -> None:
+    def _branch(self, node: ast.AST, scope: Scope) -> None:
         """Visits the parts of a node, some of which may be unreachable."""
         parts: list[Any] = [part for _, part in ast.iter_fields(node)]
         is_certain = not isinstance(node, (ast.ExceptHandler, ast.match_case))
@@ -304,7 +250,7 @@ class Reach:
         with self._certain_if(is_certain):
             self._visit(parts, scope)
 
-    def _assign(self, targets: list[ast.expr], value: ast.expr | None, scope: _Scope) -> None:
+    def _assign(self, targets: list[ast.expr], value: ast.expr | None, scope: Scope) -> None:
         self._visit([value, targets], scope)
         for target in targets:
             if isinstance(target, ast.Name) and isinstance(value, ast.Lambda):
@@ -314,7 +260,7 @@ class Reach:
             if value is not None and scope.varies(value):
                 scope.varying.update(each.id for each in ast.walk(target) if isinstance(each, ast.Name))
 
-    def _define(self, node: ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda, scope: _Scope) -> None:
+    def _define(self, node: ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda, scope: Scope) -> None:
         parameters = [*node.args.posonlyargs, *node.args.args]
         for decorator in getattr(node, "decorator_list", ()):
             if isinstance(decorator, ast.Call) and primitives.on in scope.objects(decorator.func) and parameters:
@@ -324,7 +270,7 @@ class Reach:
         with self._certain_if(False):
             self._visit([node.args, node.body], scope)
 
-    def _call(self, node: ast.Call, scope: _Scope, is_awaited: bool) -> None:
+    def _call(self, node: ast.Call, scope: Scope, is_awaited: bool) -> None:
         callees, text = scope.objects(node.func), ast.unparse(node.func)
         if not callees:
             self._visit(node.func, scope)
@@ -353,20 +299,19 @@ class Reach:
             with self._certain_if(is_awaited and bool(scope.objects(node.func))):
                 self._call_async(callee, _arguments(names, node), scope)
 
-    def _call_async(self, callee: Any, given: dict[str, ast.expr], scope: _Scope) -> None:
+    def _call_async(self, callee: Any, given: dict[str, ast.expr], scope: Scope) -> None:
         if callee is primitives.receive:
             self._receive(given.get("name"), given.get("annotation"), scope)
         elif callee is primitives.ask:
             for form in filter(inspect.isclass, scope.objects(given.get("form"))):
-                words = re.findall(r"[A-Z]+(?![a-z])|[A-Z]?[a-z0-9]+", form.__name__)
-                self._read(f"the form {'-'.join(words).lower()}", form)
+                self._read(f"the form {form_name(form)}", form)
         else:
             constants = {name: scope.objects(each) for name, each in given.items()}
             if inspect.ismethod(callee):
                 constants[callee.__code__.co_varnames[0]] = [callee.__self__]
             self._enter(callee, constants, {name for name, each in given.items() if scope.varies(each)})
 
-    def _receive(self, event: ast.expr | None, content: ast.expr | None, scope: _Scope) -> None:
+    def _receive(self, event: ast.expr | None, content: ast.expr | None, scope: Scope) -> None:
         for name in scope.objects(event):
             for annotation in scope.annotations(content):
                 self._read(f"the event {name}", annotation)

@@ -2,7 +2,7 @@
 
 | Part | Job |
 |---|---|
-| `freezing.py`, `references.py`, `classes.py`, `constants.py` | collect and rewrite what the workflow reaches |
+| `freezing/`, `classes.py`, `constants.py` | collect and rewrite what the workflow reaches |
 | `sources.py`, `names.py`, `origins.py`, `live.py` | read the project, and decide what stays the worker's own |
 | `places.py` | finds the calls and awaits that become nodes |
 | `flow.py` | finds which of them can follow which, for the diagram |

@@ -46,7 +46,17 @@ class _Waiters:
         self.futures.remove(future)
 
 
-class Semaphore:
+class _Acquirable:
+    """Is acquired and released by `async with`."""
+
+    async def __aenter__(self: Any) -> None:
+        await self.acquire()
+
+    async def __aexit__(self: Any, *error: Any) -> None:
+        self.release()
+
+
+class Semaphore(_Acquirable):
     def __init__(self, value: int = 1) -> None:
         if value < 0:
             raise ValueError("Semaphore initial value must be >= 0")
@@ -76,12 +86,6 @@ class Semaphore:
         self._value += 1
         self._hand_out()
 
-    async def __aenter__(self) -> None:
-        await self.acquire()
-
-    async def __aexit__(self, *error: Any) -> None:
-        self.release()
-
 
 class BoundedSemaphore(Semaphore):
     def __init__(self, value: int = 1) -> None:
@@ -94,7 +98,7 @@ class BoundedSemaphore(Semaphore):
         super().release()
 
 
-class Lock:
+class Lock(_Acquirable):
     def __init__(self) -> None:
         self._is_locked, self._waiters = False, _Waiters()
 
@@ -112,12 +116,6 @@ class Lock:
             raise RuntimeError("Lock is not acquired.")
         self._is_locked = False
         self._waiters.wake_one()
-
-    async def __aenter__(self) -> None:
-        await self.acquire()
-
-    async def __aexit__(self, *error: Any) -> None:
-        self.release()
 
 
 class Event:
@@ -140,7 +138,7 @@ class Event:
         return True
 
 
-class Condition:
+class Condition(_Acquirable):
     def __init__(self, lock: Any = None) -> None:
         self._lock, self._waiters = Lock() if lock is None else lock, _Waiters()
         self.locked, self.acquire, self.release = self._lock.locked, self._lock.acquire, self._lock.release
@@ -178,12 +176,6 @@ class Condition:
 
     def notify_all(self) -> None:
         self.notify(len(self._waiters.futures))
-
-    async def __aenter__(self) -> None:
-        await self.acquire()
-
-    async def __aexit__(self, *error: Any) -> None:
-        self.release()
 
 
 class Barrier:

@@ -2,7 +2,7 @@
 
 | File | Contents |
 |---|---|
-| `shapes.py` | the stored form of each class of the standard library |
+| `shapes/` | the stored form of each class of the standard library |
 | `instances.py` | the stored form of exceptions and of instances of other classes |
 | `table.py` | the classes and functions that rows may name |
 | `heap.py` | writes rows |

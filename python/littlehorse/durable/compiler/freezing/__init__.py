@@ -1,94 +1,55 @@
-"""Collects what a workflow reaches, as the units of its version: definitions, constants, imports and live names."""
+"""Collects what a workflow reaches, as the units of its version: definitions, constants, imports and live names.
+
+| File | Job |
+|---|---|
+| `units.py` | the units, and the closures and imports that they stand for |
+| `lookup.py` | finds what the names of a definition stand for |
+| `checks.py` | refuses what a coroutine cannot do in a run |
+| `references.py` | rewrites the names, and has what they stand for frozen too |
+| `methods.py` | leaves out the `async` methods that nothing names |
+| `review.py` | finds what must stay the worker's own |
+"""
 
 from __future__ import annotations
 
 import ast
 import contextlib
 import functools
-import gc
 import inspect
 import itertools
 import logging
 import re
 import sys
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
+from collections.abc import Callable
 from types import FunctionType, ModuleType
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import stable_module_name
 from littlehorse.durable.compiler import classes, constants, sources
 from littlehorse.durable.compiler.constants import ConstantTable
-from littlehorse.durable.compiler.live import Reach, changed_by
+from littlehorse.durable.compiler.freezing.lookup import StaysLive
+from littlehorse.durable.compiler.freezing.methods import Methods
+from littlehorse.durable.compiler.freezing.references import References
+from littlehorse.durable.compiler.freezing.review import review
+from littlehorse.durable.compiler.freezing.units import Cells, Unit, import_places, name_defaults
 from littlehorse.durable.compiler.names import is_lowered
 from littlehorse.durable.compiler.origins import Global, Origin, Origins
-from littlehorse.durable.compiler.references import Methods, References, StaysLive
 from littlehorse.durable.compiler.refusal import Location, Refusals
 from littlehorse.durable.compiler.sources import Namespace, Project, attribute, globals_of
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.library.substitutes import substitute
 from littlehorse.durable.state.table import runtime_name
 
+__all__ = ["Freezer", "Unit"]
+
 _DEPTH_MAX = 8
 """Number of nested definitions from which further ones are rewritten later, so that the stack suffices."""
 
-_WRAPPERS = ("functools", "typing", "typing_extensions")
 _CONTEXT_MANAGERS: dict[Any, Any] = {
     each(iter).__code__: each  # type: ignore[arg-type]
     for each in (contextlib.contextmanager, contextlib.asynccontextmanager)
 }
 _ASYNC_CONTEXT_DECORATOR = contextlib.AsyncContextDecorator()(iter).__code__
-
-
-@dataclass(eq=False)
-class Unit:
-    """An entry of a version's table. `stored` is its form in the bundle, and `value` the object in this process."""
-
-    name: str
-    value: Any
-    stored: dict[str, Any] = field(default_factory=dict)
-    tree: Any = None
-    source: sources.Module | None = None
-    file: str = ""
-    module: str = ""
-    variables: Namespace = field(default_factory=dict)
-    closure: Namespace = field(default_factory=dict)
-    callers: tuple[Location, ...] = ()
-    uses: set[str] = field(default_factory=set)
-    data: Any = None
-    """The rows of a computed constant, which are no part of the code."""
-    variable: Global | None = None
-    """The variable through which the workflow has reached it."""
-    origin: Origin = Origin.COMPUTED
-    """That of a constant, or of the variables in the closure of a function."""
-    is_needed: bool = False
-    """Whether a coroutine names it."""
-    statement: classes.ClassStatement | None = None
-
-    @property
-    def is_library(self) -> bool:
-        """Whether it is part of `library/`."""
-        return self.module.startswith(sources.LIBRARY)
-
-
-class Cells(dict[str, Any]):
-    """The closure of functions, as a namespace that reads and writes their cells. Workers know it by its `label`."""
-
-    def __init__(self, label: str, *functions: FunctionType) -> None:
-        self.label = label
-        self.cells = {
-            name: cell
-            for each in functions
-            for name, cell in zip(each.__code__.co_freevars, each.__closure__ or (), strict=True)
-            if not name.startswith("__class")
-        }
-        super().__init__((name, cell.cell_contents) for name, cell in self.cells.items() if gc.get_referents(cell))
-
-    def __getitem__(self, name: str) -> Any:
-        return self.cells[name].cell_contents if name in self.cells else super().__getitem__(name)
-
-    def __setitem__(self, name: str, value: Any) -> None:
-        self.cells[name].cell_contents = value
 
 
 class Freezer:
@@ -121,7 +82,7 @@ class Freezer:
             if self._postponed:
                 self._rewrite(self._postponed.pop())
         self.methods.finish()
-        self._review()
+        review(self)
 
     def refuse(self, reason: str, unit: Unit, line: int) -> None:
         """Records a place that cannot be deployed."""
@@ -130,6 +91,10 @@ class Freezer:
     def unit(self, entry: str) -> Unit:
         """Returns the unit of an entry that is not one of the runtime."""
         return self.units[int(entry[2:])]
+
+    def knows(self, value: Any) -> bool:
+        """Returns whether an object has a unit of its own."""
+        return id(value) in self._known
 
     def is_live(self, entry: str) -> bool:
         """Returns whether each worker takes an entry from its own program."""
@@ -230,28 +195,10 @@ class Freezer:
             is_own = project.has_class(type(value)) and classes.is_async_function(inspect.unwrap(wrapped))
             return None if is_own else self._wrapper_unit(unit, wrapped)
         is_code = isinstance(value, type) or inspect.isroutine(value)
-        if (place := next(self._import_places(unit), None)) is not None:
+        if (place := next(import_places(unit, project, self.origins), None)) is not None:
             key = None if is_code else ("import", *place)
             return self._known.get(key) or self._add(unit, key, kind="import", module=place[0], path=place[1])
         return self._make_live(self._add(unit)) if isinstance(value, type) else None
-
-    def _import_places(self, unit: Unit) -> Iterator[tuple[str, str]]:
-        """Yields the installed modules that have an object, each with its name there. Public ones come first."""
-        value = unit.value
-        if unit.variable and self.project.is_foreign((source := self.origins.defining(unit.variable)).namespace):
-            yield source.namespace["__name__"], source.name
-        if not (isinstance(value, type) or inspect.isroutine(value) or type(value).__module__ in _WRAPPERS):
-            return
-        path = str(getattr(value, "__qualname__", None) or getattr(value, "__name__", ""))
-        owner = getattr(value, "__self__", None) or getattr(value, "__objclass__", object)
-        module = str(getattr(value, "__module__", None) or owner.__module__)
-        for name in (module.lstrip("_").partition(".")[0], module):
-            for tried in (path, path.rpartition(".")[2]):
-                found = attribute(sys.modules.get(name), *tried.split("."))
-                if (found is value or (inspect.isroutine(found) and found == value)) and not self.project.has_module(
-                    name
-                ):
-                    yield name, tried
 
     def _wrapper_unit(self, unit: Unit, wrapped: FunctionType) -> Unit:
         """Adds the unit of a function of the project under a decorator that is installed."""
@@ -317,7 +264,7 @@ class Freezer:
         if hasattr(tree, "decorator_list"):
             vars(tree)["first_line_"], tree.decorator_list = sources.first_line(tree), []
         if found[1] not in found[0].tree.body:
-            _name_defaults(tree, function, closure)
+            name_defaults(tree, function, closure)
         unit.origin = min(self._origin(unit), Origin.COMPUTED) if closure else Origin.COMPUTED
         self._freeze(unit, found[0], tree, function.__globals__, closure)
         self._add_attributes(unit, {name: it for name, it in vars(function).items() if name != "__type_params__"})
@@ -401,51 +348,7 @@ class Freezer:
                 self.findings.add(id(unit.value))
         return len(self.units) > count
 
-    def _review(self) -> None:
-        """Adds the findings that only all units together show, and the packages."""
-        project, frozen = self.project, [unit for unit in self.units if not self.is_live(unit.name)]
-        modules = {unit.stored["module"]: unit.value for unit in frozen if unit.stored["kind"] == "import"}
-        roots = [unit.variable for unit in self.units if self.is_live(unit.name) and unit.variable]
-        roots += [Global({"": each}, "") for each in modules.values() if isinstance(each, ModuleType)]
-        reach = Reach(roots, project, self.origins)
-        namespaces = [globals_of(each.function.__module__) for each in self.definitions.values()]
-        changed = set(changed_by([*namespaces, *(unit.variables for unit in frozen)], project, self.origins))
-        for unit in frozen:
-            if unit.stored["kind"] == "value" and unit.variable:
-                self.findings |= changed & {self.origins.defining(unit.variable).key}
-            elif isinstance(unit.value, type) and not unit.is_library and unit.stored["kind"] != "import":
-                self._review_class(unit, id(unit.value) in reach.classes or id(unit.value) in changed)
-        for cls in sorted(reach.classes.values(), key=lambda it: (stable_module_name(it.__module__), it.__qualname__)):
-            if id(cls) not in self._known:  # a run may get instances from live code
-                self.live(None, cls)
-        packages = {name.partition(".")[0] for name in (*modules, *reach.modules) if not project.has_module(name)}
-        self.packages = packages - sys.stdlib_module_names - {"littlehorse"}
-
-    def _review_class(self, unit: Unit, is_shared: bool) -> None:
-        """Leaves a class to the worker if its program shares or changes it, unless a run awaits its methods."""
-        cls, statement = unit.value, unit.statement
-        is_registered = statement is not None and statement.is_registered
-        has_state = statement is not None and (
-            statement.has_state() or (statement.has_empty_containers() and not unit.is_needed)
-        )
-        if is_shared or is_registered or has_state:
-            family = self.project.family(cls) if is_registered else [cls]
-            if not any(self.has_methods(each, lambda it: isinstance(it, ast.AsyncFunctionDef)) for each in family):
-                outer = attribute(sys.modules[cls.__module__], cls.__qualname__.partition(".")[0])
-                self.findings.add(id(outer if unit.stored["kind"] == "member" else cls))
-
 
 def _is_written(function: FunctionType) -> bool:
     """Returns whether a function is in the source, rather than made by a dataclass or for annotations."""
     return not function.__code__.co_filename.startswith("<") and function.__code__.co_name != "__annotate__"
-
-
-def _name_defaults(tree: Any, function: FunctionType, closure: Cells) -> None:
-    """Replaces the defaults of an inner function by names for their values, because their scope has ended."""
-    values = [*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values()]
-    blocks = tree.args.defaults, tree.args.kw_defaults
-    places = [(block, index) for block in blocks for index, each in enumerate(block) if each]
-    for number, ((block, index), value) in enumerate(zip(places, values, strict=True)):
-        if not isinstance(block[index], ast.Constant):
-            closure.update({f"_default{number}_": value})
-            block[index] = ast.copy_location(ast.Name(f"_default{number}_", ast.Load()), block[index])

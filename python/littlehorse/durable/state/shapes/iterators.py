@@ -1,0 +1,101 @@
+"""Describes how the iterators and views of the standard library are stored."""
+
+from __future__ import annotations
+
+import collections
+import gc
+import itertools
+import operator
+import types
+import typing
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any
+
+from littlehorse.durable.machine.cursors import VIEWS, Selections
+from littlehorse.durable.state.shapes.registry import Shape, add, attributes
+
+
+def _owner(value: Any) -> Any:
+    return next((each for each in gc.get_referents(value) if isinstance(each, dict)), {})
+
+
+def _dict_iterator_parts(value: Any) -> list[Any]:
+    view, step = _DICT_ITERATORS[type(value)]
+    owner, left = _owner(value), operator.length_hint(value)
+    try:
+        _ = left or value.__reduce__()
+    except RuntimeError:
+        return [{}, view, step, -1]
+    return [owner, view, step, len(owner) - left]
+
+
+def _dict_iterator(owner: dict[Any, Any], view: str, step: int, consumed: int) -> Iterator[Any]:
+    items = _view(owner, view)
+    iterator: Iterator[Any] = iter(items) if step > 0 else reversed(items)
+    if consumed < 0:  # the size has changed, so `next` raises RuntimeError
+        owner[None] = None
+    collections.deque(itertools.islice(iterator, max(consumed, 0)), 0)
+    return iterator
+
+
+def _view(owner: dict[Any, Any], name: str) -> Any:
+    cls = collections.OrderedDict if isinstance(owner, collections.OrderedDict) else dict
+    return {"keys": cls.keys, "values": cls.values, "items": cls.items}[name](owner)
+
+
+add(list(VIEWS), Shape("view", lambda it: [_owner(it), VIEWS[type(it)]], _view))
+_DICT_ITERATORS = {
+    type(direction(_view({}, name))): (name, step)
+    for name in VIEWS.values()
+    for step, direction in ((1, iter), (-1, reversed))
+}
+add(list(_DICT_ITERATORS), Shape("dict-iterator", _dict_iterator_parts, _dict_iterator))
+add(types.MappingProxyType, Shape("mapping-proxy", gc.get_referents, types.MappingProxyType))
+
+
+def _iterator_parts(value: Any) -> list[Any]:
+    """Returns the sequence and the position of a built-in iterator."""
+    make, (items, *skipped), *position = value.__reduce__()[:3]
+    index = next(iter((*position, *skipped)), None)
+    return [items, make is reversed, index]
+
+
+def _iterator(items: Any, is_reversed: bool, index: int | None) -> Iterator[Any]:
+    if type(items) not in (list, tuple, str, bytes, bytearray, range, collections.deque):
+        raise ValueError("an iterator needs a built-in sequence")
+    if type(items) is range:
+        return iter(items[:: -1 if is_reversed else 1][index:])
+    iterator: Any = reversed(items) if is_reversed else iter(items)
+    if type(items) is collections.deque:
+        collections.deque(itertools.islice(iterator, index or 0), 0)
+    elif index is not None:
+        iterator.__setstate__(index)
+    return typing.cast(Iterator[Any], iterator)
+
+
+_SEQUENCES: Iterable[Any] = ([], (), "", "\xe4", b"", bytearray(), range(0), range(2**64), collections.deque())
+_COPIED: Iterable[Any] = (set(), collections.OrderedDict())
+"""Containers whose iterators are stored as those of lists of their remaining items."""
+
+_ITERATORS = [reversed, type(reversed([])), *(type(iter(each)) for each in (*_SEQUENCES, *_COPIED))]
+add(_ITERATORS, Shape("iterator", _iterator_parts, _iterator))
+
+
+def arguments_of(value: Any) -> list[Any]:
+    """Returns the arguments from which a built-in object can be made again."""
+    return list(value.__reduce__()[1])
+
+
+def _strict_arguments(value: Any) -> list[Any]:
+    return [value.__reduce__()[2:] == (True,), *arguments_of(value)]
+
+
+def _lazy(cls: Any) -> Callable[..., Any]:
+    return lambda is_strict, *arguments: cls(*arguments, strict=True) if is_strict else cls(*arguments)
+
+
+add(enumerate, Shape("enumerate", arguments_of, enumerate))
+add(filter, Shape("filter", arguments_of, filter))
+add(zip, Shape("zip", _strict_arguments, _lazy(zip)))
+add(map, Shape("map", _strict_arguments, _lazy(map)))
+add(Selections, Shape("selections", attributes("name", "arguments", "count"), Selections))

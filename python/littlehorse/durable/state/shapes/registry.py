@@ -1,0 +1,55 @@
+"""Lists the stored forms by class and by tag."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any, NamedTuple
+
+
+class NotStorable(Exception):
+    """An object has no stored form. The text describes it, as in "a hashlib.sha256"."""
+
+
+class Shape(NamedTuple):
+    """A stored form. `make` creates an object from the first `head` parts (None: all), and `fill` sets all of them.
+
+    An object without `fill` never changes, or is replaced by loading the run again.
+    """
+
+    tag: str
+    parts: Callable[[Any], list[Any]]
+    make: Callable[..., Any]
+    fill: Callable[[Any, list[Any]], None] | None = None
+    head: int | None = None
+    is_hashing: bool = False
+
+
+BY_CLASS: dict[type, Shape] = {}
+BY_TAG: dict[str, Shape] = {}
+LEAVES: set[type] = set()
+"""Immutable classes whose parts are leaves, so that they need no row."""
+
+
+def add(classes: Any, shape: Shape, is_leaf: bool = False) -> None:
+    """Gives one class or a list of them a form."""
+    BY_TAG[shape.tag] = shape
+    for cls in classes if isinstance(classes, list) else [classes]:
+        BY_CLASS[cls] = shape
+        if is_leaf:
+            LEAVES.add(cls)
+
+
+def attributes(*names: str) -> Callable[[Any], list[Any]]:
+    """Returns a function that gives some attributes as parts."""
+    return lambda value: [getattr(value, name) for name in names]
+
+
+def flat(mapping: Mapping[Any, Any]) -> list[Any]:
+    """Returns keys and values in turn."""
+    return list(itertools.chain.from_iterable(mapping.items()))
+
+
+def pairs(parts: list[Any], start: int = 0) -> Iterator[tuple[Any, Any]]:
+    """Reverses `flat`."""
+    return zip(parts[start::2], parts[start + 1 :: 2], strict=True)
