@@ -7,11 +7,12 @@ import threading
 from dataclasses import dataclass, field
 from datetime import UTC, date, datetime
 from decimal import Decimal
-from typing import Any
+from typing import Any, TypedDict
 
-from littlehorse.durable import UserTaskCancelled, ask, each, emit, external_task, on, receive, task, until, workflow
+from littlehorse.durable import UserTaskCancelled, ask, emit, external_task, on, receive, task, until, workflow
 from littlehorse.exceptions import LHTaskException
 
+FEE = Decimal("0.10")
 NOTES: list[str] = []
 """What `note` was called with."""
 IS_DOWN = threading.Event()
@@ -51,6 +52,20 @@ class Basket:
 @dataclass
 class Voucher:
     code: str
+
+
+class Counts(TypedDict):
+    guests: int
+
+
+@dataclass
+class Visit:
+    when: datetime
+    counts: Counts
+
+
+class Prices:
+    BAG = 5
 
 
 @dataclass
@@ -104,6 +119,16 @@ async def book(when: datetime, day: date, amount: Decimal, blob: bytes, counts: 
 
 
 @external_task
+async def seat(guests: int) -> tuple[int, str]:
+    return guests, "window"
+
+
+@external_task
+async def remind(when: datetime, amount: Decimal, fee: Decimal) -> str:
+    return f"{when} {amount} {fee}"
+
+
+@external_task
 def hold() -> int:
     """Cannot be interrupted, like the task of a published SDK."""
     NOTES.append("held")
@@ -111,7 +136,7 @@ def hold() -> int:
     return 1
 
 
-EXTERNAL: list[Any] = [hold, charge, note, load, weigh_item, look_up, redeem, book]
+EXTERNAL: list[Any] = [hold, seat, remind, charge, note, load, weigh_item, look_up, redeem, book]
 BODIES = [task(name=each.name)(each.function) for each in EXTERNAL]
 
 
@@ -437,6 +462,26 @@ async def supervising() -> None:
         await tidy()
 
 
+@workflow
+async def reducing(number: int) -> str:
+    basket = await load(number)
+    basket.items.append(Item("bag", Prices.BAG))
+    if (total := sum(item.cents for item in basket.items)) > 10 and basket.level in (Level.HIGH,):
+        await note(f"{total} {all(item.cents for item in basket.items)}")
+    while await first_paid([total]) > 20:
+        total -= 10
+    await asyncio.sleep(0)
+    doubled = await asyncio.gather(*(charge(it * 2) for it in range(number) if it))
+    return f"{sum(doubled)} {any(it > 2 for it in doubled)} {doubled == []} {len(basket.items)}"
+
+
+@workflow
+async def rebooking(visit: Visit) -> str:
+    number, name = await seat(visit.counts["guests"])
+    await emit("rebooked", Item(name, number))
+    return await remind(visit.when, Decimal("2.50"), FEE)
+
+
 BASKET = (datetime(2030, 1, 2, tzinfo=UTC), date(2030, 1, 2), Decimal("1.50"), b"\x00", {1: "one"})
 CASES: dict[Any, list[tuple[Any, ...]]] = {
     refusing: [(1,), (7,), (8,), (101,), (0,), (-3,)],
@@ -462,6 +507,8 @@ CASES: dict[Any, list[tuple[Any, ...]]] = {
     choosing: [(0,), (1,), (3,)],
     searching: [(1,), (4,)],
     announcing: [(1,)],
+    reducing: [(0,), (3,)],
+    rebooking: [(Visit(BASKET[0], {"guests": 2}),)],
     overflowing: [(1, 2), (-2, 2)],
     delegating: [([-2, 1, 2],), ([1],)],
 }
@@ -486,15 +533,14 @@ async def listening() -> None:
 
 
 @workflow
-async def guarding_all(amounts: list[int]) -> None:
-    try:
-        await each((charge(cents) for cents in amounts), at_once=2)
-    except Declined:
-        await note("declined")
+async def sharing_list(amounts: list[int]) -> list[int]:
+    same = amounts
+    amounts.append(await charge(1))
+    return same
 
 
 @workflow
-async def limiting_all(cents: int) -> None:
-    async with asyncio.timeout(60):
-        await charge(cents)
-        await charge(cents)
+async def sharing_field(items: list[Item]) -> list[Item]:
+    basket = Basket(await charge(1), items)
+    basket.items.append(Item("tea", 1))
+    return items

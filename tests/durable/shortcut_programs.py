@@ -182,11 +182,11 @@ async def aliasing(number: int) -> str:
 
 @workflow
 async def reverting(number: int) -> int:
-    number = abs(number)
+    number = round(number)
     await echo(0)
     number += 1
     await echo(0)
-    number = abs(number - 1)
+    number = round(number - 1)
     await echo(0)
     return number
 
@@ -253,7 +253,7 @@ async def parent(number: int) -> int:
 @workflow
 async def falling_back(number: int) -> list[int]:
     await asyncio.sleep(0.001)
-    order = await fetch(abs(number))
+    order = await fetch(round(-number))
     numbers = await child(order, [1])
     return [await echo(it) for it in (*numbers, number)]
 

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import inspect
+import itertools
 import json
 import os
 from collections.abc import Iterator
@@ -95,15 +96,14 @@ def test_a_worker_takes_over_inside_handlers(client: Client, cents: int) -> None
 
 
 @pytest.mark.slow
-async def test_generated_workflows_equal_cpython(client: Client, lh_server_of_session: Server) -> None:
+def test_generated_workflows_equal_cpython(client: Client, lh_server_of_session: Server) -> None:
     seeds = range(int(os.environ.get("EXTERNAL_SEEDS", "12")))
-    with comparison.imported(external.module_source(seeds)) as module:
+    with comparison.imported(external.module_source(seeds)) as module, start_blocking_portal() as portal:
         workflows = [getattr(module, f"main_{seed}") for seed in seeds]
-        async with lh_server_of_session.workers(*workflows):
-            for definition, large in ((each, large) for each in workflows for large in (2, LARGE)):
+        with portal.wrap_async_context_manager(portal.call(lh_server_of_session.workers, *workflows)):
+            for definition, large in itertools.product(workflows, (2, LARGE)):
                 run = client.start(definition, large)
-                found = observed(await asyncio.to_thread(outcome_of, run))
-                assert found == await asyncio.to_thread(in_cpython, definition, large), (definition.name, large)
+                assert observed(outcome_of(run)) == in_cpython(definition, large), (definition.name, large)
                 assert large == LARGE or "@activation" not in nodes_of(run), definition.name
 
 
@@ -159,7 +159,8 @@ def test_a_child_is_cancelled_during_its_task(client: Client) -> None:
 @pytest.mark.parametrize("definition", [programs.suppressing, programs.translating], ids=lambda it: it.name)
 def test_a_rescue_retries_what_a_handler_has_passed_on(client: Client, definition: Any) -> None:
     IS_DOWN.set()
-    assert outcome_of(run := client.start(definition, 1)).status == "ERROR"
+    run = client.start(definition, 1)
+    assert outcome_of(run).status == "ERROR"
     IS_DOWN.clear()
     run.rescue()
     assert outcome_of(run) == in_cpython(definition, 1)[0]
@@ -176,7 +177,8 @@ def test_a_rescue_gets_past_a_raise_with_a_correction(client: Client, definition
 
 
 def test_a_rescue_is_refused_after_a_compensation_but_a_rerun_is_not(client: Client) -> None:
-    assert outcome_of(run := client.start(programs.compensating, 1, -3)).status == "ERROR"
+    run = client.start(programs.compensating, 1, -3)
+    assert outcome_of(run).status == "ERROR"
     with pytest.raises(Exception, match="rerun"):
         run.rescue()
     assert observed(outcome_of(run.rerun("0:4"))) == ((("OSError",), "down"), ["refund", "apologise", "apologise"])
@@ -208,6 +210,12 @@ def test_a_deployment_names_the_line_that_now_needs_a_worker(
         deploy(definition)
         warnings = [each for each in caplog.messages if "now needs a Python worker" in each]
         assert [f"external_programs.py:{line} " in each for each in warnings] == [True]
+
+
+@pytest.mark.parametrize("definition", [programs.sharing_list, programs.sharing_field], ids=lambda it: it.name)
+def test_a_change_of_a_shared_object_is_left_to_a_worker(definition: Any) -> None:
+    lines, first = inspect.getsourcelines(definition.function)
+    assert "append" in lines[definition.compile().worker_location.line - first]
 
 
 def test_an_earlier_version_needs_no_worker_for_the_steps_of_unusual_values() -> None:

@@ -36,7 +36,7 @@ CASES: list[tuple[str, tuple[Any, ...], int]] = [
     ("counting_down", (8,), 0),
     ("pricing", (3, 2.0), 0),
     ("changing_items", (4,), 1),
-    ("aliasing", (3,), 3),
+    ("aliasing", (3,), 2),
     ("reverting", (1,), 2),
     ("logging_first", (8,), 2),
     ("large", (2,), 4),  # the variables do not fit into one request
@@ -55,7 +55,7 @@ CASES: list[tuple[str, tuple[Any, ...], int]] = [
     ("far_gather", ([3, 4, 5],), 0),
     ("far_gather", ([],), 0),
     ("far_gather", ([3, -4],), 0),
-    ("far_in_order", ([3, 4],), 3),
+    ("far_in_order", ([3, 4],), 0),
     ("far_mixed", ([1, 2.5, 3],), 0),
     ("rounding", (2999.2,), 2),
     ("defaulting", (1,), 2),
@@ -150,8 +150,8 @@ def test_an_event_continues_the_run(client: Client, content: int, expected: str)
     ("answers", "expected", "activations"),
     [
         ({"amount": 2, "reason": "late"}, "2.0 late", 0),
-        ({"amount": 2}, "2.0 none", 1),
-        (None, "The user task verdict was cancelled", 1),
+        ({"amount": 2}, "2.0 none", 0),
+        (None, "The user task verdict was cancelled", 0),
     ],
 )
 def test_forms_and_emitted_events_need_no_worker(

@@ -64,6 +64,11 @@ def loops_of(node: Any, **names: str) -> list[Any]:
     else:
         method = "append" if isinstance(node, ast.ListComp) else "add"
         body = statements(f"_out_.{method}(V)", node, V=node.elt, **names)
+    return inside_loops(node, body)
+
+
+def inside_loops(node: Any, body: list[Any]) -> list[Any]:
+    """Returns statements inside the loops and conditions of a comprehension."""
     for loop in reversed(node.generators):
         for test in reversed(loop.ifs):
             body = statements("if C: BODY", node, C=test, BODY=body)

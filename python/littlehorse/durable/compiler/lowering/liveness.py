@@ -60,7 +60,7 @@ def find_live_variables(function: Blocks) -> None:
         for number, handlers in function.handlers_of.items()
         if any(kind == "finally" for kind, _ in handlers)
         for label in flows[number][1]
-        if label is not None
+        if label is not None and label not in function.sites
     }
     live = function.live = [set(read) for read, _ in flows]
     size = -1

@@ -10,7 +10,7 @@ which its mutations give Python's result. If no edge applies, a worker executes 
 | `exceptions.py`, `handlers.py` | do that for exceptions and `try` statements |
 | `calls.py`, `fan_outs.py` | give nodes their arguments, and turn a plain `gather` into threads |
 | `plan.py`, `edges.py` | follow the paths, and build their edges |
-| `expansion.py` | rewrites a standalone function with fewer kinds of statements |
+| `expansion.py`, `hoisting.py` | rewrite a standalone function with fewer kinds of statements |
 | `activation/shortcuts.py` | allows shortcuts after an activation, and catches up with them |
 
 A workflow is *standalone* if it has no task of its own program, and shortcuts can execute all of it (03/E-1190).
@@ -120,6 +120,7 @@ class Shortcuts:
         if not count:
             return 0
         blocks.append(blocks[0][count:])
+        self._function.live.append(self._function.live[0])
         blocks[0][count:] = statements(f"return 'jump', {len(blocks) - 1}, 0", blocks[0][0])
         return len(blocks) - 1
 

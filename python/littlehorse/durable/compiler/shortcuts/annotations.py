@@ -7,7 +7,7 @@ import enum
 from datetime import date, time, timedelta
 from decimal import Decimal
 from types import GenericAlias, NoneType
-from typing import Any, Literal, NamedTuple, get_args, get_origin
+from typing import Any, Literal, NamedTuple, get_args, get_origin, get_type_hints, is_typeddict
 from uuid import UUID
 
 from littlehorse.durable.compiler.shortcuts.terms import SCALARS, Term, Unsupported, constant
@@ -16,7 +16,8 @@ from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.passing.passage import classes_with_validators, is_checked
 from littlehorse.values.passing.unions import members_of
 
-_TEXTS = (Decimal, date, time, timedelta, UUID)
+TEXTS = (Decimal, date, time, timedelta, UUID)
+"""The classes whose values are stored as texts."""
 
 
 class Opaque(NamedTuple):
@@ -45,9 +46,11 @@ def plain(annotation: Any) -> Any:
         return GenericAlias(list, plain(arguments[0]) if arguments else Any)
     if cls is dict and (not arguments or arguments[0] is str):
         return GenericAlias(dict, (str, plain(arguments[1]) if arguments else Any))
+    if is_typeddict(cls) and all(is_json(plain(each)) for each in get_type_hints(cls).values()):
+        return dict[str, Any]
     if cls in (Any, object):
         return Any
-    if cls in SCALARS or cls in _TEXTS or (isinstance(cls, enum.EnumType) and is_checked(cls)):
+    if cls in SCALARS or cls in TEXTS or (isinstance(cls, enum.EnumType) and is_checked(cls)):
         return cls
     if not arguments and _is_plain_record(cls) and is_checked(cls) and not classes_with_validators(cls):
         return cls
@@ -71,7 +74,7 @@ def _is_plain_record(cls: Any) -> bool:
 
 def is_immutable(annotation: Any) -> bool:
     """Returns whether a copy of a value of a plain annotation is as good as the value."""
-    return annotation in SCALARS or annotation in _TEXTS or isinstance(annotation, enum.EnumType)
+    return annotation in SCALARS or annotation in TEXTS or isinstance(annotation, enum.EnumType)
 
 
 def is_json(annotation: Any) -> bool:

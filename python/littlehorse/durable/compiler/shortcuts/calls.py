@@ -22,6 +22,7 @@ from littlehorse.durable.compiler.shortcuts.paths import Locals, Path, Point
 from littlehorse.durable.compiler.shortcuts.terms import Term, Unsupported, is_present, leaves, message, term, variable
 from littlehorse.durable.machine.operations import ASK, CHILD, EMIT, RECEIVE, SLEEP, TASK
 from littlehorse.model.wf_spec_pb2 import Node, ThreadSpec
+from littlehorse.values.passing.unions import field_annotations
 from littlehorse.worker.task_definition import input_name
 
 _SECONDS_MAX = 1e10
@@ -74,13 +75,19 @@ def passed(node: Any, annotation: Any, path: Path) -> Term:
     return path.passed(node, annotation, accepts_int=True).term
 
 
+def _content(node: Any, path: Path) -> Term:
+    value = path.evaluate(node)
+    return value.term if field_annotations(value.annotation) else path.converted(value, Any).term
+
+
 def milliseconds(node: Any, path: Path) -> Term:
     """Returns a duration in seconds, rounded up."""
     seconds = path.passed(node, float, accepts_int=True).term
     if seconds.function == "@constant":
-        path.require(terms.constant(seconds != terms.NONE and 0 < seconds.arguments[0] < _SECONDS_MAX))
+        path.require(terms.constant(seconds != terms.NONE and 0 <= seconds.arguments[0] < _SECONDS_MAX))
+        path.require(terms.constant(seconds.arguments[0] > 0 or path.is_standalone))  # a worker needs no timer for 0
         return terms.constant(math.ceil(seconds.arguments[0] * 1000))
-    path.require(term("le" if path.is_standalone else "lt", 0, seconds))  # a worker needs no timer for 0
+    path.require(term("le" if path.is_standalone else "lt", 0, seconds))
     path.require(term("lt", seconds, _SECONDS_MAX))
     return term("int", term("neg", term("floordiv", term("mul", seconds, -1000), 1)))
 
@@ -166,7 +173,7 @@ class Arrival:
             end = term("add", variable(NOW), self._kept(duration) if duration.depth else duration)
             node.sleep.timestamp.CopyFrom(message(end))
         elif kind == EMIT:
-            content = self.operand(partial(passed, [*call.args, ast.Constant(None)][1], Any))
+            content = self.operand(partial(_content, [*call.args, ast.Constant(None)][1]))
             node.throw_event.content.CopyFrom(message(content))
         elif kind == ASK:
             given = {str(each.arg): each.value for each in call.keywords}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import enum
 from collections.abc import Iterator
+from datetime import datetime
 from types import NoneType
 from typing import Any, Literal, NamedTuple, cast, get_args, get_origin
 
@@ -50,10 +51,10 @@ class Value(NamedTuple):
 
     @property
     def variables(self) -> tuple[Any, ...]:
-        """The variables whose objects it is or contains."""
+        """The variables whose objects it is, contains, or is a field of."""
         if self.origin[:1] == (CONTAINING,):
             return self.origin[1:]
-        return self.origin if self.is_shared and len(self.origin) == 1 else ()
+        return self.origin[:1] if self.is_shared else ()
 
     @property
     def json(self) -> Term:
@@ -117,11 +118,21 @@ class Conversions:
 
     def part(self, found: Term, annotation: Any, origin: tuple[Any, ...], accepts_int: bool = False) -> Value:
         """Returns a field or an item. JSON may have other classes than its annotation says, and larger numbers."""
+        if self.is_standalone and {*members_of(annotation)} == {datetime}:
+            return Value(term("@time", found), opaque(annotation))
         if (cls := plain(annotation)) in SCALARS:
             self.require(has_class(found, cls, accepts_int))
         if not field_annotations(cls):
             self.check(found, annotation)
         return Value(found, cls, origin)
+
+    def unpacked(self, value: Value) -> tuple[Value, ...]:
+        """Returns the items of a tuple whose length is known; none for other values."""
+        match value.annotation:
+            case Opaque([row]) if get_origin(row) is tuple and ... not in get_args(row):
+                items = enumerate(get_args(row))
+                return tuple(self.part(term("getitem", value.term, at), each, SHARED) for at, each in items)
+        return value.parts
 
     def scalar(self, value: Value) -> Value:
         """Returns a value if it is a scalar."""

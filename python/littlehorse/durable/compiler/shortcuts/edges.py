@@ -45,13 +45,13 @@ class Edges:
     def slots_of(self, point: Point) -> dict[str, Any]:
         """Returns the temporaries that a worker needs at a point."""
         live = self._function.live[point.pc]
-        return {name: it for name, it in point.slots.items() if name in live or isinstance(it, Loop)}
+        return {name: it for name, it in point.slots.items() if name in live or (isinstance(it, Loop) and it.target)}
 
     def _kept_across(self, path: Path, sink: Point) -> dict[str, Term]:
         """Returns the hidden variables by which a worker can rebuild the frame at a point."""
         writes, slots, live = {}, self.slots_of(sink), self._function.live[sink.pc] | self._variables.captured
         items = {each.target for each in self._variables.loops.values()} & live
-        unnamed = (path.values.keys() & live) - slots.keys() - self._stored.keys()
+        unnamed = (path.values.keys() & live) - self._function.temporaries - self._stored.keys()
         if unnamed or items - {each.target for each in slots.values() if isinstance(each, Loop)}:
             raise Unsupported
         for name, slot in slots.items():

@@ -8,12 +8,13 @@ import dataclasses
 import enum
 import inspect
 from collections.abc import Callable
+from decimal import Decimal
 from types import GenericAlias, NoneType
 from typing import Any, get_args, get_origin
 
 from littlehorse.durable.compiler.names import UNKNOWN, static_value
 from littlehorse.durable.compiler.shortcuts import exceptions
-from littlehorse.durable.compiler.shortcuts.annotations import default_of, is_json, plain
+from littlehorse.durable.compiler.shortcuts.annotations import TEXTS, default_of, is_json, plain
 from littlehorse.durable.compiler.shortcuts.conversions import (
     CONTAINING,
     SHARED,
@@ -34,7 +35,7 @@ from littlehorse.durable.compiler.shortcuts.terms import (
     negated,
     term,
 )
-from littlehorse.values.converter.json_values import is_pydantic_model
+from littlehorse.values.converter.json_values import is_pydantic_model, to_json_value
 from littlehorse.values.passing.unions import field_annotations
 
 _ARITHMETIC = {
@@ -93,7 +94,7 @@ class Expressions(Conversions):
         if type(known := self.known(node)) in (list, dict):
             return Value(bounded(constant(known)), plain(type(known)), SHARED)
         if known is not UNKNOWN:
-            return Value(constant(known), plain(type(known)))
+            return Value(constant(to_json_value(known) if type(known) in TEXTS else known), plain(type(known)))
         value = self._reached(node) or self._built(node, expected) or self._computed(node)
         return value._replace(term=bounded(value.term))
 
@@ -104,6 +105,8 @@ class Expressions(Conversions):
                 return self.read(name)
             case ast.Attribute(holder, name):
                 return self._attribute(self.evaluate(holder), name)
+            case ast.Subscript(ast.Name() as row, ast.Constant(int(at))) if parts := self.unpacked(self.evaluate(row)):
+                return parts[at] if at < len(parts) else None
             case ast.Subscript(holder, key) if not isinstance(key, ast.Slice):
                 owner = self._container(holder)
                 found = term("getitem", owner.term, self._term(key))
@@ -147,6 +150,9 @@ class Expressions(Conversions):
                 return built(term("dict", *pairs), GenericAlias(dict, (str, item)), *items)
             case ast.Call(callee, _, _) if isinstance(cls := static_value(callee), type) and field_annotations(cls):
                 return self._record(plain(cls), node)
+            case ast.Call(callee, [ast.Constant(str() | int() as text)], []) if static_value(callee) is Decimal:
+                with contextlib.suppress(ArithmeticError):  # a worker raises it
+                    return Value(constant(to_json_value(Decimal(text))), Decimal)
             case ast.Subscript(holder, ast.Slice(lower, upper, None)):
                 owner, ends = self._container(holder), (it and self.passed(it, int).term for it in (lower, upper))
                 return Value(term("slice", owner.json, *ends), owner.annotation, owner.origin and (CONTAINING,))
@@ -244,8 +250,14 @@ class Expressions(Conversions):
                 found = term("is_none", self.evaluate(left).term)
             case ast.Eq() | ast.NotEq() | ast.Is() | ast.IsNot() if isinstance(member := self.known(right), enum.Enum):
                 found = term("eq", self.passed(left, type(member)).term, member)
+            case ast.Eq() | ast.NotEq() if isinstance(right, (ast.List, ast.Dict)):
+                found = term("eq", *(self.passed(each, Any).term for each in (left, right)))
             case ast.Eq() | ast.NotEq():
                 found = term("eq", self._term(left), self._term(right))
+            case ast.In() | ast.NotIn() if isinstance((value := self.evaluate(left)).annotation, enum.EnumType):
+                found = term(
+                    "contains", self.converted(self.items(right), GenericAlias(list, value.annotation)).term, value.term
+                )
             case ast.In() | ast.NotIn() if _is_searchable((whole := self._container(right)).annotation):
                 found = term("contains", whole.term, self._term(left))
             case _:

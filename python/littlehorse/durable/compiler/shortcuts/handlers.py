@@ -43,25 +43,34 @@ class Route(Path):
                 return Value(exceptions.is_instance(self._current(), classes), bool)
         return super().evaluate(node, expected)
 
-    def interrupted(self, at: int) -> list[tuple[Term | None, Action]]:
-        """Returns the actions that a handler may have interrupted, each with its test if there are several."""
-        if at in self.actions:
-            return [(None, self.actions[at])]
-        if not (shapes := sorted(self.start.actions.get(at, ()))):
+    def _running(self) -> list[int]:
+        """Returns the places of the running handlers, the innermost first."""
+        return [at for at, (_, label) in reversed(list(enumerate(self.handlers))) if label is None]
+
+    def _possible(self, at: int) -> list[Action]:
+        operand = variable(f"{OPERAND_VARIABLE}{at}")
+        stored = [it if it[0] == "jump" else (*it, operand) for it in sorted(self.start.actions.get(at, ()))]
+        return [self.actions[at]] if at in self.actions else stored
+
+    def cases(self, statement: ast.stmt) -> list[Route]:
+        """Divides the path by what a handler has interrupted, if a `raise` or the end of a handler depends on that."""
+        relevant, found = self._running()[: None if isinstance(statement, ast.Raise) else 1], []
+        for at in [each for each in relevant if len(self._possible(each)) > 1][:1]:
+            for action in self._possible(at):
+                found.append(other := self.fork())
+                other.require(term("eq", variable(f"{ACTION_VARIABLE}{at}"), json.dumps(_shape(action))))
+                other.actions[at] = action
+        return found
+
+    def interrupted(self, at: int) -> Action:
+        """Returns the action that a running handler has interrupted."""
+        if len(actions := self._possible(at)) != 1:
             raise Unsupported
-        operand, stored = variable(f"{OPERAND_VARIABLE}{at}"), variable(f"{ACTION_VARIABLE}{at}")
-        tests = (term("eq", stored, json.dumps(each)) if len(shapes) > 1 else None for each in shapes)
-        return [(test, it if it[0] == "jump" else (*it, operand)) for test, it in zip(tests, shapes, strict=True)]
+        return actions[0]
 
     def _handled(self) -> Term | None:
         """Returns the exception that is being handled."""
-        for at in reversed([at for at, (_, label) in enumerate(self.handlers) if label is None]):
-            actions = [action for _, action in self.interrupted(at)]
-            if errors := [action[1] for action in actions if action[0] == "raise"]:
-                if len(actions) > 1:
-                    raise Unsupported
-                return errors[0]  # type: ignore[no-any-return]
-        return None
+        return next((action[1] for action in map(self.interrupted, self._running()) if action[0] == "raise"), None)
 
     def _current(self) -> Term:
         if (error := self._handled()) is None:
@@ -118,7 +127,7 @@ class Route(Path):
     def handler_writes(self, sink: Point) -> dict[str, Term]:
         """Returns the hidden variables for the handlers that run at a point, and tells the point of their actions."""
         writes: dict[str, Term] = {}
-        for at in (at for at, (_, label) in enumerate(self.handlers) if label is None and self.is_standalone):
+        for at in self._running() if self.is_standalone else ():
             if (action := self.actions.get(at)) is None:
                 sink.actions.setdefault(at, set()).update(self.start.actions.get(at, ()))
                 continue

@@ -45,7 +45,8 @@ class Locals:
     moved: set[str]
     """As in `Expansion`."""
     aliased: set[str] = field(default_factory=set)
-    """Those whose objects may have another name or holder. The server copies them, so they must not be changed."""
+    """Those whose objects may have another name or holder; with a dot, whose fields may. The server copies these, so
+    they must not be changed."""
     loops: dict[ast.AST, Loop] = field(default_factory=dict)
     is_settled: bool = False
 
@@ -142,7 +143,7 @@ class Path(Expressions):
         """Returns a constant that the WfSpec may contain; UNKNOWN for any other expression."""
         value = static_value(node)
         is_hidden = getattr(node, "id", "") in self.variables.computed and not self.is_standalone
-        is_frozen = isinstance(node, (ast.Constant, ast.Name)) or isinstance(value, enum.Enum)
+        is_frozen = isinstance(node, (ast.Constant, ast.Name)) or isinstance(value, enum.Enum) or self.is_standalone
         return value if is_frozen and not is_hidden else UNKNOWN
 
     def cursor(self, name: str) -> Cursor:
@@ -168,11 +169,8 @@ class Path(Expressions):
         source = end.arguments[0] if end.function == "array" else end
         found, origin = term("getitem", source, index), loop.origin and (loop,)
         with self.only_if(has_item := term("lt", index, term("len", source))):
-            if get_origin(loop.item) is tuple:
-                parts = (self.part(term("getitem", found, at), it, SHARED) for at, it in enumerate(get_args(loop.item)))
-                self.values[item] = Value(found, tuple, (), tuple(parts))
-            else:
-                self.values[item] = self.part(found, loop.item, origin)
+            is_pair = get_origin(loop.item) is tuple
+            self.values[item] = Value(found, Opaque((loop.item,))) if is_pair else self.part(found, loop.item, origin)
         return has_item
 
     def _begin_loop(self, source: ast.expr) -> Cursor:
@@ -193,7 +191,7 @@ class Path(Expressions):
     def execute(self, statement: ast.stmt) -> None:
         """Executes a statement that does not branch."""
         match statement:
-            case ast.Pass() | ast.Expr(ast.Name("_v_")):
+            case ast.Pass() | ast.Expr(ast.Name()):
                 pass
             case ast.Delete([ast.Name(name)]) if name in self.variables.errors:
                 pass
@@ -202,6 +200,8 @@ class Path(Expressions):
             case ast.AugAssign(ast.Name(name), ast.Add(), value) if get_origin(self.read(name).annotation) is list:
                 self._change_list(self.read(name), "extend", [value])
             case ast.AugAssign(target, op, value):
+                if getattr(statement, "is_sum_", False):  # `sum` adds floats more exactly
+                    self.require(constant(self.evaluate(value).annotation in (int, bool)))
                 self.assign(target, self.evaluate(ast.BinOp(target, op, value)))
             case ast.Assign([ast.Name(name)], ast.Call(ast.Attribute(ast.Name("_rt_"), "iterate"), [source])):
                 self.values[name] = self._begin_loop(source)
@@ -242,7 +242,7 @@ class Path(Expressions):
         return Value(NONE, NoneType)
 
     def _name_of(self, whole: Value) -> str:
-        if len(whole.origin) != 1 or whole.origin[0] not in self.variables.stored or not self.is_standalone:
+        if len(whole.origin) not in (1, 2) or whole.origin[0] not in self.variables.stored or not self.is_standalone:
             raise Unsupported
         return str(whole.origin[0])
 
@@ -251,12 +251,17 @@ class Path(Expressions):
         name, kind = self._name_of(whole), Any if item.annotation is NoneType else item.annotation
         self._infer(name, GenericAlias(get_origin(whole.annotation), (*get_args(whole.annotation)[:-1], kind)))
         self.variables.aliased.update(item.variables)
-        return self.converted(item, get_args(plain(self.variables.annotations[name]))[-1]).term
+        annotation = whole.annotation if whole.origin[1:] else plain(self.variables.annotations[name])
+        return self.converted(item, get_args(annotation)[-1]).term
 
     def _change(self, whole: Value, changed: Term) -> None:
         """Binds a variable to a changed copy of its object. That is exact only if no worker has seen the object."""
-        if (name := self._name_of(whole)) in self.variables.aliased:
+        name = self._name_of(whole)
+        if {name, name + "." * len(whole.origin[1:])} & self.variables.aliased:
             raise Unsupported
+        if whole.origin[1:]:  # it is a field
+            record = self.read(name)
+            return self._change(record, term("setitem", record.term, whole.origin[1], changed))
         self.require(term("ok", changed))
         self.values[name] = whole._replace(term=term("masked", changed) if name in self.variables.masked else changed)
         self.changed.add(name)
@@ -265,6 +270,12 @@ class Path(Expressions):
                 self.values[temporary] = Cursor(loop, index, indexed(self.values[name]))
             elif name in loop.origin:
                 raise Unsupported
+        return None
+
+    def enter(self, pc: int, live: set[str]) -> None:
+        """Continues at a block, from which on some variables may be read. It may be outside of the current loops."""
+        self.visited.add(pc)
+        self.values |= dict.fromkeys(self._cursors().keys() - live if self.is_standalone else (), Value(NONE, NoneType))
 
     def _cursors(self) -> dict[str, Cursor]:
         states = self.start.slots | self.values
@@ -283,14 +294,14 @@ class Path(Expressions):
     def assign(self, target: Any, value: Value) -> None:
         """Assigns a value to a variable, or to an item or a field of its object."""
         match target:
-            case ast.Tuple(targets) if len(targets) == len(value.parts) > 0:
-                for each, part in zip(targets, value.parts, strict=True):
+            case ast.Tuple(targets) if len(targets) == len(parts := self.unpacked(value)) > 0:
+                for each, part in zip(targets, parts, strict=True):
                     self.assign(each, part)
             case ast.Subscript(holder, key):
                 whole = self.mapping(holder)
                 self._change(whole, term("setitem", whole.json, self.text(key), self._item_for(whole, value)))
             case ast.Attribute(holder, name) if _is_settable((whole := self.evaluate(holder)).annotation, name):
-                self.variables.aliased.update(value.variables)
+                self.variables.aliased.update(value.variables, [f"{self._name_of(whole)}."] * value.is_shared)
                 part = self.converted(value, plain(field_annotations(whole.annotation)[name]), True)
                 self._change(whole, term("setitem", whole.term, name, part.term))
             case ast.Name(name) if name not in self.variables.errors or value.annotation in (BaseException, NoneType):
@@ -311,7 +322,8 @@ class Path(Expressions):
             aliased, (source, *path) = self.variables.aliased, value.origin or SHARED
             is_only = not path and source in self.variables.stored.keys() - aliased
             if value.is_shared and not (is_only and {name, source} & self.variables.moved):
-                aliased.update(value.variables, [name] * (source != CONTAINING))
+                aliased.update(value.variables, [name + "." * (source == CONTAINING)])
+            aliased.update([f"{name}."] * (f"{source}." in aliased))
         elif owner is not None and not is_immutable(value.annotation):
             owner.target = name
         elif value.is_shared:

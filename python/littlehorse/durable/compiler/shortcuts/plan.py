@@ -84,8 +84,7 @@ class Plan:
                 if not {datetime, bytes} & set(members_of(each.annotation)):  # the contract checks these
                     path.check(variable(self.variables.stored[name]), each.annotation)
             path.require(term("is_none", variable(EXCEPTION)) if may_catch else TRUE)
-            path.visited.add(point.pc)
-            self._follow(path, self._function.blocks[point.pc])
+            self._enter(path, point.pc)
         if may_catch:
             with self._attempt(path := self._route(point)):
                 path.require(is_present(failure := variable(EXCEPTION)))
@@ -120,6 +119,11 @@ class Plan:
                     if self._forks > _FORKS_MAX and not self.variables.is_standalone:
                         raise Unsupported
                     return self._follow(path, [*(orelse if holds == FALSE else body), *statements[at:]])
+                case ast.Raise() | ast.Return(ast.Call()) if cases := path.cases(statement):
+                    for other in cases:
+                        with self._attempt(other):
+                            self._follow(other, [statement])
+                    return None
                 case ast.Raise():
                     return self._leave(path, ("raise", path.raised(statement, self.raising_places.get(path.line))))
                 case ast.Return(ast.Tuple([ast.Constant("await"), _, ast.Constant(int(pc))])):
@@ -129,11 +133,7 @@ class Plan:
                 case ast.Return(ast.Tuple() as jump):
                     return self._leave(path, ast.literal_eval(jump))
                 case ast.Return():  # the end of a handler
-                    for is_it, action in path.interrupted(len(path.handlers) - 1):
-                        with self._attempt(other := path.fork()):
-                            other.require(is_it or TRUE)
-                            self._leave(other, action)
-                    return None
+                    return self._leave(path, path.interrupted(len(path.handlers) - 1))
             path.execute(statement)
         return None
 
@@ -141,7 +141,7 @@ class Plan:
         """Continues with a jump, an exception, or a result that a `finally` block precedes."""
         if (handler := path.unwind(action)) is not None:
             self._entered.add(handler)
-            self._follow(path, self._function.blocks[handler])
+            self._enter(path, handler)
         elif action[0] == "raise":
             self._raise(path, action[1])
         elif action[0] == "return":
@@ -149,8 +149,11 @@ class Plan:
         elif self._needs_pause(path, pc := action[1]):
             self._pause(path, self.points[pc])
         else:
-            path.visited.add(pc)
-            self._follow(path, self._function.blocks[pc])
+            self._enter(path, pc)
+
+    def _enter(self, path: Route, pc: int) -> None:
+        path.enter(pc, self._function.live[pc])
+        self._follow(path, self._function.blocks[pc])
 
     def _needs_pause(self, path: Route, pc: int) -> bool:
         return pc in path.visited or pc in self._stops or (path.is_standalone and self._forks >= _FORKS_MAX)

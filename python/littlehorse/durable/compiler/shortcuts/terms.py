@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import enum
+import functools
 from collections.abc import Iterator, Sequence
 from types import NoneType
 from typing import Any, NamedTuple
 
 from littlehorse.durable.values.assignments import call, literal
 from littlehorse.exceptions import SerdeException
-from littlehorse.model import TypeDefinition, VariableAssignment
+from littlehorse.model import TypeDefinition, VariableAssignment, VariableType
 from littlehorse.values.converter.type_hints import to_typed_value
 
 SCALARS = (NoneType, bool, int, float, str)
@@ -23,7 +24,10 @@ class Unsupported(Exception):
 
 
 class Term(NamedTuple):
-    """The call of a function, or a leaf: "@variable", "@output" of a node, or "@constant" with its class."""
+    """The call of a function, or a leaf: "@variable", "@output" of a node, or "@constant" with its class.
+
+    The function "@time" gives the TIMESTAMP for a text.
+    """
 
     function: str
     arguments: tuple[Any, ...]
@@ -114,8 +118,16 @@ def has_class(value: Term, cls: type, accepts_int: bool = False) -> Term:
     return term("if", term("is_none", value), True, test)
 
 
+@functools.lru_cache(maxsize=4096)
 def message(whole: Term, is_part: bool = False) -> VariableAssignment:
-    """Returns a term as a call, whose result the server neither converts nor checks at the registration."""
+    """Returns a term as a call, whose result the server neither converts nor checks at the registration.
+
+    Edges repeat many terms, so the message is shared, and must not be changed.
+    """
+    if whole.function == "@time":  # the server converts only the items of a list from their JSON form (01/CST-7)
+        listed = call("list", message(whole.arguments[0], True))
+        listed.target_type.inline_array_def.array_type.primitive_type = VariableType.TIMESTAMP
+        return call("getitem", listed, message(constant(0), True))
     if not whole.function.startswith("@"):
         return call(whole.function, *(message(each, True) for each in whole.arguments))
     name = whole.arguments[0]
