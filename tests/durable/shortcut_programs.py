@@ -182,11 +182,11 @@ async def aliasing(number: int) -> str:
 
 @workflow
 async def reverting(number: int) -> int:
-    number = round(number)
+    number = int(str(number))
     await echo(0)
     number += 1
     await echo(0)
-    number = round(number - 1)
+    number = int(str(number - 1))
     await echo(0)
     return number
 
@@ -253,7 +253,7 @@ async def parent(number: int) -> int:
 @workflow
 async def falling_back(number: int) -> list[int]:
     await asyncio.sleep(0.001)
-    order = await fetch(round(-number))
+    order = await fetch(int(str(-number)))
     numbers = await child(order, [1])
     return [await echo(it) for it in (*numbers, number)]
 
