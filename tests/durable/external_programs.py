@@ -350,6 +350,8 @@ async def searching(number: int) -> str:
 
 @workflow
 async def announcing(number: int) -> None:
+    if not number:
+        return
     await emit("announced", number)
     await asyncio.sleep(1 / 1000)
 

@@ -56,7 +56,7 @@ class Expansion(Hoisting):
 
     def _replacement(self, node: Any) -> list[Any]:
         match node:
-            case ast.Assign() | ast.AnnAssign() | ast.Return() | ast.Expr() | ast.AugAssign(ast.Name()):
+            case ast.Assign() | ast.AnnAssign() | ast.Return() | ast.Expr() | ast.AugAssign(ast.Name()) if node.value:
                 body, node.value = self.hoisted(node.value)
                 return [*body, node]
             case ast.If():
