@@ -2,6 +2,7 @@
 
 import os
 import re
+import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -116,12 +117,15 @@ def draw(forms: Forms, n: int) -> Form:
 
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(each, marks=pytest.mark.slow) for each in range(1, SEEDS))])
-def test_every_entrance_agrees_with_pydantic(seed: int, lh_server_of_session: Server, tmp_path: Path) -> None:
+def test_every_entrance_agrees_with_pydantic(
+    seed: int, lh_server_of_session: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """03/E-1241, E-1242, E-1243, E-1245, E-1246: it refuses the same JSON, and the workflow sees an equal value."""
     forms = Forms(seed)
     drawn = [draw(forms, n) for n in range(4 if seed else 2)]
     workflows = [WORKFLOWS.format(n=n, annotation=form.annotation) for n, form in enumerate(drawn)]
     module = module_of("\n".join([DEFINITIONS, SHOWN, *forms.classes, *workflows]), tmp_path)
+    monkeypatch.setitem(sys.modules, module.__name__, module)
     differences = []
     definitions = [getattr(module, f"{kind}_{n}") for n in range(len(drawn)) for kind in ("given", "fetched")]
     outside = [getattr(module, f"outside_{n}") for n in range(len(drawn))]
