@@ -13,7 +13,17 @@ from unittest.mock import Mock
 import pytest
 from pydantic import BaseModel
 
-from littlehorse.client import AsyncClient, Client, Conflict, Limit, MaskedValue, NotFound, Run, RunFailed
+from littlehorse.client import (
+    AsyncClient,
+    Client,
+    Conflict,
+    InvalidRequest,
+    Limit,
+    MaskedValue,
+    NotFound,
+    Run,
+    RunFailed,
+)
 from littlehorse.client.job_workflow import EXACT_BRANCHES_MAX
 from littlehorse.config import LHConfig
 from littlehorse.durable import Backoff, task
@@ -310,8 +320,10 @@ async def test_a_validation_error_names_its_fields(client: AsyncClient) -> None:
         Export(**job)
 
     async with Workers({"as-input": as_input, "inside": inside}):
+        with pytest.raises(InvalidRequest, match="table: Field required; rows: Input should be a valid integer"):
+            await client.run_task(as_input, {"rows": "many"})
         for function in (as_input, inside):
-            run = await client.run_task(function, {"rows": "many"})
+            run = await client.run_task(function, VariableValue(json_obj='{"rows": "many"}'))
             assert await run.wait(30) == "ERROR"
             text = await run.explain()
             assert all(part in text for part in ("table", "Field required", "rows", "valid integer")), text
@@ -346,7 +358,7 @@ async def test_masked_values_of_a_job_are_not_shown(client: AsyncClient) -> None
 
     async with Workers({"issue": issue}):
         good = await client.run_task(issue, Export(table="secret-3", rows=1), retries=1)
-        bad = await client.run_task(issue, {"table": "a", "rows": "secret-4"})
+        bad = await client.run_task(issue, VariableValue(json_obj='{"table": "a", "rows": "secret-4"}'))
         with pytest.raises(MaskedValue):
             await good.result(timeout=30)
         assert await bad.wait(30) == "ERROR"

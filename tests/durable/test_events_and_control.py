@@ -252,18 +252,20 @@ def test_a_stop_does_not_change_the_winner_of_a_race(site: Site) -> None:
 
 def test_events_are_checked_and_correlated(site: Site) -> None:
     run = site.client.start(payment, "invoice/7")
-    with pytest.raises(InvalidRequest, match="Invalid type"):
-        run.send_event("page", "text")
-    for content in (None, {"number": 1}, {"number": "1", "text": "x"}, Page(1, "x")):
-        run.send_event("page", content)
+    for content, refusal in (
+        ("text", "content: it must be an object"),
+        (None, "content: it must be an object"),
+        ({"number": 1}, "content.text: it must be given"),
+        ({"number": "1", "text": "x"}, "content.number: it must be a whole number"),
+    ):
+        with pytest.raises(InvalidRequest, match=refusal):
+            run.send_event("page", content)
+    run.send_event("page", Page(1, "x"))
     site.client.send_event("paid", "invoice/8", 1)
     site.client.send_event("paid", "invoice/7", 250)
     run.send_event("shipped")
     assert run.result(timeout=60) == "x 250"
-    assert [text.partition(":")[0] for text in NOTES] == [
-        "The event page is empty, but must be Page",
-        *["The event page is not a valid Page"] * 2,
-    ]
+    assert not NOTES, "the run has seen none of the wrong events"
 
 
 def test_a_form_comes_from_its_dataclass(site: Site) -> None:

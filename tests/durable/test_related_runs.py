@@ -138,9 +138,11 @@ def test_each_request_gets_its_own_reply(site: Site) -> None:
     with pytest.raises(RequestFailed, match="no unicorn") as refused:
         run.request("add", Item("unicorn", 1), timeout=SECONDS)
     assert (refused.value.is_instance(SoldOutError), refused.value.fields) == (True, {"name": "unicorn"})
-    with pytest.raises(RequestFailed, match="The request add is not a valid Item"):
+    with pytest.raises(InvalidRequest, match="count: it must be given"):
         run.request("add", {"name": "pen"}, timeout=SECONDS)
-    run.send_event("request-add", "no id")
+    with pytest.raises(InvalidRequest, match="must be an object"):
+        run.send_event("request-add", "no id")
+    run.send_event("request-add", {"content": Item("without an id", 1)})
     with pytest.raises(TimedOut, match="has not replied to hang"):
         run.request("hang", key="hanging", timeout=0)
     assert (run.request("close", timeout=SECONDS), run.result(timeout=SECONDS)) == (15, 15)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from inspect import Parameter
 from typing import Any, Protocol
 
@@ -130,7 +130,8 @@ class JobCall:
         if not (isinstance(self.task, TaskDefinition) and self.task.is_external):
             for keyword in keywords:
                 if is_checked(annotations.get(keyword)) and not isinstance(values[keyword], VariableValue):
-                    checked_input(values[keyword], annotations[keyword], keyword)
+                    value = values[keyword] if isinstance(self.task, TaskDefinition) else _in_utc(values[keyword])
+                    checked_input(value, annotations[keyword], keyword)
         inputs = {
             input.name: _to_value(values[keyword], annotations.get(keyword, Any), input)
             for keyword, input in zip(keywords, declared, strict=True)
@@ -175,6 +176,15 @@ def _job(
         whole_seconds(delay, "delay"),
         own.backoff,
     )
+
+
+def _in_utc(value: Any) -> Any:
+    """Returns a value with its times outside records in UTC. A plain function takes those of any zone as instants."""
+    if type(value) in (list, tuple, set, frozenset):
+        return type(value)(map(_in_utc, value))
+    if type(value) is dict:
+        return {_in_utc(key): _in_utc(item) for key, item in value.items()}
+    return value.astimezone(UTC) if isinstance(value, datetime) and value.tzinfo else value
 
 
 def _to_value(value: Any, annotation: Any, input: VariableDef) -> VariableValue:
