@@ -14,7 +14,7 @@ import pytest
 from littlehorse import model
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest, SearchInboxRequest
+from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest, RerunWfRunRequest, SearchInboxRequest
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.connection.admin.run_outcome_pb2 import RunOutcome
 from littlehorse.connection.refusals import reason_of
@@ -105,7 +105,7 @@ def test_a_text_changes_no_outcome(
 
 
 def test_one_outage_is_one_incident(client: Client, call: Any, lh: Lh) -> None:
-    """03/E-1223, 03/E-1224: its parents belong to it, its id selects its runs, and a rerun resolves one."""
+    """03/E-1223, 03/E-1224: its parents belong to it, and its id selects its runs."""
 
     def built(wf: WorkflowThread) -> None:
         text = wf.declare_str("text").required()
@@ -133,6 +133,19 @@ def test_one_outage_is_one_incident(client: Client, call: Any, lh: Lh) -> None:
     stored.DiscardUnknownFields()
     assert outcome_of(stored, list_node_runs(call, stored.id)) == expected
     assert (expected.failed_thread, len(expected.path)) == (1, 2)
+
+
+def test_a_rerun_resolves_a_failure(client: Client, call: Any) -> None:
+    """03/E-1225: although the numbers of runs are as before."""
+    call("PutWfSpec", Workflow("resolved", lambda wf: wf.execute("transfer", "Ann") and None).compile())
+    run = client.start("resolved")
+    causes_of(call, 1, "resolved")
+    rerun = call("RerunWfRun", RerunWfRunRequest(wf_run_id=run.wf_run_id, position=1))
+    assert outcome_of(call("GetWfRun", run.wf_run_id)).rerun == rerun.id.id
+    call("DeleteWfRun", model.DeleteWfRunRequest(id=rerun.id))
+    request = CountWfRunsRequest(wf_spec="resolved", by_cause=True)
+    counted = eventually(lambda: (it := call("CountWfRuns", request)).taken_over and it, "it is resolved")
+    assert not [it for it in counted.failures if it.last_run == run.id]
 
 
 def _parent_of_built(wf: WorkflowThread) -> None:
@@ -193,7 +206,7 @@ def test_an_error_that_a_table_has_cut_matches() -> None:
     ],
 )
 def test_a_refusal_has_a_reason(call: Any, rpc: str, request_: Any, code: str) -> None:
-    """03/E-1230: from the machine and from Python. The message of an older server gives the same one."""
+    """03/E-1230, 08/E-2: from the machine and from Python. The message of an older server gives the same one."""
     with pytest.raises(grpc.RpcError) as refusal:
         call(rpc, request_)
     reason = reason_of(refusal.value)

@@ -8,7 +8,7 @@ import grpc
 
 from littlehorse.cli.input.acls import right_name
 from littlehorse.connection.trouble import explained, is_connection_failure
-from littlehorse.runs.display.spelling import is_current
+from littlehorse.runs.display.spelling import is_current, status_word
 from littlehorse.runs.fallback.refusals import in_current_words, refusal_reason
 
 # The server's messages have the wording of the contract. Kinds of objects -> their name, and the noun that lists them.
@@ -65,7 +65,7 @@ def explain(error: grpc.RpcError, address: str) -> str:
         name, noun = _KINDS[reason.parameters["kind"]]
         return f"There is no {name} {reason.parameters['id']}. To see what exists: lh {noun} list"
     if is_current() and code is grpc.StatusCode.FAILED_PRECONDITION:
-        details = in_current_words(details)
+        details = in_current_words(details, status_word)
     advice = _ADVICE.get(reason.code, "")
     if reason.code == "MISSING_PERMISSION":
         right = right_name(reason.parameters["resource"], reason.parameters["action"])

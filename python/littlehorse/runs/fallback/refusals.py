@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 
 from littlehorse.connection.event_ids import OTHER_CONTENT, SENT_BEFORE
 from littlehorse.connection.refusals import Reason, reason_of
-from littlehorse.runs.display.spelling import status_word
 
 _MESSAGES = {
     "NOT_FOUND": re.compile(
@@ -38,7 +38,7 @@ def refusal_reason(error: BaseException | None) -> Reason:
     return reason
 
 
-def in_current_words(message: str) -> str:
+def in_current_words(message: str, status_word: Callable[[str], str]) -> str:
     """Replaces the contract's words for runs and their statuses in a refusal by those of `lh`."""
     message = re.sub(r"^WfRun ", "Run ", message.replace("a thread in ERROR", "a failed thread"))
     return _STATUS.sub(lambda status: status_word(status[0]), message)

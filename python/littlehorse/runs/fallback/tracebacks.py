@@ -5,10 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from itertools import dropwhile
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from littlehorse.runs.story.program import Frame
+from typing import Any
 
 _BEGIN = "Traceback (most recent call last):"
 _FRAME = re.compile(r'\s*(?:\| +)?File "(?P<file>[^"]+)", line \d+')
@@ -48,8 +45,8 @@ def in_one_line(text: str) -> str:
     return " ".join(each for each in map(str.strip, text.splitlines()) if each and not each.startswith(_LINK))
 
 
-def with_frames(name: str, message: str, frames: Iterable[Frame], task_frames: str = "") -> str:
-    """Returns a failure as a traceback that begins with these frames, and continues with those of the task.
+def with_frames(name: str, message: str, frames: Iterable[Any], task_frames: str = "") -> str:
+    """Returns a failure as a traceback that begins with these `Frame`s, and continues with those of the task.
 
     The message of a technical error has these; for a business exception, they are `task_frames`.
     """

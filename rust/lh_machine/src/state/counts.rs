@@ -13,7 +13,7 @@ use crate::{
     run::{
         NodeRunRef, Run,
         encoding::{archived_parts::PrecedingParts, record},
-        milliseconds,
+        history, milliseconds,
     },
 };
 
@@ -24,6 +24,7 @@ const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 pub struct RunContribution {
     key: Vec<u8>,
     status: i32,
+    is_taken_over: bool,
     node_runs: i64,
     thread_positions: Vec<ThreadPosition>,
     /// Number of NodeRuns that belong to other versions, by key (07/C-2).
@@ -48,7 +49,11 @@ pub fn of_run(run: &Run) -> Option<RunContribution> {
     }
     let node = |node_ref: NodeRunRef| run.node_run(node_ref).map(|node_run| node_run.node_name.as_str());
     let left = run.migration.as_ref().map(|migration_state| migration_state.left_versions.as_slice());
-    Some(contribution((&run.tenant, &run.wf_run, left), run.archived_threads.values(), node))
+    let is_taken_over = is_taken_over(Some(&run.history), run.threads.get(&0));
+    Some(RunContribution {
+        is_taken_over,
+        ..contribution((&run.tenant, &run.wf_run, left), run.archived_threads.values(), node)
+    })
 }
 
 /// Returns the contribution of a stored record.
@@ -66,7 +71,16 @@ fn of_record(record: &internal::RunRecord) -> Option<RunContribution> {
         node_runs.into_iter().find(has_ref).map(|node_run| node_run.node_name.as_str())
     };
     let left = record.migration.as_ref().map(|migration_state| migration_state.previous_versions.as_slice());
-    Some(contribution((&record.tenant, wf_run, left), record.archived.iter(), node))
+    let is_taken_over = is_taken_over(record.history.as_ref(), record.threads.iter().find(|it| it.number == 0));
+    Some(RunContribution {
+        is_taken_over,
+        ..contribution((&record.tenant, wf_run, left), record.archived.iter(), node)
+    })
+}
+
+/// Returns whether a rerun has taken the place of a run. The counts of earlier releases lack those without an outcome.
+fn is_taken_over(history: Option<&internal::RunHistory>, main: Option<&internal::ThreadState>) -> bool {
+    history.and_then(history::taken_over_by).is_some() && main.is_some_and(|it| it.outcome.is_some())
 }
 
 /// Computes a contribution. `left` is `None` for a run that was never migrated.
@@ -99,6 +113,7 @@ fn contribution<'a>(
     RunContribution {
         key: key::counts(tenant, &wf_spec, day as u32),
         status: wf_run.status,
+        is_taken_over: false,
         node_runs,
         thread_positions: wf_run.thread_runs.iter().filter(is_open).map(position).collect(),
         of_other_versions,
@@ -145,6 +160,7 @@ fn by_version<'a>(
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct CountRecord {
     runs: BTreeMap<i32, i64>,
+    taken_over: i64,
     node_runs: i64,
     thread_positions: BTreeMap<ThreadPosition, i64>,
 }
@@ -153,6 +169,7 @@ impl CountRecord {
     fn add(&mut self, contribution: &RunContribution, times: i64) {
         *self.runs.entry(contribution.status).or_default() += times;
         self.node_runs += times * contribution.node_runs;
+        self.taken_over += times * i64::from(contribution.is_taken_over);
         for position in &contribution.thread_positions {
             *self.thread_positions.entry(position.clone()).or_default() += times;
         }
@@ -165,6 +182,7 @@ impl CountRecord {
             .into_iter()
             .for_each(|(position, threads)| *self.thread_positions.entry(position).or_default() += threads);
         self.node_runs += change.node_runs;
+        self.taken_over += change.taken_over;
         self.runs.retain(|_, runs| *runs != 0);
         self.thread_positions.retain(|_, threads| *threads != 0);
     }
@@ -173,7 +191,7 @@ impl CountRecord {
         let position =
             |it: ThreadPositionCount| (ThreadPosition(it.thread_spec_name, it.node_name, it.status), it.count);
         let thread_positions = record.thread_positions.into_iter().map(position).collect();
-        Self { runs: record.runs, node_runs: record.node_runs, thread_positions }
+        Self { runs: record.runs, taken_over: record.taken_over, node_runs: record.node_runs, thread_positions }
     }
 
     fn to_record(&self) -> internal::RunCounts {
@@ -185,7 +203,12 @@ impl CountRecord {
                 count: *count,
             };
         let thread_positions = self.thread_positions.iter().map(position_count).collect();
-        internal::RunCounts { runs: self.runs.clone(), node_runs: self.node_runs, thread_positions }
+        internal::RunCounts {
+            runs: self.runs.clone(),
+            node_runs: self.node_runs,
+            thread_positions,
+            taken_over: self.taken_over,
+        }
     }
 }
 
