@@ -189,7 +189,7 @@ class SchemaBuilder:
         return _record({name: self.schema(each) for name, each in hints.items()}, required)
 
     def _dataclass(self, cls: Any, hints: dict[str, Any]) -> Schema:
-        properties, required = {}, []
+        properties, required = dict[str, Schema](), []
         for each in dataclasses.fields(cls):
             has_value, factory = each.default is not dataclasses.MISSING, each.default_factory
             default = _default(each.default if has_value else _NO_DEFAULT, factory)
@@ -234,7 +234,7 @@ class SchemaBuilder:
         """Returns the name under which a model writes a field, and the other paths at which it reads it."""
         alias = field.validation_alias
         choices = [] if alias is None else getattr(alias, "choices", [alias])
-        paths = [[each] if isinstance(each, str) else list(each.path) for each in choices]
+        paths: list[list[str | int]] = [[each] if isinstance(each, str) else list(each.path) for each in choices]
         if self._config.get("serialize_by_alias") and [field.serialization_alias] in paths:
             return field.serialization_alias, [*paths, [name]]
         return name, [] if paths == [[name]] else paths

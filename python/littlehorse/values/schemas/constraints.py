@@ -85,7 +85,7 @@ def _bounded(schema: Schema, metadata: list[Any], strips: bool, has_patterns: bo
             bound = getattr(each, attribute, None)
             if keyword == "pattern":
                 bounds |= {keyword: bound} if isinstance(bound, str) and has_patterns else {}
-            elif type(bound) in (int, float, Decimal) and math.isfinite(bound):
+            elif isinstance(bound, (int, float, Decimal)) and math.isfinite(bound):
                 is_text = kind == "decimal" and attribute in _NUMBERS
                 bounds[keyword] = str(bound) if is_text else float(bound) if type(bound) is Decimal else bound
     return schema | ({BOUNDS: schema.get(BOUNDS, {}) | bounds} if kind == "decimal" and bounds else bounds)

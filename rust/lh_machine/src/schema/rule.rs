@@ -8,8 +8,11 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::{decimal::ExactNumber, formats::TextFormat};
 
+/// Returns whether a bound allows a value that compares with it in this way.
+type Comparison = fn(Ordering) -> bool;
+
 /// Keywords for bounds, each with the results of a comparison that it allows, and its words in a refusal.
-const LIMITS: [(&str, fn(Ordering) -> bool, &str); 4] = [
+const LIMITS: [(&str, Comparison, &str); 4] = [
     ("minimum", Ordering::is_ge, "at least"),
     ("maximum", Ordering::is_le, "at most"),
     ("exclusiveMinimum", Ordering::is_gt, "greater than"),
@@ -70,7 +73,7 @@ pub struct NumberBounds {
 #[derive(Debug)]
 pub struct NumberLimit {
     pub bound: ExactNumber,
-    pub allows: fn(Ordering) -> bool,
+    pub allows: Comparison,
     pub words: &'static str,
 }
 
