@@ -9,10 +9,13 @@ use protox::prost_reflect::prost_types::{
 /// Fields that we add to messages of the contract. Published workers and servers ignore them. A task carries the W3C
 /// trace context of its attempt (`python/littlehorse/connection/trace_context.py`), a worker of built-in steps names
 /// its workflow (`python/littlehorse/worker/step_workers.py`), and reads give a NodeRun an `lhadmin.StepContext`,
-/// and a WfRun an `lhadmin.RunOutcome`. `lhadmin.EarlyActivation` describes the fields 1060.
-const ADDED_FIELDS: [(&str, &str, i32, Type); 9] = [
+/// and a WfRun an `lhadmin.RunOutcome`. `lhadmin.EarlyActivation` describes the fields 1060, and
+/// `worker_fit.proto` the fields 1095.
+const ADDED_FIELDS: [(&str, &str, i32, Type); 11] = [
     ("ScheduledTask", "traceparent", 1000, Type::String),
     ("ScheduledTask", "tracestate", 1001, Type::String),
+    ("ScheduledTask", "expected_schemas", 1095, Type::String),
+    ("PollTaskRequest", "fit", 1095, Type::Bytes),
     ("PollTaskRequest", "workflow", 1000, Type::String),
     ("RegisterTaskWorkerRequest", "workflow", 1000, Type::String),
     ("PollTaskRequest", "takes_preview", 1060, Type::Bool),

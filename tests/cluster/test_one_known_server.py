@@ -10,8 +10,10 @@ from pathlib import Path
 import grpc
 import pytest
 
+from littlehorse.connection.admin.worker_fit_pb2 import WorkerFit
 from littlehorse.model import (
     LHStatus,
+    ListTaskRunsRequest,
     PollTaskRequest,
     PutTaskDefRequest,
     ReportTaskRun,
@@ -44,8 +46,8 @@ def steps(thread: WorkflowThread) -> None:
 class Worker:
     """Polls and reports at one server only."""
 
-    def __init__(self, stub: LittleHorseStub) -> None:
-        self._stub = stub
+    def __init__(self, stub: LittleHorseStub, added_fields: bytes = b"") -> None:
+        self._stub, self._added_fields = stub, added_fields
         self._polls: queue.Queue[PollTaskRequest | None] = queue.Queue()
         self._thread = threading.Thread(target=self._work, name="worker")
         self.delivered: list[tuple[str, str, int]] = []
@@ -65,6 +67,7 @@ class Worker:
             yield from iter(self._polls.get, None)
 
         poll = PollTaskRequest(task_def_id=TaskDefId(name=TASK_DEF), client_id="worker")
+        poll.MergeFromString(self._added_fields)
         self._polls.put(poll)
         for response in self._stub.PollTask(polls()):
             task = response.result
@@ -107,6 +110,33 @@ def test_a_worker_with_one_address_gets_all_tasks(tmp_path: Path) -> None:
             shards = {keys.shard_of(DEFAULT_TENANT, run, SHARDS) for run, _, _ in worker.delivered}
             assert shards == set(range(SHARDS)), "runs of every shard"
             assert len(worker.delivered) == len(set(worker.delivered)), "an attempt is delivered once"
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(240)
+def test_declined_tasks_reach_a_worker_at_another_server(tmp_path: Path) -> None:
+    """04/E-1301: forwarded polls keep what they decline, and side queues ask for polls as other queues do."""
+    with cluster(tmp_path, shards=SHARDS) as servers:
+        servers.start_first()
+        servers.grow()
+        _spread(servers)
+        with grpc.insecure_channel(servers.servers[0].address, options=[*CHANNEL_OPTIONS, *ALONE]) as channel:
+            stub = LittleHorseStub(channel)
+            stub.PutTaskDef(PutTaskDefRequest(name=TASK_DEF))
+            stub.PutWfSpec(specs.wf_spec("steps", steps))
+            fit = WorkerFit(declined=[{"key": "steps/0.0", "reason": "too old"}]).SerializeToString()
+            with Worker(stub, b"\xba\x44" + bytes([len(fit)]) + fit) as unfit:
+                for run in range(RUNS):
+                    _start(stub, f"aside-{run}")
+
+                def are_set_aside() -> bool:
+                    lists = (ListTaskRunsRequest(wf_run_id=WfRunId(id=f"aside-{run}")) for run in range(RUNS))
+                    return all(stub.ListTaskRuns(it).results[0].attempts[0].error.message == "too old" for it in lists)
+
+                eventually(are_set_aside, "every task shows the reason")
+                with Worker(stub):
+                    _wait(stub, "aside")
+            assert unfit.delivered == []
 
 
 def _spread(servers: Cluster) -> None:

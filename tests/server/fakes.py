@@ -108,7 +108,9 @@ class FakeKeys:
         history = RunRecord.FromString(run_record.removeprefix(FORMAT)).history
         return history.origin.wf_run_id.id or None, [id.id for id in history.reruns]
 
-    def schedule_row(self, record: bytes, /) -> tuple[bytes, int, tuple[int, str] | None] | None:
+    def schedule_row(
+        self, record: bytes, /
+    ) -> tuple[bytes, int, tuple[int, str] | None, tuple[int | None, int | None]] | None:
         raise NotImplementedError
 
     def schedule_key(self, tenant: str, id: str, /) -> bytes:

@@ -36,7 +36,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "logs exceptions compat",
         "model",
     ),
-    "runs.": ("display", "story", "fallback"),
+    "runs.": ("display versions", "story", "fallback"),
     "values.": ("readers", "schemas", "passing", "converter"),
     "web.": (
         "__main__ in_process arguments",

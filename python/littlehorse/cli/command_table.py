@@ -59,6 +59,7 @@ COMMANDS = (
     Command("set", "runs.correction", "add_set_arguments"),
     Command("repair", "many_runs.repair"),
     Command("migrate", "many_runs.migrate", function="migrate"),
+    Command("versions", "many_runs.versions", function="versions"),
     Command("bulk", "many_runs.bulk"),
     Command("delete", "control", "add_delete_arguments"),
     Command("put", "identity", "add_put_arguments"),

@@ -18,6 +18,7 @@ from littlehorse.exceptions import SerdeException
 from littlehorse.model import TaskDef, VariableDef, VariableType, VariableValue
 from littlehorse.values.converter.type_hints import value_writer
 from littlehorse.values.passing.passage import is_checked
+from littlehorse.worker.task_arguments import in_order_of
 from littlehorse.worker.task_definition import (
     implementation_of,
     known_task,
@@ -117,6 +118,7 @@ class JobCall:
         given = dict(zip(keywords, self.positional, strict=False))
         if twice := sorted(given.keys() & named.keys()):
             raise TypeError(f"{name} got several values for its input {', '.join(twice)}")
+        keywords[: len(parameters)] = [each.name for each in in_order_of(task_def, parameters[: len(declared)])]
         values: dict[str, Any] = {
             keyword: input.default_value
             for keyword, input in zip(keywords, declared, strict=True)

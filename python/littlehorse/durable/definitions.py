@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import inspect
+import json
 import sys
 from collections.abc import Callable, Coroutine, Iterable, Mapping
 from dataclasses import replace
@@ -63,6 +65,7 @@ from littlehorse.values.passing.direct_calls import (
     check_workflow_result,
 )
 from littlehorse.values.passing.passage import Passage, is_checked
+from littlehorse.values.schemas import function_schemas
 from littlehorse.worker.calling.heartbeat_timeout import checked_heartbeat_timeout
 from littlehorse.worker.calling.task_function import is_coroutine_function
 from littlehorse.worker.context import WorkerContext
@@ -244,8 +247,13 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
         result = self.signature.return_annotation
         writer = Passage(result, f"the result of {self.__name__}").result_writer if is_checked(result) else None
         vars(implementation).update(definition=self, __signature__=self.__signature__, _lh_result_writer=writer)
-        vars(implementation).update(_lh_heartbeat_timeout=self._heartbeat_timeout)
+        vars(implementation).update(_lh_heartbeat_timeout=self._heartbeat_timeout, _lh_schemas=self.schemas)
         return implementation
+
+    def schemas(self) -> dict[str, Any]:
+        """Returns the JSON Schemas of its `inputs` and its `result`, with an `id` that only equal ones have."""
+        schemas = function_schemas(self.signature, input_name, has_defaults=False)
+        return schemas | {"id": hashlib.sha256(json.dumps(schemas).encode()).hexdigest()[:16]}
 
     def task_functions(self) -> Mapping[str, Callable[..., Any]]:
         """Returns the function that a worker executes, by the name of its TaskDef; nothing for an external task."""

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Iterable
+import logging
+from collections.abc import Callable, Collection, Iterable
 from functools import partial
 from typing import Any
 
@@ -12,17 +13,21 @@ from google.protobuf.message import Message
 
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
+from littlehorse.connection.trouble import is_connection_failure
 from littlehorse.definitions.spec_extensions import PYTHON_RULES, is_resumable, needs_worker
 from littlehorse.definitions.workflow_release import set_release
+from littlehorse.durable.activation.bundle import Bundle
 from littlehorse.durable.activation.masks import shown_values
 from littlehorse.durable.activation.program import Program
+from littlehorse.durable.check.findings import Findings
+from littlehorse.durable.check.names import record_raised
 from littlehorse.durable.compat import BUILT_IN_STEPS, BUILT_IN_TASK, task_of_workflow
 from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.compiler.source_map import shown_path
 from littlehorse.durable.definitions import TaskDefinition, TaskMethod, WorkflowDefinition
 from littlehorse.durable.limit import Limit
-from littlehorse.durable.stored_code import put_with_code, waiting_runs
+from littlehorse.durable.stored_code import put_with_code
 from littlehorse.durable.task_schemas import put_with_schemas
 from littlehorse.exceptions import TaskSchemaMismatchException
 from littlehorse.model import (
@@ -47,6 +52,8 @@ from littlehorse.workflow.registration import register_workflow
 
 AnyTask = TaskDefinition[..., Any]
 AnyDefinition = AnyTask | WorkflowDefinition[..., Any]
+
+_log = logging.getLogger("littlehorse.workflow")
 
 _CALL_SECONDS = 30
 """Deadline of each request."""
@@ -78,7 +85,7 @@ class _Registration(Workflow):
         return self.compile()
 
     def check(self, config: LHConfig) -> None:
-        """Raises CompileError unless a worker of a later version can load the code. Warns of runs that will wait."""
+        """Raises CompileError unless a worker of a later version can load the code."""
         if (code := self.compiled.code) is None:
             return
         try:
@@ -92,8 +99,6 @@ class _Registration(Workflow):
                 f"Workflow {self.name} now needs a Python worker, because the server cannot execute "
                 f"{shown_path(place.file)}:{place.line} by itself. Its new runs wait until `lh work` serves it"
             )
-        for text in waiting_runs(self.name, code.bundle, config, _CALL_SECONDS):
-            self.warn(f"Workflow {self.name}: {text}")
 
     def register(self, config: LHConfig) -> None:
         """Registers the version with its code. Keeps the stored one while the servers or the rights are too old."""
@@ -186,6 +191,41 @@ class Deployment:
         definitions: list[AnyDefinition] = [*self.tasks.values(), *self.workflows]
         return [limit for definition in definitions for limit in definition.options.limits]
 
+    @property
+    def requests(self) -> dict[str, PutWfSpecRequest]:
+        """The requests that register the workflows, by their names."""
+        return {name: each.compile() for name, each in self._workflows.items()}
+
+    @property
+    def bundles(self) -> dict[str, Bundle]:
+        """The frozen code of the workflows, by their names."""
+        return {name: code.bundle for name, each in self._workflows.items() if (code := each.compiled.code)}
+
+    @property
+    def package(self) -> str:
+        """The top-level package of the last workflow."""
+        return next((str(it.function.__module__).partition(".")[0] for it in reversed(self.workflows)), "")
+
+    def check(self, config: LHConfig, served: Collection[str] = (), *, is_required: bool = False) -> Findings:
+        """Returns what registering would do to open runs. `served` names further tasks of the program.
+
+        Raises grpc.RpcError if the runs cannot be counted and the check `is_required`.
+        """
+        from littlehorse.durable.check.comparison import DeploymentCheck  # workers do not need it
+
+        try:
+            return DeploymentCheck(self, config, served).findings()
+        except grpc.RpcError as error:  # counting needs rights of its own, and all shards
+            if is_required or is_connection_failure(error.details() or ""):
+                raise
+            return Findings(notes=[f"The open runs were not checked: {error.details()}"])
+
+    def _record_raised(self, workflow: _Registration) -> None:
+        if (code := workflow.compiled.code) is not None:
+            children = [each for each in self.workflows if each is not workflow.definition]
+            called = [each.function for each in (*self.tasks.values(), *children)]
+            record_raised(code.bundle, workflow.compiled.exceptions, called, self.package)
+
     def task_functions(self) -> TaskFunctions:
         """Returns all functions that workers execute, by the names of their TaskDefs."""
         tasks = {name: it for task in self.tasks.values() for name, it in task.task_functions().items()}
@@ -201,6 +241,7 @@ class Deployment:
         """
         for workflow in self._workflows.values():
             workflow.check(config)
+            self._record_raised(workflow)
         for task in sorted(self.tasks.values(), key=lambda task: not task.is_external):
             if task.is_external:
                 _check_external(task, config)
@@ -214,7 +255,7 @@ class Deployment:
             rpc_on(config.channel(), "PutLimit")(limit.to_message(), timeout=_CALL_SECONDS)
 
 
-def deploy(*definitions: AnyDefinition, config: LHConfig | None = None) -> None:
+def deploy(*definitions: AnyDefinition, config: LHConfig | None = None, check: bool = False) -> None:
     """Registers workflows and tasks, with everything they use, as `lh deploy` does. Open runs keep their version.
 
     Raises CompileError or DeploymentError before anything is registered, and grpc.RpcError if the server refuses.
@@ -222,9 +263,15 @@ def deploy(*definitions: AnyDefinition, config: LHConfig | None = None) -> None:
     Args:
         definitions: Functions with `@workflow` or `@task`.
         config: How to connect to the server; by default the settings of the environment.
+        check: Whether an edit that would harm open runs raises DeploymentError. By default it is logged as a warning.
     """
     deployment, effective = Deployment(definitions), config or LHConfig()
     try:
+        findings = deployment.check(effective, is_required=check)
+        if check and findings.harms:
+            raise DeploymentError(findings.refusal("deploy without `check=True`"))
+        for each in (*findings.harms, *findings.notes):
+            _log.warning("%s", each)
         deployment.register(effective)
     finally:
         if config is None:

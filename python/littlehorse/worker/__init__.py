@@ -46,6 +46,9 @@ DRAIN_TIMEOUT_SECONDS: float = 30
 HAND_BACK_SECONDS: float = 2
 """Time for the reports of tasks that did not end while draining, once their functions have stopped."""
 
+DECLINE_SECONDS = 10.0
+"""Time for which a worker is not offered tasks like one that it has declined. Rights and signatures can change."""
+
 HAND_BACKS_MAX: int = 10
 """Number of times that workers hand a task back. After that its attempts fail, so that operators see the problem."""
 

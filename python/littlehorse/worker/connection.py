@@ -22,7 +22,8 @@ from littlehorse.model.service_pb2 import PollTaskRequest, PollTaskResponse, Rep
 from littlehorse.model.task_run_pb2 import TaskRun
 from littlehorse.worker.attempt import Cancellation, RunningAttempt
 from littlehorse.worker.attempt_watch import AttemptWatch
-from littlehorse.worker.calling.activations import ActivationHost, ActivationPreview, preview_of
+from littlehorse.worker.calling.activations import ActivationHost, ActivationPreview, CannotExecute, preview_of
+from littlehorse.worker.calling.misfits import Misfits
 from littlehorse.worker.execution import add_activation, run_activation, run_task, send_report
 from littlehorse.worker.failover import UNREACHABLE_CODES, first_response
 from littlehorse.worker.hand_back import limit_hand_backs, report_of_cancelled
@@ -85,6 +86,8 @@ class LHConnection:
         self._session_transport: SessionTransport | None = None
         self._heartbeat_timeout = heartbeat_timeout
         self._heartbeats: Heartbeats | None = None
+        self._misfits = Misfits(task.schemas.id if task.schemas else "", self._replace_polls)
+        self._request = self._poll()
 
     def _poll(self) -> PollTaskRequest:
         """Returns the request of all polls of this connection (PY-32)."""
@@ -93,7 +96,12 @@ class LHConnection:
             task_worker_version=self._config.worker_version,
             task_def_id=self._task.task_def.id,
         )
-        return for_workflow(poll, self._task.workflow)
+        return self._misfits.added_to(for_workflow(poll, self._task.workflow))
+
+    def _replace_polls(self) -> None:
+        self._request.CopyFrom(self._poll())
+        if self._session_transport is not None and not self._is_stopping:
+            self._session_transport.withdraw_polls()
 
     def _servers(self) -> list[str]:
         return list(dict.fromkeys((self.server, *self._others())))
@@ -169,7 +177,7 @@ class LHConnection:
         from littlehorse.worker.session.transport import SessionTransport
         from littlehorse.worker.session.worker_session import WorkerSession
 
-        parts = client, self._poll(), self._slots, self._on_response
+        parts = client, self._request, self._slots, self._on_response
         contract = open_transport(self.server, self._config, *parts)
         if not settings.USE_SESSION or has_own_channels(self._config):
             return contract
@@ -299,6 +307,9 @@ class LHConnection:
                 report = await run_activation(attempt, self._activations)
             else:
                 report = await run_task(self._task, attempt, self._client, self._threads)
+        except CannotExecute as error:
+            attempt.work = None  # nothing is left to cancel
+            report = await self._misfits.decline(attempt.task, error)
         except GeneratorExit:  # the event loop was closed
             raise
         except BaseException:  # after a cancellation, functions may raise anything

@@ -25,7 +25,7 @@ from littlehorse.model.type_definition_pb2 import TypeDefinition
 from littlehorse.utils import sendable
 from littlehorse.values.converter.type_hints import to_typed_value
 from littlehorse.worker.attempt import RunningAttempt
-from littlehorse.worker.calling.activations import ActivationHost, ActivationPreview, CannotExecute
+from littlehorse.worker.calling.activations import ActivationHost, ActivationPreview, CallFailed, CannotExecute
 from littlehorse.worker.calling.exception_details import describe, masked_details
 from littlehorse.worker.calling.masked_texts import MaskedTexts
 from littlehorse.worker.calling.processes import RemoteTraceback
@@ -56,14 +56,15 @@ async def run_task(
 ) -> ReportTaskRun:
     """Executes an attempt and returns its report.
 
-    Raises only if the surrounding asyncio task or the attempt is cancelled: the exception that ended the function.
+    Raises CannotExecute before the function is called. Otherwise it raises only if the surrounding asyncio task or the
+    attempt is cancelled: the exception that ended the function.
     """
     scheduled_task = attempt.task
     current_task.set(scheduled_task)
-    if task.inputs.may_need_newer_function(scheduled_task.variables) and (
-        returned := await task.inputs.hand_back_if_newer(scheduled_task, client)
-    ):
-        return returned
+    if caller := task.schemas and task.schemas.caller_of(scheduled_task):
+        caller.adapt_inputs(scheduled_task)
+    if task.inputs.may_need_newer_function(scheduled_task.variables):
+        await task.inputs.require_parameters(scheduled_task, client)
     context = WorkerContext(scheduled_task, client, attempt)
     log = context._log
     if task.log_level is not None:
@@ -74,6 +75,8 @@ async def run_task(
             report = await _execute(task, attempt, context, threads)
     else:
         report = await _execute(task, attempt, context, threads)
+    if caller and report.HasField("output"):
+        caller.adapt_result(report.output)
     if not log.is_empty:
         report.log_output.str = log.text(text_limit(settings.LOG_MAX_BYTES, scheduled_task.attempt_number))
     report.total_checkpoints = context.checkpoints
@@ -88,10 +91,12 @@ async def run_activation(attempt: RunningAttempt, host: ActivationHost) -> Repor
     try:
         report.output.bytes = await host.function(host.call_for(scheduled_task))
         report.status = TaskStatus.TASK_SUCCESS
-    except CannotExecute as error:
-        host.warn(scheduled_task, str(error))
+    except CallFailed as error:
+        _log.about(scheduled_task).warning("%s", error)
         text = truncate_text(sendable(str(error)), text_limit(settings.ERROR_MAX_BYTES, scheduled_task.attempt_number))
         set_error(report, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR, text)
+    except CannotExecute:
+        raise
     except Exception:  # every error must be reported
         return _failure(scheduled_task, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR, has_inputs=False)
     return report

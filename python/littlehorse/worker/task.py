@@ -20,12 +20,13 @@ from littlehorse.utils import to_type, unwrap_annotation
 from littlehorse.values.converter.type_hints import type_definition, value_writer
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.activations import ActivationFunction
+from littlehorse.worker.calling.expected_schemas import OwnSchemas
 from littlehorse.worker.calling.hooks import Hook
 from littlehorse.worker.calling.processes import ProcessPool
 from littlehorse.worker.calling.task_function import TaskFunction
 from littlehorse.worker.calling.task_log import collect_records
 from littlehorse.worker.context import WorkerContext
-from littlehorse.worker.task_arguments import TaskArguments
+from littlehorse.worker.task_arguments import TaskArguments, in_order_of
 from littlehorse.worker.task_definition import (
     KnownTask,
     function_name,
@@ -72,9 +73,12 @@ class LHTask:
             raise TaskSchemaMismatchException(f"{function_name(callable)} cannot be a task: {reason}")
         self._has_context = bool(parameters) and parameters[-1].annotation is WorkerContext
         inputs = parameters[:-1] if self._has_context else parameters
-        _check_inputs(task_def, inputs)
+        schemas = getattr(callable, "_lh_schemas", None)
+        _check_inputs(task_def, in_order_of(task_def, inputs), converts_numbers=schemas is not None)
         _check_result(task_def, signature.return_annotation)
         self.inputs = TaskArguments(inputs, task_def)
+        self.schemas = None if schemas is None else OwnSchemas(schemas(), self.inputs.names)
+        """Those of a function with the decorator `littlehorse.durable.task`."""
         # `littlehorse.durable.task` sets a writer that also checks each result.
         writer = getattr(callable, "_lh_result_writer", None) or partial(value_writer, signature.return_annotation)
         self._write_result: Callable[[Any], VariableValue] = writer(task_def.return_type.return_type)
@@ -185,9 +189,10 @@ def _check_parameters(parameters: list[Parameter]) -> None:
         )
 
 
-def _check_inputs(task_def: TaskDef, inputs: list[Parameter]) -> None:
+def _check_inputs(task_def: TaskDef, inputs: list[Parameter], converts_numbers: bool = False) -> None:
     """Compares the parameters with the inputs of a TaskDef, by position. Additional ones of either need defaults.
 
+    With `converts_numbers`, a deployment may have widened an `int` to a `float`, or be about to (02/E-1312).
     Raises TaskSchemaMismatchException if they do not match.
     """
     expected = task_def.input_vars
@@ -203,7 +208,9 @@ def _check_inputs(task_def: TaskDef, inputs: list[Parameter]) -> None:
         )
         raise error
     for variable, parameter in zip(expected, inputs, strict=False):
-        _check_type(variable, parameter)
+        is_number = variable.type_def.primitive_type in (VariableType.INT, VariableType.DOUBLE)
+        if not (converts_numbers and is_number and unwrap_annotation(parameter.annotation) in (int, float)):
+            _check_type(variable, parameter)
 
 
 _TEXT_SOURCES = (VariableType.INT, VariableType.DOUBLE, VariableType.BOOL, VariableType.BYTES, VariableType.WF_RUN_ID)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Sequence
 from inspect import Parameter
 from typing import TYPE_CHECKING, Any
@@ -10,16 +9,15 @@ from typing import TYPE_CHECKING, Any
 import grpc
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
-from littlehorse.exceptions import SerdeException
+from littlehorse.exceptions import SerdeException, TaskSchemaMismatchException
 from littlehorse.logs import Log
-from littlehorse.model.common_enums_pb2 import LHErrorType, TaskStatus
 from littlehorse.model.common_wfspec_pb2 import VariableDef
-from littlehorse.model.service_pb2 import ReportTaskRun, ScheduledTask
+from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.model.task_run_pb2 import VarNameAndVal
 from littlehorse.utils import extract_value
 from littlehorse.values.converter.type_hints import value_reader
-from littlehorse.worker.reports import new_report, set_error
+from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.task_definition import input_name
 
 if TYPE_CHECKING:
@@ -27,17 +25,34 @@ if TYPE_CHECKING:
 
 _log = Log("worker", former="LHTaskWorker")
 
-_PAUSE_SECONDS_PER_ATTEMPT = 0.05
-_PAUSE_SECONDS_MAX = 2.0
-"""Pause before a task is handed back. The hundred returns that the server allows then last almost three minutes."""
+
+def in_order_of(task_def: TaskDef, parameters: Sequence[Parameter]) -> list[Parameter]:
+    """Returns parameters in the order of the inputs of a TaskDef: by name, and the remaining ones by position.
+
+    Raises TaskSchemaMismatchException if an input has none, but a later one has.
+    """
+    if all(input_name(each) == it.name for each, it in zip(parameters, task_def.input_vars, strict=False)):
+        return list(parameters)
+    named = {input_name(each): each for each in parameters}
+    places = [named.pop(each.name, None) for each in task_def.input_vars]
+    others = [each for each in parameters if not any(each is it for it in places)]
+    places = [each or (others.pop(0) if others else None) for each in places]
+    ordered = [each for each in places if each is not None]
+    if None in places[: len(ordered)]:
+        name = task_def.input_vars[places.index(None)].name
+        raise TaskSchemaMismatchException(f"The function has no parameter for the input '{name}' of its TaskDef")
+    return ordered + others
 
 
 class TaskArguments:
     """The parameters of a function, without its context, for the tasks of a TaskDef that matches them (PY-33a)."""
 
     def __init__(self, parameters: Sequence[Parameter], task_def: TaskDef) -> None:
-        self._parameters = parameters
-        self._readers = [value_reader(parameter.annotation) for parameter in parameters]
+        self._parameters = ordered = in_order_of(task_def, parameters)
+        self._positions = None if ordered == list(parameters) else [ordered.index(each) for each in parameters]
+        self._readers = [value_reader(parameter.annotation) for parameter in ordered]
+        self.names = {input_name(each): it.name for each, it in zip(ordered, task_def.input_vars, strict=False)}
+        """The TaskDef's names of the inputs, by those of the function."""
         self._task_def = task_def
         # Number of parameters that were compared with the TaskDef. It may gain further inputs while the worker runs.
         self._checked = min(len(parameters), len(task_def.input_vars))
@@ -59,14 +74,15 @@ class TaskArguments:
                     raise
                 kind = type(error).__name__  # the message may quote the value
                 raise SerdeException(f"The masked input {variable.var_name} cannot be converted ({kind})") from None
-        return arguments + [self._default(position) for position in range(len(arguments), len(self._parameters))]
+        arguments += [self._default(position) for position in range(len(arguments), len(self._parameters))]
+        return arguments if self._positions is None else [arguments[position] for position in self._positions]
 
     def may_need_newer_function(self, variables: Sequence[VarNameAndVal]) -> bool:
         """Returns whether a task has an input that the function cannot take, and that is not known to be a default."""
         return len(variables) > self._checked and bool(self._unusable(variables))
 
-    async def hand_back_if_newer(self, task: ScheduledTask, client: LittleHorseAsyncStub) -> ReportTaskRun | None:
-        """Returns the report that leaves a task to a worker with a newer function; None if `read` decides.
+    async def require_parameters(self, task: ScheduledTask, client: LittleHorseAsyncStub) -> None:
+        """Raises CannotExecute for a task that needs a newer function. For any other one, `read` decides.
 
         Ignoring the input would silently do something else than the caller has requested.
         """
@@ -77,15 +93,10 @@ class TaskArguments:
             _log.about(task).warning("the TaskDef cannot be read again: %s", error)
         else:
             if len(task.variables) > len(self._task_def.input_vars):
-                return None
+                return
         if not (unusable := self._unusable(task.variables)):
-            return None
-        text = f"The function of this worker has no parameter {', '.join(unusable)}: the task needs a newer worker"
-        _log.about(task).warning("%s", text)
-        await asyncio.sleep(min(task.attempt_number * _PAUSE_SECONDS_PER_ATTEMPT, _PAUSE_SECONDS_MAX))
-        report = new_report(task)
-        set_error(report, TaskStatus.TASK_FAILED, LHErrorType.INTERNAL_ERROR, text)  # uses up no retry (04/TW-55a)
-        return report
+            return
+        raise CannotExecute(f"A worker has no parameter {', '.join(unusable)}: the task needs a newer worker")
 
     def _matching(self, variables: Sequence[VarNameAndVal]) -> int:
         """Returns the number of inputs that have a parameter. Those that were added later need one of their name."""

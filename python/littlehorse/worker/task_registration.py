@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from inspect import Parameter
 from itertools import zip_longest
 from typing import TYPE_CHECKING, Any, cast
 
@@ -20,6 +21,8 @@ from littlehorse.worker.task_definition import (
     put_task_def_request,
     remember_task,
     request_with_defaults,
+    task_inputs,
+    task_result,
 )
 
 if TYPE_CHECKING:
@@ -139,6 +142,21 @@ def differences(registered: TaskDef, request: PutTaskDefRequest) -> list[str]:
     if registered.HasField("description"):
         found.append("It has a description there and none here")
     return found
+
+
+def fixed_differences(registered: TaskDef, function: Callable[..., Any]) -> list[str]:
+    """Returns the differences that keep a deployment from registering a function as an existing TaskDef."""
+    inputs, known = task_inputs(function), TaskDef()
+    known.CopyFrom(registered)
+    while len(inputs) > len(known.input_vars) and inputs[-1][0].default is not Parameter.empty:
+        inputs.pop()
+    while len(known.input_vars) > len(inputs) and known.input_vars[-1].HasField("default_value"):
+        known.input_vars.pop()
+    request = PutTaskDefRequest(input_vars=[each for _, each in inputs], return_type=task_result(function))
+    for new, old in zip(request.input_vars, known.input_vars, strict=False):
+        if {new.type_def.primitive_type, old.type_def.primitive_type} == {VariableType.INT, VariableType.DOUBLE}:
+            new.type_def.primitive_type = old.type_def.primitive_type
+    return differences(known, request)
 
 
 def _input_text(variable: VariableDef | None) -> str:

@@ -21,7 +21,7 @@ from littlehorse.worker.serving.retrying_workers import (
     RetryingWorker,
 )
 from littlehorse.worker.step_workers import TaskFunctions, built_in_steps_of
-from littlehorse.worker.task_definition import implementation_of, task_methods
+from littlehorse.worker.task_definition import DeclaredTask, implementation_of, task_methods
 from littlehorse.worker.task_worker import LHTaskWorker
 
 
@@ -33,12 +33,21 @@ class Definition(Protocol):
 
 
 def functions_of(definitions: Iterable[Definition | object]) -> dict[str, Callable[..., Any]]:
-    """Returns the functions of definitions. Of two with the same name, the later one applies. Raises TypeError."""
-    functions = TaskFunctions()
-    for definition in (it for each in definitions for it in task_methods(each) or [each]):
+    """Returns the functions of definitions. A listed task replaces an earlier one with the same name.
+
+    Raises TypeError, and ValueError if two workflows use different functions under one name.
+    """
+    functions, used = TaskFunctions(), dict[str, Any]()
+    listed = [it for each in definitions for it in task_methods(each) or [each]]
+    replaced = {each.name for each in listed if isinstance(each, DeclaredTask)}
+    for definition in listed:
         if not hasattr(definition, "task_functions"):
             raise TypeError(f"{definition!r} has neither @task nor @workflow: add one, or give functions by name")
-        functions |= definition.task_functions()
+        functions |= (added := definition.task_functions())
+        for name, task in ((name, getattr(it, "definition", None)) for name, it in added.items()):
+            if task and name not in replaced and (first := used.setdefault(name, task)).function != task.function:
+                places = " and ".join(f"{each.__module__}.{each.__qualname__}" for each in (first, task))
+                raise ValueError(f"{places} are both named {name}: give one of them another name with name=...")
     return functions
 
 

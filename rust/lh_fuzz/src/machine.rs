@@ -139,7 +139,7 @@ fn claim(source: &mut Source<'_>) -> Kind {
         client_id: "worker".to_owned(),
         task_worker_version: None,
         takes_oldest: source.one_in(4),
-        heartbeat_timeout_ms: 0,
+        ..Default::default()
     })
 }
 

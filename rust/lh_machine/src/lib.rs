@@ -23,6 +23,7 @@ pub mod extensions;
 pub mod index;
 pub mod key;
 pub mod limits;
+pub mod misfits;
 pub mod missing_records;
 pub mod mutants;
 pub mod next_tasks;

@@ -7,6 +7,7 @@ use std::{
 
 use crate::{
     extensions,
+    misfits::TaskSchemas,
     next_tasks::{self, NextTaskDefs},
     pb,
     schema::Schemas,
@@ -50,6 +51,8 @@ pub struct CompiledWfSpec {
     pub is_resumable: bool,
     /// Whether its shortcuts also handle exceptions, cancellations and timeouts (03/E-1190).
     pub is_standalone: bool,
+    /// What it expects of the tasks of its own program, by their TaskDefs; read at the first claim.
+    pub task_schemas: OnceLock<BTreeMap<String, TaskSchemas>>,
     /// Whether the exceptions behind its failures may be read.
     pub reads_failures: bool,
     /// Description of a feature that the WfSpec uses and this server does not support;
@@ -126,6 +129,7 @@ impl CompiledWfSpec {
         let reads_failures =
             has_python_rules || variable_types.keys().any(|name| name.starts_with(extensions::FAILURE_VARIABLE));
         Self {
+            task_schemas: OnceLock::new(),
             uid,
             wf_spec,
             id,

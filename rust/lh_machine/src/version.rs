@@ -382,6 +382,11 @@ impl MachineVersion {
         self.0 >= 12
     }
 
+    /// Returns whether a worker can decline a task. Before version 12, it could only fail the attempt (04/E-1300).
+    pub fn knows_misfits(self) -> bool {
+        self.0 >= 12
+    }
+
     /// Returns whether a tree of runs can be 80 deep. Before version 12, it could be 64 deep (03/E-1166).
     pub fn nests_deeper(self) -> bool {
         self.0 >= 12

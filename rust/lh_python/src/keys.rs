@@ -21,7 +21,7 @@ use crate::errors;
 /// WfRun, Variables, NodeRuns, TaskRuns.
 type Messages<'py> = Vec<Bound<'py, PyBytes>>;
 /// ScheduledWfRun, the minute of its next start, and minute and reason of the latest start that was refused.
-type ScheduleRow<'py> = (Bound<'py, PyBytes>, i64, Option<(i64, String)>);
+type ScheduleRow<'py> = (Bound<'py, PyBytes>, i64, Option<(i64, String)>, (Option<i32>, Option<i32>));
 type RunRow<'py> = (Bound<'py, PyBytes>, Messages<'py>, Messages<'py>, Messages<'py>);
 
 fn meta_kind(kind: u8) -> PyResult<MetaKind> {
@@ -241,15 +241,15 @@ pub fn rerun_links(run_record: &[u8]) -> PyResult<(Option<String>, Vec<String>)>
 }
 
 /// Returns the record of a schedule as a row of a list: the serialized ScheduledWfRun, masked, the minute of its next
-/// start in ms since the epoch (0 = there is none), and minute and reason of the latest start that was refused; `None`
-/// if the record does not belong to a schedule.
+/// start in ms since the epoch (0 = there is none), and minute and reason of the latest start that was refused, and
+/// the major version and the revision that it asks for; `None` if the record does not belong to a schedule.
 #[pyfunction]
 #[pyo3(signature = (record, /))]
 pub fn schedule_row<'py>(py: Python<'py>, record: &[u8]) -> PyResult<Option<ScheduleRow<'py>>> {
     let row = row::schedule(record).map_err(|corrupt| PyValueError::new_err(corrupt.0))?;
     Ok(row.map(|row| {
         let refused = row.refused.map(|refused| (refused.scheduled_ms, refused.reason));
-        (PyBytes::new(py, &row.scheduled.encode_to_vec()), row.next_start_ms, refused)
+        (PyBytes::new(py, &row.scheduled.encode_to_vec()), row.next_start_ms, refused, row.version)
     }))
 }
 

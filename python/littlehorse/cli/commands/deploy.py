@@ -16,6 +16,7 @@ from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
 from google.protobuf import json_format
+from google.protobuf.struct_pb2 import Struct
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display.output import CommandResult, Table
@@ -28,6 +29,7 @@ from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, TaskDefI
 from littlehorse.runs.display.spelling import word
 
 if TYPE_CHECKING:
+    from littlehorse.durable.check.findings import Findings
     from littlehorse.durable.deployment import Deployment
 
 # Usual names of a function that creates a workflow.
@@ -42,17 +44,72 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="FILE.py|MODULE[:NAME]",
         help="a file or module with workflows, or the name of one workflow in it; or FILE.json or - with a WfSpec",
     )
+    parser.add_argument("--check", action="store_true", help="change nothing; exit with 1 if open runs would be harmed")
+    parser.add_argument("--force", action="store_true", help="deploy even if that harms open runs")
+    parser.add_argument(
+        "--migrate", action="store_true", help="then move open runs to the new versions, where possible"
+    )
 
 
 def deploy(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Registers the content of a file or module."""
     source = arguments.source
+    if arguments.check and (arguments.force or arguments.migrate):
+        raise CliError("--check changes nothing, so it excludes --force and --migrate.", 2)
     if source == json_file.STANDARD_INPUT or source.lower().endswith(".json"):
+        if arguments.check or arguments.migrate:
+            raise CliError("--check and --migrate need a Python file or module.", 2)
         return _deploy_json(connection, source)
     drive, rest = os.path.splitdrive(source)  # a path on Windows may begin with `C:`
     location, _, name = rest.partition(":")
     with output_to_stderr() if arguments.output == "json" else nullcontext():
-        return deploy_module(connection, source, import_source(drive + location), name)
+        module = import_source(drive + location)
+        if arguments.check:
+            return _check(connection, source, module, name)
+        result = deploy_module(connection, source, module, name, is_forced=arguments.force)
+    return _with_migrations(connection, result) if arguments.migrate else result
+
+
+def _findings(connection: Connection, decorated: Deployment, module: ModuleType, is_required: bool) -> Findings:
+    from littlehorse.cli.access.command_config import CommandConfig
+    from littlehorse.durable import TaskDefinition
+    from littlehorse.durable.check.findings import Findings
+
+    if not (decorated.tasks or decorated.workflows):
+        return Findings()
+    served = [each.name for each in vars(module).values() if isinstance(each, TaskDefinition)]
+    served += getattr(module, "TASKS", {})
+    return decorated.check(CommandConfig(connection.settings), served, is_required=is_required)
+
+
+def _check(connection: Connection, source: str, module: ModuleType, only: str) -> CommandResult:
+    """Reports what a deployment would do to open runs."""
+    built, decorated = _definitions(source, module, only)
+    findings, content = _findings(connection, decorated, module, True), Struct()
+    findings.notes += (f"Workflow {each.name} was not checked, because the builder stores no schemas" for each in built)
+    harms: list[Any] = [
+        {"workflow": it.workflow, "version": it.version, "openRuns": it.open_runs, "usedBy": it.use}
+        | it.problem._asdict()
+        for it in findings.harms
+    ]
+    content.update({"harms": harms, "conflicts": findings.conflicts, "notes": findings.notes})
+    lines = [*map(str, findings.harms), *findings.conflicts] or ["No open run or schedule would be harmed."]
+    return CommandResult(
+        content, [], "\n".join([*lines, *findings.notes]), exit_code=int(bool(harms or findings.conflicts))
+    )
+
+
+def _with_migrations(connection: Connection, result: CommandResult) -> CommandResult:
+    """Moves the open runs of the registered workflows. The exit code is 1 if some have stayed."""
+    from littlehorse.cli.commands.many_runs.versions import migrate_all
+
+    assert isinstance(result.message, WfSpecIdList)
+    table, rows = migrate_all(connection, [id.name for id in result.message.results])
+    content = Struct()
+    content.update(json_format.MessageToDict(result.message, always_print_fields_with_no_presence=True))
+    content.update({"migrations": rows})
+    has_stayed = any(row["stayed"] for row in rows)
+    return CommandResult(content, [*result.blocks, *[table] * bool(rows)], result.note, int(has_stayed))
 
 
 def _deploy_json(connection: Connection, path: str) -> CommandResult:
@@ -82,11 +139,18 @@ def _next_step(connection: Connection, spec: WfSpec) -> str:
 
 
 def deploy_module(
-    connection: Connection, source: str, module: ModuleType, only: str = "", *, has_workers: bool = False
+    connection: Connection,
+    source: str,
+    module: ModuleType,
+    only: str = "",
+    *,
+    has_workers: bool = False,
+    is_forced: bool = True,
 ) -> CommandResult:
     """Registers TaskDefs first, then WfSpecs, then limits. Unchanged definitions get no new version.
 
-    `has_workers` says that the caller starts the workers, so the output does not suggest it.
+    `has_workers` says that the caller starts the workers, so the output does not suggest it. An edit that harms open
+    runs is a warning if the deployment `is_forced`, and otherwise raises CliError.
     """
     from littlehorse import create_task_def, create_workflow_spec
     from littlehorse.cli.access.command_config import CommandConfig
@@ -111,6 +175,12 @@ def deploy_module(
         table.rows.append(_row(spec))
         return _next_step(connection, spec)
 
+    findings = _findings(connection, decorated, module, False)
+    if findings.harms and not is_forced:
+        first, *others = findings.refusal("deploy with --force, and add --migrate to move their runs").splitlines()
+        raise CliError(first, details=others)
+    for each in (*findings.harms, *findings.notes):
+        logging.getLogger("littlehorse.workflow").warning("%s", each)
     with _refusals(source, module):
         decorated.register(config)
     table.rows += [

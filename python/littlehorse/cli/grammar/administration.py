@@ -3,7 +3,7 @@
 from littlehorse.cli.grammar.words import Noun, Verb
 
 
-def _definitions(noun: str, kind: str, thing: str, summary: str, name: str, version: str = "") -> Noun:
+def _definitions(noun: str, kind: str, thing: str, summary: str, name: str, version: str = "", *more: Verb) -> Noun:
     """Returns the commands of a kind of definition. `name` and `version` are those of the examples."""
     return Noun(
         noun,
@@ -12,13 +12,15 @@ def _definitions(noun: str, kind: str, thing: str, summary: str, name: str, vers
             Verb("list", f"search {kind}", f"list the registered {thing}s"),
             Verb("get", f"get {kind}", f"show a registered {thing}", name),
             Verb("delete", f"delete {kind}", f"delete a registered {thing} that is no longer needed", name + version),
+            *more,
         ),
     )
 
 
 # fmt: off
 _DEFINITIONS = (
-    _definitions("workflows", "wf-spec", "workflow", "the versions of workflows", "order", "/0.1"),
+    _definitions("workflows", "wf-spec", "workflow", "the versions of workflows", "order", "/0.1",
+                 Verb("versions", "versions", "show the open runs of versions, and the tasks that they need", "order")),
     _definitions("task-defs", "task-def", "task", "the inputs and results of tasks", "charge"),
     _definitions("forms", "user-task-def", "form", "the fields of user tasks", "approval", "/0"),
     _definitions("structs", "struct-def", "struct", "the fields of structs", "address", "/0"),

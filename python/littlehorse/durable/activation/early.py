@@ -154,8 +154,7 @@ class Preview:
                 return None
             if (state := await activations.local_state(self._call, program, self.request)) is None:
                 return None
-        except CannotExecute as error:
-            self._call.host.warn(task, str(error))
+        except CannotExecute:  # the activation that follows the report says why
             return None
         if state.loop.operations.keys() <= self._run.previews.keys():
             return state

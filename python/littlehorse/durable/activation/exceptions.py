@@ -5,17 +5,20 @@ from __future__ import annotations
 import builtins
 import contextlib
 import enum
+import importlib.util
 import json
+import sys
 import types
 from asyncio import CancelledError
 from typing import Any
 
 from google.protobuf.json_format import ParseDict
 
-from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, class_name
+from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, class_name, stable_module_name
 from littlehorse.durable.activation.borders import json_value
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.machine.copies import Copy
+from littlehorse.durable.machine.operations import CHILD, TASK
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.state.instances import INSTANCE, new_exception
 from littlehorse.durable.state.shapes import flat, pairs
@@ -40,6 +43,27 @@ def _copy(part: Any, what: str, **attributes: Any) -> Copy:
     copy = Copy()
     vars(copy).update(attributes, _lh_what=what, **{RECEIVED: json.dumps(part)})
     return copy
+
+
+def _loaded_class(name: str) -> Any:
+    """Returns the class that this process has under a name; None if there is none. Nothing is imported."""
+    module, _, last = name.rpartition(".")
+    similar = (key for key in list(sys.modules) if key.rpartition(".")[2] in (module.rpartition(".")[2], "__main__"))
+    found = (vars(sys.modules[key]).get(last) for key in similar if stable_module_name(key) == module)
+    return next((each for each in found if isinstance(each, type)), None)
+
+
+def _may_have_moved(own: str, received: str) -> bool:
+    """Returns whether two names differ only in their module, and are not known to belong to different classes."""
+    if own.rpartition(".")[2] != received.rpartition(".")[2] or own.startswith("littlehorse.") or "." not in received:
+        return False
+    ours, theirs = _loaded_class(own), _loaded_class(received)
+    if theirs is not None:
+        return ours is theirs or (ours is None and not is_installed(theirs))
+    package = received.partition(".")[0]
+    spec = None if package in sys.modules or not package.isidentifier() else importlib.util.find_spec(package)
+    file = spec.origin if spec else getattr(sys.modules.get(package), "__file__", None)
+    return package not in sys.stdlib_module_names and "-packages" not in (file or "")
 
 
 def _has_text(error: BaseException, text: str) -> bool:
@@ -79,8 +103,20 @@ class ExceptionReader:
             fields = given | fields | {"content": json_value(failure.get("content"))}
         return self._error(failure["classes"], failure["text"], failure["fields"].get(EXCEPTION_DATA, {}), fields)
 
+    def _known_name(self, name: str) -> str:
+        """Returns the version's name of a class that another release has renamed or moved (03/E-1311)."""
+        facts = self._program.facts
+        called = (it["target"] for it in facts["nodes"].values() if it["kind"] in (TASK, CHILD))
+        if name in self._classes or all(each in facts["external"] for each in called):  # shortcuts compare names
+            return name
+        own = {it: it for it, cls in self._program.classes.items() if not is_installed(cls)}
+        own |= facts.get("aliases", {})
+        similar = [it for it in own if it == name or _may_have_moved(it, name)]
+        return own[name] if name in own else own[similar[0]] if len(similar) == 1 else name
+
     def _error(self, names: list[str], text: str, data: dict[str, Any], fields: dict[str, Any]) -> BaseException:
         title = names[0].rpartition(".")[2]
+        received, names = names, list(dict.fromkeys(map(self._known_name, names)))
         attributes = self._fields(data.get("attributes", {}), title)
         if isinstance(attributes.get("exceptions"), Copy) and "exceptions" in fields:
             del attributes["exceptions"]
@@ -92,7 +128,7 @@ class ExceptionReader:
         known = [cls for cls in known if issubclass(cls, BaseException)] or [Exception]
         bases = tuple(cls for cls in known if not any(other is not cls and issubclass(other, cls) for other in known))
         group = self._group(attributes, title) if BaseExceptionGroup in known else None
-        members = data.get("members", {})
+        members = {self._known_name(owner): each for owner, each in data.get("members", {}).items()}
         for owner in members.keys() - self._classes.keys():
             found = self._fields(members[owner], title)
             attributes |= {f"_lh_{name}" if name.startswith("_") else name: it for name, it in found.items()}
@@ -103,7 +139,7 @@ class ExceptionReader:
             for name, value in attributes.items():
                 _set(error, name, value)
             if cls not in known:
-                vars(error).update({RECEIVED: json.dumps([names, members]), "_lh___str__": text})
+                vars(error).update({RECEIVED: json.dumps([received, data.get("members", {})]), "_lh___str__": text})
             if _has_text(error, text):
                 break
         error.__context__ = error.__context__ or error.__cause__
@@ -137,12 +173,14 @@ class ExceptionReader:
                 case ["error", names, text, data]:
                     return self._error(names, text, data, {})
                 case ["enum", owner, name, value, text]:
-                    cls, value = self._classes.get(owner), self._value(value, f"{what}.value")
+                    cls, value = self._classes.get(self._known_name(owner)), self._value(value, f"{what}.value")
                     if isinstance(cls, enum.EnumType):
                         return cls(value)
                     return _copy(part, what, name=name, value=value, _lh_text=text)
                 case ["object", owner, parts]:
-                    return self._object(self._classes.get(owner), self._fields(parts, what), part, what)
+                    return self._object(
+                        self._classes.get(self._known_name(owner)), self._fields(parts, what), part, what
+                    )
         return _copy(MISSING, what)
 
     def _object(self, cls: Any, attributes: dict[str, Any], part: Any, what: str) -> Any:

@@ -40,7 +40,7 @@ class Versions:
             return await call.in_thread(self._load, key, code)
         except CannotExecute as error:
             version = f"version {id.major_version}.{id.revision} of {id.name}"
-            raise CannotExecute(f"This worker cannot execute {version}: {error}") from error
+            raise CannotExecute(f"This worker cannot execute {version}: {error}", is_of_version=True) from error
 
     async def own_program(self, call: ActivationCall, header: str) -> Program | None:
         """Returns the program of a version if it is exactly the worker's own. Raises CannotExecute."""

@@ -74,7 +74,7 @@ class Activations:
         """The nodes at which the workflow function was in the states that had to be loaded."""
 
     async def __call__(self, call: ActivationCall) -> bytes:
-        """Returns the output of the report. Raises CannotExecute, after which the server offers the task again."""
+        """Returns the output of the report. Raises CannotExecute, after which the task waits for another worker."""
         task = call.task
         request = ActivationRequest.FromString(task.variables[-1].value.bytes)
         if (late := self._previews.take_late(call.run_key, request)) is not None:

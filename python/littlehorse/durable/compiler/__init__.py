@@ -25,6 +25,7 @@ from functools import partial
 from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import WfSpecSource
+from littlehorse.definitions.spec_extensions import class_name, other_class_names
 from littlehorse.definitions.spec_schemas import set_schemas
 from littlehorse.durable.activation.program import OwnCode
 from littlehorse.durable.activation.worker import step_functions
@@ -77,6 +78,8 @@ class CompiledWorkflow:
     """Its frozen code."""
     worker_location: Location | None = None
     """If all its tasks are external: the first line for which it needs a Python worker nevertheless."""
+    exceptions: tuple[type, ...] = ()
+    """The exception classes of the project that it names."""
 
 
 def compile_workflow(definition: WorkflowDefinition[..., Any]) -> CompiledWorkflow:
@@ -131,6 +134,9 @@ def _compile(definition: WorkflowDefinition[..., Any], location: Location, may_e
     source.signature = signature_text(inputs, definition.signature.return_annotation)
     mark_returns(main.tree)
     facts["external"] = sorted(it.name for it in freezer.definitions.values() if getattr(it, "is_external", False))
+    classes = (it.value for it in freezer.units if isinstance(it.value, type) and not it.is_library)
+    exceptions = tuple(it for it in classes if issubclass(it, BaseException) and freezer.project.has_class(it))
+    facts["aliases"] = {alias: class_name(cls) for cls in exceptions for alias in other_class_names(cls)}
     bundle = Bundling(freezer, sites).bundle(graph, facts)
     bundle.lines["flows"] = flows
     graph.finish(bundle.code_digest, bundle.data_digest)
@@ -146,6 +152,7 @@ def _compile(definition: WorkflowDefinition[..., Any], location: Location, may_e
         children=[each for each in used if isinstance(each, WorkflowDefinition)],
         definitions=interfaces.requests,
         code=own,
+        exceptions=exceptions,
     )
 
 

@@ -43,7 +43,7 @@ _DRAWN_EDGES_MAX = 4_000
 """Number of edges of a diagram, of which the shortest are kept. Consecutive conditions need quadratically many."""
 
 _HAND_BACK_DELAY = Backoff(initial=0.05, multiplier=1.2, maximum=10)
-"""It grows slowly, because an activation must pass all waiting polls of the workers that cannot execute it."""
+"""It grows slowly, because an activation must pass the waiting polls of all workers of earlier releases."""
 _MARKS = {
     CHILD: [],
     HANDLE: [names.AWAITED, names.REPEATED],

@@ -153,6 +153,8 @@ class Interfaces:
             expected = function_schemas(each.signature, input_name, has_defaults=False)
             if getattr(each, "is_external", False):
                 expected |= {"result": function_schemas(each.signature)["result"], "external": True}
+            elif isinstance(each, TaskDefinition):  # workers compare their schemas with those that have an id
+                expected = each.schemas()
             schemas["tasks" if isinstance(each, TaskDefinition) else "children"][each.name] = expected
         parts = {
             "variables": {name: schema_of(each, has_defaults=False) for name, each in variables.items()},

@@ -155,7 +155,8 @@ def _of_activation(task: Task) -> tuple[Kind, str, str, Timestamp | None] | None
         advice = "run `lh work` on a file that has it"
         return "no worker", task.name, f"no worker polls the workflow {task.name}: {advice}", None
     if problem is not None:
-        return "retry", task.name, f"no worker could continue {task.name}: {reason_of(problem.message)}", None
+        kind: Kind = "no worker" if _misfit(task) else "retry"
+        return kind, task.name, f"no worker could continue {task.name}: {reason_of(problem.message)}", None
     found = _of_task(replace(task, name=f"the code of {task.name}"))
     return None if found is None else (found[0], task.name, found[2], found[3])
 
@@ -172,6 +173,8 @@ def _of_task(task: Task) -> tuple[Kind, str, str, Timestamp | None] | None:
         return None
     if task.turn is not None:
         return "turn", name, f"{name} waits for its turn: {_turn(task.turn, 'task')}", None
+    if reason := _misfit(task):
+        return "no worker", name, f"{name} waits for another worker: {reason}", None
     if task.workers is None:
         return "queue", name, f"{name} waits for a worker", None
     if not task.workers and task.workflow:
@@ -182,6 +185,12 @@ def _of_task(task: Task) -> tuple[Kind, str, str, Timestamp | None] | None:
     latest = max((worker.heard_of for worker in task.workers), key=lambda time: time.ToNanoseconds())
     # The contract has no call with which a worker leaves, so one that has stopped is listed for up to 90 s (04/TW-28).
     return "queue", name, f"{name} waits for a worker; its workers are busy or have stopped, last heartbeat at", latest
+
+
+def _misfit(task: Task) -> str:
+    """Returns why a worker has declined the attempt that waits (04/E-1300); nothing if none has."""
+    problem = task.attempts[-1].problem if task.attempts and task.status == "TASK_SCHEDULED" else None
+    return problem.message if problem else ""
 
 
 def _turn(turn: Turn, noun: str) -> str:

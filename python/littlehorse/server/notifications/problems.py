@@ -21,6 +21,8 @@ from littlehorse.model import (
     LHStatus,
     SearchTaskRunRequest,
     SearchWfRunRequest,
+    TaskRun,
+    TaskRunId,
     TaskStatus,
     WfSpec,
 )
@@ -29,10 +31,12 @@ from littlehorse.runs.story import RunData, describe_run, wait_reasons
 from littlehorse.server.cluster.cluster_status import cluster_status
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind
+from littlehorse.server.internal.record_pb2 import IndexEntry
 from littlehorse.server.search import wf_run_search
 from littlehorse.server.search.acknowledgements import acknowledged, acknowledgement_of
 from littlehorse.server.search.metric_windows import task_sums
 from littlehorse.server.search.run_counts import counts_of
+from littlehorse.server.search.run_index import RunIndex
 from littlehorse.server.search.task_run_search import find_task_runs
 from littlehorse.server.search.wf_run_rows import rows_of
 from littlehorse.server.services import Services
@@ -140,7 +144,7 @@ def deployment_before(services: Services, tenant: str, problem: Problem) -> str:
 
 
 def _unserved_queues(services: Services, tenant: str) -> Iterator[Problem]:
-    """Yields the TaskDefs whose tasks wait while no worker takes or executes one."""
+    """Yields the TaskDefs whose tasks wait while no worker takes or executes one, or none fits the oldest."""
     now = services.clock_ms()
     waiting = {}
     for stored in services.definitions.all(Kind.TASK_DEF, tenant):
@@ -153,19 +157,34 @@ def _unserved_queues(services: Services, tenant: str) -> Iterator[Problem]:
         period_ms = max((limit.period_ms for limit in limits if limit.task == name), default=0)
         sums = task_sums(services, tenant, [name], now - UNSERVED_MS - period_ms, now)
         has_started = sums[name].task.taskattempt_scheduled_to_running.count > 0
-        if has_started or _first_scheduled_ms(services, tenant, name, TASK_RUNNING) is not None:
+        misfit, title = _misfit(services, tenant, name), queue_title(name)
+        if not misfit and (has_started or _first_scheduled_ms(services, tenant, name, TASK_RUNNING) is not None):
             continue
-        title = queue_title(name)
-        text = f"The oldest one has waited for {duration_text(now - since)}. Start a worker for {title}."
+        advice = misfit[:_TEXT_LENGTH_MAX] or f"Start a worker for {title}"
+        text = f"The oldest one has waited for {duration_text(now - since)}. {advice}."
         yield Problem(
             Topic.QUEUES,
             name,
-            f"No worker takes the tasks of {title}",
+            f"No worker {'fits some' if misfit else 'takes the'} tasks of {title}",
             text,
             _page("tasks", {"name": name}),
             since,
             now,
         )
+
+
+def _misfit(services: Services, tenant: str, task_def: str) -> str:
+    """Returns why a worker has declined the oldest waiting task (04/E-1300); nothing if none has."""
+
+    def reason(index: RunIndex, shard: int, entry: IndexEntry) -> str:
+        id = TaskRunId.FromString(entry.id)
+        record = index.run_record(shard, id.wf_run_id)
+        row = None if record is None else services.keys.run_row(record)
+        tasks = (it for it in map(TaskRun.FromString, row[3] if row else ()) if it.id == id)
+        return next((each.attempts[-1].error.message for each in tasks if each.attempts), "")
+
+    request = SearchTaskRunRequest(task_def_name=task_def, status=TASK_SCHEDULED, limit=1)
+    return "".join(find_task_runs(services, tenant, request, reason, is_exact=False)[0])
 
 
 def _first_scheduled_ms(services: Services, tenant: str, task_def: str, status: TaskStatus) -> int | None:

@@ -285,7 +285,14 @@ def _record(kind: Any) -> RecordCodec:
 
     record = RecordCodec(kind, make)
     record.required = needed - nulls.keys()
+    record.aliases = {alias: field.name for field in fields for alias in aliases_of(field)}
     return record
+
+
+def aliases_of(field: dataclasses.Field[Any]) -> list[str]:
+    """Returns the former names of a field, from `field(metadata={"formerly": ...})`."""
+    given = field.metadata.get("formerly", ())
+    return [given] if isinstance(given, str) else list(given)
 
 
 def _is_optional(annotation: Any) -> bool:

@@ -32,6 +32,13 @@ class ObjectCodec(TypeCodec):
         self.kind = kind
         self.fields: dict[str, TypeCodec] = {}
         self.required: frozenset[str] = frozenset()
+        self.aliases: dict[str, str] = {}
+        """The names of fields by their former ones."""
+
+    def _renamed(self, data: dict[str, Any]) -> dict[str, Any]:
+        if not self.aliases:
+            return data
+        return {self.aliases[name]: data[name] for name in self.aliases.keys() & data.keys()} | data
 
     @abstractmethod
     def from_json(self, data: Any) -> Any: ...
@@ -39,7 +46,7 @@ class ObjectCodec(TypeCodec):
     def matches(self, data: Any) -> bool:
         return (
             isinstance(data, dict)
-            and self.required <= data.keys()
+            and self.required <= self._renamed(data).keys()
             and all(
                 data[name] is None or codec.matches(data[name])
                 for name, codec in self.fields.items()
@@ -72,6 +79,7 @@ class RecordCodec(ObjectCodec):
     def from_json(self, data: Any) -> Any:
         if not isinstance(data, dict):
             return data
+        data = self._renamed(data)
         values = {name: item_from_json(codec, data[name], name) for name, codec in self.fields.items() if name in data}
         if self._keeps_unknown:
             values = data | values

@@ -152,7 +152,10 @@ def value_reader(annotation: Any) -> Callable[[VariableValue], Any]:
     if field is not None:
 
         def read_plain(value: VariableValue) -> Any:
-            return getattr(value, field) if value.HasField(field) else extract_value(value)
+            if value.HasField(field):
+                return getattr(value, field)
+            is_widened = plain is int and value.HasField("double") and value.double.is_integer()  # 02/E-1312
+            return int(value.double) if is_widened else extract_value(value)
 
         return read_plain
     try:

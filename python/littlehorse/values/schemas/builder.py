@@ -17,12 +17,13 @@ from uuid import UUID
 
 from littlehorse.lh_struct import is_lh_struct
 from littlehorse.values.converter import UnsupportedAnnotation, json_text
-from littlehorse.values.converter.codec_builder import hints_of
+from littlehorse.values.converter.codec_builder import aliases_of, hints_of
 from littlehorse.values.converter.json_schema import (
     ALIASES,
     INTEGER,
     LAX,
     OWN_DEFAULTS,
+    PARTIAL,
     UNCHECKED,
     Schema,
     key_schema,
@@ -186,7 +187,8 @@ class SchemaBuilder:
             if get_origin(hint) is typing.Required
             or (name in cls.__required_keys__ and get_origin(hint) is not typing.NotRequired)
         ]
-        return _record({name: self.schema(each) for name, each in hints.items()}, required)
+        schema = _record({name: self.schema(each) for name, each in hints.items()}, required)
+        return schema | ({PARTIAL: True} if len(required) < len(hints) else {})
 
     def _dataclass(self, cls: Any, hints: dict[str, Any]) -> Schema:
         properties, required = dict[str, Schema](), []
@@ -199,6 +201,7 @@ class SchemaBuilder:
                 continue
             schema = self.field(hints[each.name], default) | texts
             properties[each.name] = {key: it for key, it in schema.items() if each.init or key != "default"}
+            properties[each.name] |= {ALIASES: [[it] for it in aliases]} if (aliases := aliases_of(each)) else {}
             required += [each.name] if each.init and not has_value and factory is dataclasses.MISSING else []
         return _record(properties, required)
 

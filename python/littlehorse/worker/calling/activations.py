@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
-import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass, field
@@ -19,7 +18,7 @@ from google.protobuf.wrappers_pb2 import BytesValue
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.config import LHConfig
 from littlehorse.connection.trace_context import continue_trace, task_headers
-from littlehorse.logs import Log, current_task
+from littlehorse.logs import current_task
 from littlehorse.model.service_pb2 import ReportTaskRun, ScheduledTask
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.activation_threads import ActivationThreads
@@ -28,17 +27,23 @@ from littlehorse.worker.failover import first_response
 
 T = TypeVar("T")
 
-_log = Log("worker", former="LHTaskWorker")
-
 _PREVIEW_FIELD, _EARLY_ACTIVATION_TAG = 1060, b"\xa2\x42"
 """The field that the server adds to tasks, and the tag of the same one in reports (rust/lh_proto/build.rs)."""
 
-WARNING_SECONDS = 60
-"""Time before a worker logs the same reason again. Thousands of runs may wait for it."""
-
 
 class CannotExecute(Exception):
-    """This worker cannot execute a run, but another one may. The text says why."""
+    """This worker cannot execute a task or a run, but another one may. The text says why.
+
+    With `is_of_version`, that applies to all of the same TaskDef and version of a workflow.
+    """
+
+    def __init__(self, text: str, is_of_version: bool = False) -> None:
+        super().__init__(text)
+        self.is_of_version = is_of_version
+
+
+class CallFailed(CannotExecute):
+    """A call to the server has failed, so the next attempt of this worker may succeed."""
 
 
 @dataclass(frozen=True)
@@ -57,7 +62,7 @@ class ActivationCall:
         return self.task.task_run_id.wf_run_id.SerializeToString()
 
     async def rpc(self, name: str, request: Message) -> Any:
-        """Calls an administrative RPC that is safe to repeat. Raises CannotExecute."""
+        """Calls an administrative RPC that is safe to repeat. Raises CallFailed."""
         from littlehorse.connection.admin.client import rpc_on  # most workers need no administrative messages
 
         def call(server: str) -> Awaitable[Any]:
@@ -67,7 +72,7 @@ class ActivationCall:
         try:
             return await first_response(partial(call, server) for server in self.host.servers())
         except grpc.RpcError as error:
-            raise CannotExecute(f"{name} has failed with {error.code().name}: {error.details()}") from error
+            raise CallFailed(f"{name} has failed with {error.code().name}: {error.details()}") from error
 
     def in_thread(self, function: Callable[..., T], *arguments: Any) -> asyncio.Future[T]:
         """Calls a function in a thread. After a cancellation it continues, but its result is never reported."""
@@ -97,7 +102,7 @@ class ActivationFunction(Protocol):
     """Executes the activations of a workflow."""
 
     async def __call__(self, call: ActivationCall) -> bytes:
-        """Returns the output of the report. Raises CannotExecute, after which the server offers the task again."""
+        """Returns the output of the report. Raises CannotExecute, after which the task waits for another worker."""
 
     def preview(self, call: ActivationCall, attempt: RunningAttempt) -> ActivationPreview:
         """Registers the activation that would follow an attempt."""
@@ -131,16 +136,7 @@ class ActivationHost:
     ) -> None:
         self.function, self.servers, self.hooks, self._config = function, servers, hooks, config
         self.threads = ActivationThreads()
-        self._logged_until: dict[str, float] = {}
 
     def call_for(self, task: ScheduledTask) -> ActivationCall:
         """Returns the argument of the function that executes an activation."""
         return ActivationCall(task, self._config, self)
-
-    def warn(self, task: ScheduledTask, reason: str) -> None:
-        """Logs why a run waits, unless that was logged recently."""
-        now = time.monotonic()
-        if now >= self._logged_until.get(reason, 0):
-            self._logged_until = {text: until for text, until in self._logged_until.items() if until > now}
-            self._logged_until[reason] = now + WARNING_SECONDS
-            _log.about(task).warning("%s", reason)

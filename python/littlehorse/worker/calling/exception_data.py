@@ -33,7 +33,7 @@ from zoneinfo import ZoneInfo
 
 from google.protobuf.json_format import MessageToDict
 
-from littlehorse.definitions.spec_extensions import class_name, class_names
+from littlehorse.definitions.spec_extensions import class_name, class_names, other_class_names
 from littlehorse.model import VariableValue
 from littlehorse.utils import sendable
 from littlehorse.worker.reports import truncate_text
@@ -95,9 +95,12 @@ def text_of(error: BaseException, show: Callable[[Any], str] = str) -> str:
 
 
 def classes_of(error: BaseException) -> list[str]:
-    """Returns the names of the classes that an exception had when it was first raised."""
+    """Returns the names of the classes that an exception had when it was first raised, and then their aliases."""
     received = vars(error).get(RECEIVED)
-    return json.loads(received)[0] if received else list(map(sendable, class_names(type(error))))
+    if received:
+        return list(json.loads(received)[0])
+    own = (cls for cls in type(error).__mro__ if issubclass(cls, BaseException) and not is_installed(cls))
+    return list(map(sendable, [*class_names(type(error)), *(name for cls in own for name in other_class_names(cls))]))
 
 
 def is_record(cls: type) -> bool:

@@ -17,6 +17,7 @@ mod claim_source;
 mod forwarding;
 mod notification;
 mod reservation;
+mod side_queues;
 mod step_polls;
 
 use std::{
@@ -107,6 +108,8 @@ struct WaitingPoll {
     task_worker_version: Option<String>,
     /// The workflow whose built-in steps it asks for; empty for any other poll.
     workflow: String,
+    /// Its serialized `WorkerFit`.
+    fit: Vec<u8>,
     heartbeat_timeout_ms: u32,
     takes_preview: bool,
     /// Bytes that the poll uses.
@@ -448,7 +451,7 @@ impl PollService for Dispatcher {
         }
         let (tenant, heartbeat_timeout_ms) = (owner.tenant.clone(), owner.heartbeat_timeout_ms);
         let texts = name.len() + request.client_id.len() + request.task_worker_version.as_ref().map_or(0, String::len);
-        let bytes = limits::POLL_BYTES + texts + workflow.len();
+        let bytes = limits::POLL_BYTES + texts + workflow.len() + request.fit.len();
         if state.poll_bytes + bytes > self.poll_bytes_max {
             return Err(ShardError::Exhausted("too many polls are waiting on this server".to_owned()));
         }
@@ -464,6 +467,7 @@ impl PollService for Dispatcher {
             client_id: request.client_id,
             task_worker_version: request.task_worker_version,
             workflow,
+            fit: request.fit,
             heartbeat_timeout_ms,
             takes_preview: request.takes_preview,
             bytes,

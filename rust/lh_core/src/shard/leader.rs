@@ -241,10 +241,8 @@ impl Leader {
             }
             ShardMessage::QueueLengths { reply } => {
                 let owned =
-                    |(tenant, task_def, length): (&str, &str, usize)| (tenant.to_owned(), task_def.to_owned(), length);
-                let queues = core.parts.state.queues().into_iter();
-                let of_task_defs = queues.filter(|(_, queue, _)| lh_machine::step_queues::task_def_of(queue) == *queue);
-                drop(reply.send(Ok(of_task_defs.map(owned).collect())));
+                    |((tenant, name), length): ((&str, &str), usize)| (tenant.to_owned(), name.to_owned(), length);
+                drop(reply.send(Ok(core.parts.state.task_def_queues().into_iter().map(owned).collect())));
             }
             ShardMessage::Activity { reply } => drop(reply.send(Ok(self.activity(&core.parts.state)))),
             other => unreachable!("{other:?} is not a read"),

@@ -21,6 +21,7 @@ pub(super) fn frozen(spec: &pb::WfSpec, latest: Option<&pb::WfSpec>) -> Result<V
         types.entry(&variable.name).or_default().push(value::types::var_def_type(variable));
     }
     let stored = latest.into_iter().flat_map(|latest| &latest.frozen_variables);
+    let is_of_jobs = latest.and_then(|latest| latest.id.as_ref()).is_some_and(|id| id.name.starts_with("task-"));
     for before in stored {
         let Some(variable) = &before.var_def else { continue };
         let expected = value::types::var_def_type(variable);
@@ -28,10 +29,11 @@ pub(super) fn frozen(spec: &pb::WfSpec, latest: Option<&pb::WfSpec>) -> Result<V
             frozen.push(before.clone());
             continue;
         };
-        // A Python workflow may add and remove masks (02/V-6).
+        // A Python workflow may add and remove masks (02/V-6), and change between `int` and `float` (E-1312).
         let is_kept = |other: &pb::TypeDefinition| {
             let masked = if extensions::is_resumable(spec) { expected.masked } else { other.masked };
             is_equal_except_version(&pb::TypeDefinition { masked, ..other.clone() }, &expected)
+                || (extensions::is_resumable(spec) || is_of_jobs) && is_number(other) && is_number(&expected)
         };
         if !declared.iter().any(is_kept) {
             let name = &variable.name;
@@ -80,6 +82,11 @@ fn output(spec: &pb::WfSpec, definitions: &dyn DefinitionLookup) -> Output {
     let Some(entrypoint) = spec.thread_specs.get(&spec.entrypoint_thread_name) else { return Output::Void };
     let view = WfSpecView::new(&spec.thread_specs, definitions);
     thread::output(&view.thread(&spec.entrypoint_thread_name, entrypoint)).unwrap_or(Output::Unknown)
+}
+
+fn is_number(definition: &pb::TypeDefinition) -> bool {
+    let numbers = [pb::VariableType::Int as i32, pb::VariableType::Double as i32];
+    matches!(&definition.defined_type, Some(DefinedType::PrimitiveType(it)) if numbers.contains(it))
 }
 
 fn name_of(declaration: &pb::ThreadVarDef) -> &str {

@@ -3,11 +3,13 @@
 
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State, TaskDispatch,
+    admin::WorkerFit,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     extensions::COMPUTING_TASK,
     internal::{self, deadline},
     key,
     limits::{self, Requester},
+    misfits,
     mutants::{self, Mutant},
     node::task_heartbeats,
     pb::{self, TaskStatus},
@@ -47,6 +49,7 @@ impl CommandBehavior for internal::ClaimTask {
         let left = mutants::is_on(Mutant::DoubleClaim).then(|| entry.clone());
         let entry = left.or_else(|| state.remove_from_queue(tenant, &self.task_def_name, sequence)).unwrap_or_default();
         let (mut claimed, task_def) = (None, step_queues::task_def_of(&self.task_def_name));
+        let fit = misfits::decode(if MachineVersion::from_stamp(stamp).knows_misfits() { &self.fit[..] } else { &[] });
         // The shard that gets the tree queues its tasks again.
         if state.has_tree(&run_key)
             && let Some(mut run) = state.take_run(&run_key)
@@ -54,6 +57,7 @@ impl CommandBehavior for internal::ClaimTask {
             if self.task_def_name == COMPUTING_TASK && MachineVersion::from_stamp(stamp).confines_steps() {
                 move_to_workflow_queue(&mut run, (sequence, &entry), &mut state.context(stamp, effects));
             } else if !withdraw_if_stopped(state, stamp, &mut run, &entry, effects)
+                && !move_aside(&mut run, (sequence, &entry), &fit, (state, stamp, effects))
                 && may_start(state, stamp, &mut run, task_def, (sequence, &entry), effects)
             {
                 claimed = claim(&mut run, &entry, sequence, stamp.now_ms, self);
@@ -64,6 +68,8 @@ impl CommandBehavior for internal::ClaimTask {
                     let preview = run::activation::early::preview(&run, at, stamp.now_ms, &state.definitions);
                     task.activation_preview = preview.as_ref().map(prost::Message::encode_to_vec).unwrap_or_default();
                 }
+                let other = |it| misfits::other_schemas(&run, it, &fit.schemas_id, &state.definitions);
+                task.expected_schemas = run.task(task_run_ref(&entry)).and_then(other).unwrap_or_default();
                 if MachineVersion::from_stamp(stamp).records_metrics() {
                     let metrics = state.metrics.task(tenant, task_def);
                     record(&mut metrics.taskattempt_scheduled_to_running, stamp.now_ms - entry.scheduled_ms);
@@ -115,6 +121,30 @@ fn move_to_workflow_queue(run: &mut Run, (sequence, entry): (u64, &internal::Que
             limits::attempt::enqueue(run, at, context);
         }
     }
+}
+
+/// Appends the attempt to a side queue if the poll declines its version (04/E-1301). Returns whether it did.
+fn move_aside(
+    run: &mut Run,
+    (sequence, entry): (u64, &internal::QueueEntry),
+    fit: &WorkerFit,
+    (state, stamp, effects): (&mut State, &Stamp, &mut Effects),
+) -> bool {
+    if fit.declined.is_empty() || entry.is_void {
+        return false;
+    }
+    let at = task_run_ref(entry);
+    let Some((task_run, task_state)) = run.task_mut(at).filter(|(_, it)| it.queue_sequence == sequence) else {
+        return false;
+    };
+    let key = misfits::key_of(task_run);
+    let Some(misfit) = fit.declined.iter().find(|misfit| misfit.key == key) else { return false };
+    if task_state.has_workflow_queue {
+        return false;
+    }
+    misfits::set_aside(task_run, task_state, misfit);
+    limits::attempt::enqueue(run, at, &mut state.context(stamp, effects));
+    true
 }
 
 /// Withdraws an attempt that a stop before machine version 9 has left in the queue. Returns whether it did. A message
@@ -180,6 +210,7 @@ fn claim(
     state.queue_sequence = 0;
     attempt.set_status(TaskStatus::TaskRunning);
     attempt.start_time = Some(run::timestamp(now_ms));
+    attempt.result = None;
     attempt.task_worker_id.clone_from(&command.client_id);
     attempt.task_worker_version = Some(command.task_worker_version.clone().unwrap_or_default());
     task_run.set_status(TaskStatus::TaskRunning);

@@ -65,6 +65,7 @@ pub fn behavior(kind: &Kind) -> &dyn CommandBehavior {
         Kind::DescribeFailure(command) => command,
         Kind::ClaimTask(command) => command,
         Kind::UnclaimTask(command) => command,
+        Kind::DeclineTask(command) => command,
         Kind::ExpireAttempt(command) => command,
         Kind::FireTimer(command) => command,
         Kind::MetaWrite(command) => command,

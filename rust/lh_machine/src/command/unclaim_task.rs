@@ -1,13 +1,17 @@
-//! Executes UnclaimTask: reverts a claim whose poll disconnected before any byte of the task was sent (04/TW-23).
+//! Executes UnclaimTask: reverts a claim whose poll disconnected before any byte of the task was sent (04/TW-23),
+//! and DeclineTask, which does so for a worker that does not fit the task (04/E-1300).
 
 use crate::{
-    Effects, Rejection, Reply, Stamp, State,
+    Effects, MachineVersion, Rejection, Reply, Stamp, State,
+    admin::Misfit,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
+    extensions::COMPUTING_TASK,
     internal, key,
-    limits::{Requester, permits},
+    limits::{Requester, attempt, permits},
+    misfits,
     missing_records::ancestor_records,
     node::task,
-    pb::TaskStatus,
+    pb::{self, TaskStatus},
     run::{
         self, Run, TaskRunRef, advance,
         control::{corrected_inputs, withdrawal},
@@ -29,43 +33,92 @@ impl CommandBehavior for internal::UnclaimTask {
     /// Returns the attempt to the front of its queue, with the same number, or withdraws it if its thread was stopped
     /// meanwhile. An attempt that has progressed since does not change.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
-        let Some(task_run_id) = &self.task_run_id else { return Ok(Reply::Done) };
-        let Some(wf_run_id) = &task_run_id.wf_run_id else { return Ok(Reply::Done) };
-        let Some(at) = TaskRunRef::parse(&task_run_id.task_guid) else { return Ok(Reply::Done) };
-        let Some(mut run) = state.take_run(&key::run(tenant, wf_run_id)) else { return Ok(Reply::Done) };
-        let mut context = state.context_with_ancestors(tenant, wf_run_id, stamp, effects);
-        let (mut is_undone, mut is_corrected) = (false, false);
-        if let Some((task_run, task_state)) = run.task_mut(at)
-            && task_run.attempts.len() as i64 - 1 == i64::from(self.attempt_number)
-            && let Some(attempt) = task_run.attempts.last_mut()
-            && attempt.status() == TaskStatus::TaskRunning
-        {
-            attempt.set_status(TaskStatus::TaskScheduled);
-            attempt.start_time = None;
-            attempt.task_worker_id.clear();
-            attempt.task_worker_version = None;
-            task_run.set_status(TaskStatus::TaskScheduled);
-            is_corrected = task_state.corrected.is_some();
-            let name = task_run.task_def_id.as_ref().map(|id| id.name.clone()).unwrap_or_default();
-            let requester = Requester::Attempt { at, task_def: &name };
-            if task_state.limits.is_none() || permits::on_unclaimed(&mut run, requester, &mut context) {
-                return_to_front(&mut run, at, &mut context);
-            }
-            is_undone = true;
-        }
-        if is_undone {
-            task_run_ref::clear_deadlines(&mut run, at);
-            run::deadline::update_timer(&mut run, &mut context);
-            if is_corrected || withdrawal::is_withheld(&run, at, context.machine_version) {
-                corrected_inputs::update_scheduled(&mut run, at, &mut context);
-                withdrawal::enforce(&mut run, at, &mut context);
-                run = advance::advance(run, &mut context);
-            }
-        }
-        let related_runs = context.related_runs;
-        state.put_back(run, related_runs);
+        revert(self, None, state, stamp, tenant, effects);
         Ok(Reply::Done)
     }
+}
+
+impl CommandBehavior for internal::DeclineTask {
+    fn properties(&self) -> CommandProperties<'_> {
+        CommandProperties::new("DeclineTask", AdmissionClass::ExistingWork)
+    }
+
+    fn records(&self, state: &State, tenant: &str, claims_before: usize) -> Vec<Vec<u8>> {
+        self.claim.iter().flat_map(|claim| claim.records(state, tenant, claims_before)).collect()
+    }
+
+    /// Does the same, but appends the attempt to a side queue.
+    fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
+        let (Some(claim), Some(misfit), true) =
+            (&self.claim, &self.misfit, MachineVersion::from_stamp(stamp).knows_misfits())
+        else {
+            return Err(super::empty_command());
+        };
+        let run_id = claim.task_run_id.as_ref().and_then(|id| id.wf_run_id.as_ref());
+        let at = claim.task_run_id.as_ref().and_then(|id| TaskRunRef::parse(&id.task_guid));
+        let task_run = run_id.and_then(|id| state.run(&key::run(tenant, id))?.task(at?));
+        let is_valid = |task_run: &pb::TaskRun| {
+            task_run.id == claim.task_run_id
+                && task::task_def_name(task_run) != COMPUTING_TASK
+                && misfits::key_of(task_run) == misfit.key.strip_suffix('+').unwrap_or(&misfit.key)
+        };
+        if !task_run.is_some_and(is_valid) {
+            return Err(Rejection::invalid("There is no such task that can be declined under this key."));
+        }
+        revert(claim, Some(misfit), state, stamp, tenant, effects);
+        Ok(Reply::Done)
+    }
+}
+
+fn revert(
+    claim: &internal::UnclaimTask,
+    misfit: Option<&Misfit>,
+    state: &mut State,
+    stamp: &Stamp,
+    tenant: &str,
+    effects: &mut Effects,
+) {
+    let Some(task_run_id) = &claim.task_run_id else { return };
+    let Some(wf_run_id) = &task_run_id.wf_run_id else { return };
+    let Some(at) = TaskRunRef::parse(&task_run_id.task_guid) else { return };
+    let Some(mut run) = state.take_run(&key::run(tenant, wf_run_id)) else { return };
+    let mut context = state.context_with_ancestors(tenant, wf_run_id, stamp, effects);
+    let (mut is_undone, mut is_corrected) = (false, false);
+    if let Some((task_run, task_state)) = run.task_mut(at)
+        && task_run.attempts.len() as i64 - 1 == i64::from(claim.attempt_number)
+        && let Some(attempt) = task_run.attempts.last_mut()
+        && attempt.status() == TaskStatus::TaskRunning
+    {
+        attempt.set_status(TaskStatus::TaskScheduled);
+        attempt.start_time = None;
+        attempt.task_worker_id.clear();
+        attempt.task_worker_version = None;
+        task_run.set_status(TaskStatus::TaskScheduled);
+        if let Some(misfit) = misfit {
+            misfits::set_aside(task_run, task_state, misfit);
+        }
+        is_corrected = task_state.corrected.is_some();
+        let name = task_run.task_def_id.as_ref().map(|id| id.name.clone()).unwrap_or_default();
+        let requester = Requester::Attempt { at, task_def: &name };
+        if task_state.limits.is_none() || permits::on_unclaimed(&mut run, requester, &mut context) {
+            match misfit {
+                Some(_) => attempt::enqueue(&mut run, at, &mut context),
+                None => return_to_front(&mut run, at, &mut context),
+            }
+        }
+        is_undone = true;
+    }
+    if is_undone {
+        task_run_ref::clear_deadlines(&mut run, at);
+        run::deadline::update_timer(&mut run, &mut context);
+        if is_corrected || withdrawal::is_withheld(&run, at, context.machine_version) {
+            corrected_inputs::update_scheduled(&mut run, at, &mut context);
+            withdrawal::enforce(&mut run, at, &mut context);
+            run = advance::advance(run, &mut context);
+        }
+    }
+    let related_runs = context.related_runs;
+    state.put_back(run, related_runs);
 }
 
 fn return_to_front(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) {

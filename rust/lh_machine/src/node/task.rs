@@ -188,7 +188,9 @@ pub fn schedule_attempt(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>
     if let Some(attempt) = task_run.attempts.last_mut() {
         attempt.set_status(TaskStatus::TaskScheduled);
         attempt.schedule_time = Some(timestamp(context.now_ms));
+        attempt.result = None;
     }
+    state.misfit_key.clear();
     task_run.set_status(TaskStatus::TaskScheduled);
     let name = task_def_name(task_run).to_owned();
     state.has_workflow_queue = name == COMPUTING_TASK && context.machine_version.confines_steps();

@@ -186,7 +186,8 @@ fn count_task_run(state: &State, tenant: &str, request: &pb::CountTaskRunRequest
     if request.status() != pb::TaskStatus::TaskScheduled {
         return Err(Rejection::invalid("Only TASK_SCHEDULED can be counted.").into());
     }
-    let queues = state.queues.served_by(tenant, &request.task_def_name);
+    let name = &request.task_def_name;
+    let queues = state.queues.served_by(tenant, name).chain(state.queues.side_queues(tenant, name));
     let count = queues.map(|queue| state.queues.waiting(tenant, queue)).sum::<usize>() as i64;
     Ok(pb::Count { value: count }.encode_to_vec())
 }

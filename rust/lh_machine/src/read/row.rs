@@ -84,6 +84,8 @@ pub struct ScheduleRow {
     pub next_start_ms: i64,
     /// The latest refused start (07/SC-3).
     pub refused: Option<internal::StartRefused>,
+    /// The major version and the revision that it was created with.
+    pub version: (Option<i32>, Option<i32>),
 }
 
 /// Returns the row of a stored record; `None` if it is not that of a schedule.
@@ -98,6 +100,7 @@ pub fn schedule(stored: &[u8]) -> Result<Option<ScheduleRow>, CorruptRecord> {
         scheduled: scheduled_wf_run::masked_schedule(&schedule),
         next_start_ms: next_ms,
         refused: schedule.refused,
+        version: schedule.command.and_then(|it| it.request).map_or((None, None), |it| (it.major_version, it.revision)),
     };
     Ok(record.schedule.map(row))
 }

@@ -80,7 +80,8 @@ impl Schemas {
     }
 }
 
-fn text_in(wf_spec: &pb::WfSpec) -> Option<&str> {
+/// Returns the text of the schemas in a WfSpec.
+pub(crate) fn text_in(wf_spec: &pb::WfSpec) -> Option<&str> {
     use pb::{exit_node::Result::ReturnContent, variable_assignment::Source, variable_value::Value};
     wf_spec.thread_specs.get(extensions::PYTHON_RULES)?.nodes.values().find_map(|node| {
         let pb::node::Node::Exit(pb::ExitNode { result: Some(ReturnContent(content)) }) = node.node.as_ref()? else {

@@ -11,6 +11,7 @@ use crate::{
     Rejection, admin, internal,
     key::{self, MetaKind},
     limits::LimitIndex,
+    misfits::TaskSchemas,
     pb,
     run::encoding::record,
     schema::Schemas,
@@ -26,6 +27,8 @@ pub struct Definitions {
     specs_by_uid: BTreeMap<u64, Arc<CompiledWfSpec>>,
     task_defs: BTreeMap<Vec<u8>, Arc<pb::TaskDef>>,
     task_schemas: BTreeMap<Vec<u8>, Schemas>,
+    /// The same as workers get them.
+    announced_schemas: BTreeMap<Vec<u8>, TaskSchemas>,
     /// The WfSpecs that take each event, by the key of its definition and by their uids.
     event_receivers: BTreeMap<Vec<u8>, BTreeMap<u64, Arc<CompiledWfSpec>>>,
     struct_defs: BTreeMap<Vec<u8>, pb::StructDef>,
@@ -61,6 +64,11 @@ impl Definitions {
     /// Returns the TaskDef with this name.
     pub fn task_def(&self, tenant: &str, name: &str) -> Option<Arc<pb::TaskDef>> {
         self.task_defs.get(&key::meta(MetaKind::TaskDef, tenant, name, &[])).cloned()
+    }
+
+    /// Returns the schemas of a TaskDef for a worker that has others.
+    pub(crate) fn announced_schemas(&self, tenant: &str, name: &str) -> Option<&TaskSchemas> {
+        self.announced_schemas.get(&key::meta(MetaKind::TaskDefSchema, tenant, name, &[]))
     }
 
     /// Returns the schemas of the TaskDef with this name.
@@ -307,6 +315,7 @@ impl Definitions {
             }
             Some(MetaKind::TaskDefSchema) => {
                 self.task_schemas.remove(key);
+                self.announced_schemas.remove(key);
                 writes.insert(key::with_table(key::TABLE_DEFINITION, key), None);
             }
             Some(MetaKind::ExternalEventDef) => {
@@ -335,6 +344,10 @@ impl Definitions {
 
     /// Compiles the schemas of a TaskDef, which its registration has checked.
     fn put_task_schemas(&mut self, key: &[u8], schema: &admin::TaskDefSchema) {
+        self.announced_schemas.remove(key);
+        let announced =
+            serde_json::from_str(&schema.json).ok().and_then(|it| TaskSchemas::of(it, &serde_json::Value::Null));
+        self.announced_schemas.extend(announced.map(|it| (key.to_vec(), it)));
         self.task_schemas.insert(key.to_vec(), Schemas::parse(&schema.json).unwrap_or_default());
     }
 

@@ -372,6 +372,15 @@ impl State {
         queues
     }
 
+    /// Returns the number of entries in all queues of each TaskDef that has any, by tenant and name.
+    pub fn task_def_queues(&self) -> BTreeMap<(&str, &str), usize> {
+        let mut lengths = BTreeMap::new();
+        for (tenant, queue, length) in self.queues.lengths() {
+            *lengths.entry((tenant, step_queues::task_def_of(queue))).or_default() += length;
+        }
+        lengths
+    }
+
     /// Returns the non-empty queues of built-in steps.
     pub fn step_queues(&self, tenant: &str) -> impl Iterator<Item = &str> + use<'_> {
         self.queues.served_by(tenant, COMPUTING_TASK)

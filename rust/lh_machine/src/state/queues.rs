@@ -8,6 +8,7 @@ use crate::{
     internal::{QueueEntry, QueueOrder},
     key,
     limits::WorkOrder,
+    misfits,
     run::encoding::record,
     step_queues,
 };
@@ -237,6 +238,12 @@ impl TaskQueues {
         let related =
             names.take_while(move |queue| *queue == name || name == COMPUTING_TASK && queue.starts_with(name));
         related.filter(move |queue| *queue == name || step_queues::task_def_of(queue) == name)
+    }
+
+    /// Returns the non-empty side queues of a TaskDef.
+    pub fn side_queues<'a>(&'a self, tenant: &str, task_def: &'a str) -> impl Iterator<Item = &'a str> + use<'a> {
+        let queues = self.by_tenant.get(tenant).into_iter().flat_map(BTreeMap::keys).map(String::as_str);
+        queues.filter(move |queue| misfits::parts_of(queue).is_some_and(|(name, _)| name == task_def))
     }
 
     /// Returns all non-empty queues: tenant, TaskDef, length.

@@ -13,6 +13,7 @@ from littlehorse.model import (
     TaskDef,
     TaskDefId,
     TaskDefIdList,
+    VariableType,
 )
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange
@@ -31,14 +32,18 @@ def put(
     call: Call,
     request: PutTaskDefRequest,
     extend: Callable[[MetadataChange[TaskDef]], None] = lambda _: None,
+    widens: bool = False,
 ) -> TaskDef:
     """Stores a TaskDef, or adds optional inputs and defaults to it. ALREADY_EXISTS if more differs (02/TD-2, TD-5)."""
-    serialized = request.SerializeToString()
     key = services.definitions.key(Kind.TASK_DEF, call.tenant, request.name)
 
     def evaluate() -> MetadataChange[TaskDef]:
         stored = services.definitions.get(Kind.TASK_DEF, call.tenant, request.name)
+        known = TaskDef.FromString(stored.value if stored and widens else b"")
+        serialized, widened = _with_stored_numbers(request, known)
         checked = TaskDef.FromString(services.engine.check("PutTaskDef", call.tenant, serialized, services.clock_ms()))
+        for position in widened:
+            checked.input_vars[position].type_def.primitive_type = VariableType.DOUBLE
         if stored is None:
             return store_once(services, call.tenant, key, checked)
         change = MetadataChange(checked)
@@ -55,6 +60,17 @@ def put(
         return change
 
     return deploy(services, extended)
+
+
+def _with_stored_numbers(request: PutTaskDefRequest, stored: TaskDef) -> tuple[bytes, list[int]]:
+    """Returns the request with the stored types where only one has INT for DOUBLE, and those positions (02/E-1312)."""
+    adapted, positions = PutTaskDefRequest(), []
+    adapted.CopyFrom(request)
+    for position, (new, old) in enumerate(zip(adapted.input_vars, stored.input_vars, strict=False)):
+        if {new.type_def.primitive_type, old.type_def.primitive_type} == {VariableType.INT, VariableType.DOUBLE}:
+            new.type_def.primitive_type = old.type_def.primitive_type
+            positions.append(position)
+    return adapted.SerializeToString(), positions
 
 
 def get(services: Services, call: Call, request: TaskDefId) -> TaskDef:

@@ -8,6 +8,7 @@ from google.protobuf.empty_pb2 import Empty
 
 from littlehorse.connection.admin.admin_pb2 import ListChildWorkflowsRequest, ListChildWorkflowsResponse
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK, has_extensions, is_resumable
+from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.definitions.workflow_release import release_of, set_release
 from littlehorse.model import (
     DeleteWfSpecRequest,
@@ -68,6 +69,8 @@ def put(
         change = MetadataChange(checked.wf_spec)
         if not checked.unchanged:
             number = checked.wf_spec.id
+            if number.revision and _breaks_callers(services, call, checked.wf_spec):
+                number.major_version, number.revision = number.major_version + 1, 0
             key = services.definitions.key(
                 Kind.WF_SPEC, call.tenant, number.name, number.major_version, number.revision
             )
@@ -83,6 +86,17 @@ def put(
     stored = deploy(services, extended)
     services.child_workflows.expire(call.tenant, request.name)
     return stored
+
+
+def _breaks_callers(services: Services, call: Call, new: WfSpec) -> bool:
+    """Returns whether the parents of an earlier revision could not use a Python workflow (02/E-1310)."""
+    if not (schemas := schemas_of(new)):
+        return False
+    from littlehorse.definitions.compatibility import breaks_callers  # slow to import
+
+    stored = services.definitions.versions(Kind.WF_SPEC, call.tenant, new.id.name)
+    revisions = (WfSpec.FromString(it.value) for it in stored if it.numbers[0] == new.id.major_version)
+    return any(breaks_callers(schemas_of(each), schemas) for each in revisions)
 
 
 def get(services: Services, call: Call, request: WfSpecId) -> WfSpec:

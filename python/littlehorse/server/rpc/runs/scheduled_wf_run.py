@@ -58,7 +58,14 @@ def _stored(services: Services, tenant: str, wf_spec: list[str], is_exact: bool)
                 record = view.get(keys.schedule_key(tenant, id.id))
                 row = None if record is None else keys.schedule_row(record)
                 if row is not None:
-                    scheduled, next_ms, rejection = row
+                    scheduled, next_ms, rejection, (major, revision) = row
                     refused_ms, reason = rejection or (None, None)
                     schedule = ScheduledWfRun.FromString(scheduled)
-                    yield Schedule(schedule=schedule, next_ms=next_ms, refused_ms=refused_ms, reason=reason)
+                    yield Schedule(
+                        schedule=schedule,
+                        next_ms=next_ms,
+                        refused_ms=refused_ms,
+                        reason=reason,
+                        major_version=major,
+                        revision=revision,
+                    )

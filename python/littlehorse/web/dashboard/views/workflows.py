@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
+from functools import cache, partial
 from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import ListSchedulesRequest, ListSchedulesResponse, Schedule
 from littlehorse.model import SearchWfSpecRequest, WfSpecId
+from littlehorse.runs.fallback.names import queue_title
+from littlehorse.runs.versions import VersionsInUse, workers_of
 from littlehorse.web.dashboard.gaps import first_results, note_gap
 from littlehorse.web.dashboard.graph import workflow
 from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, version
@@ -72,7 +75,27 @@ def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
         "before": None if previous is None else version(previous),
         "changes": [] if previous is None else changes(client, previous, chosen[0]),
         "schedules": schedules[:_SCHEDULES_MAX],
+        "inUse": [row for rows in client.list_if_permitted(lambda: _in_use(client, name)) for row in rows],
     }
+
+
+def _in_use(client: ServerClient, name: str) -> list[dict[str, Any]]:
+    """Returns the versions with open runs or schedules, the newest first, each with the tasks that it needs."""
+
+    def call(rpc: str, request: Any) -> Any:
+        return client.wf_spec(request) if rpc == "GetWfSpec" else client.call(rpc, request)
+
+    workers = cache(partial(workers_of, client.call))
+    return [
+        {
+            "version": each.number,
+            "open": each.open_runs,
+            "schedules": each.schedules,
+            "tasks": [{"name": it, "title": queue_title(it), "workers": workers(it)} for it in each.queues],
+        }
+        for each in reversed(VersionsInUse(call, [name], is_exact=False).versions)
+        if each.workflow == name
+    ]
 
 
 def _schedules(client: ServerClient, most: int, workflow: str = "") -> list[dict[str, Any]]:

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use lh_machine::{internal::ClaimTask, pb};
+use lh_machine::{internal::ClaimTask, misfits, pb};
 
 use super::{Dispatcher, DispatcherState, PollReservation, notification::poll_waiting};
 use crate::ports::{ClaimSource, ForwardedPoll, PollDemand, TaskBacklog};
@@ -16,6 +16,9 @@ impl ClaimSource for Dispatcher {
         let state = &mut *guard;
         if state.close_reason.is_some() {
             return Vec::new();
+        }
+        if misfits::parts_of(task_def).is_some() {
+            return self.take_side_polls(state, demand);
         }
         let Some((tenant, task_def)) = state.interned_names(tenant, task_def) else { return Vec::new() };
         let DispatcherState { queues, streams, reserved, .. } = state;

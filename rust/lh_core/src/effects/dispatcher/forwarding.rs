@@ -16,13 +16,15 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use lh_machine::{TaskDispatch, internal::ClaimTask, pb};
+use lh_machine::{TaskDispatch, internal::ClaimTask, misfits, pb};
 use tokio::{
     sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
     time::Instant,
 };
 
-use super::{Dispatcher, DispatcherState, Ordering, PollReservation, ReservedPoll, WaitingPoll};
+use super::{
+    Dispatcher, DispatcherState, Ordering, PollReservation, ReservedPoll, WaitingPoll, side_queues::pop_fitting,
+};
 use crate::{
     effects::limits,
     ports::{ForwardedPoll, ForwardedPollResult, PollDemand, ShardMessage, TaskBacklog},
@@ -80,6 +82,12 @@ impl RemoteBacklogs {
         let is_first =
             local_ms.is_none_or(|local_ms| oldest.since_ms.saturating_add(limits::LOCAL_TASKS_ADVANTAGE_MS) < local_ms);
         is_first.then_some(oldest)
+    }
+
+    /// Returns the side queues of a TaskDef that have backlogs.
+    fn side_queues(&self, tenant: &str, task_def: &str) -> Vec<(String, String)> {
+        let is_side = |queue: &str| misfits::parts_of(queue).is_some_and(|(name, _)| name == task_def);
+        self.0.keys().filter(|(other, queue)| other == tenant && is_side(queue)).cloned().collect()
     }
 
     /// Removes the backlog of a shard that needs no more polls.
@@ -144,38 +152,47 @@ impl Dispatcher {
         if !self.has_remote_backlog.load(Ordering::Relaxed) {
             return;
         }
-        let mut forwarded = Vec::new();
         let mut guard = self.lock();
+        let task_def = misfits::parts_of(task_def).map_or(task_def, |(task_def, _)| task_def);
         let Some((shared_tenant, shared_name)) = guard.interned_names(tenant, task_def) else { return };
         let DispatcherState { queues, streams, reserved, remote_backlogs, close_reason: None, .. } = &mut *guard else {
             return;
         };
         let queue = queues.get_mut(&shared_tenant).and_then(|queues| queues.get_mut(&shared_name));
         let Some(queue) = queue else { return };
-        let names = (tenant.to_owned(), task_def.to_owned());
         let mut reservation = PollReservation { streams, reserved, tenant: &shared_tenant, task_def: &shared_name };
-        while !queue.polls.is_empty()
-            && let Some(backlog) = remote_backlogs.next(&names, queue.waiting_shards.oldest_ms())
+        let mut forwarded = Vec::new();
+        for names in remote_backlogs.side_queues(tenant, task_def).into_iter().chain([(tenant.into(), task_def.into())])
         {
-            let limit = backlog.tasks.min(queue.polls.len());
-            let (claims, skipped) = reservation.reserve(limit, || queue.polls.pop_first());
-            self.waiting.fetch_sub(claims.len() + skipped, Ordering::Relaxed);
-            backlog.tasks -= claims.len();
-            let (shard, tasks) = (backlog.shard, backlog.tasks);
-            if tasks == 0 {
-                remote_backlogs.remove(&names, shard);
+            let key = misfits::parts_of(&names.1).map(|(_, key)| key);
+            while !queue.polls.is_empty()
+                && let Some(backlog) = remote_backlogs.next(&names, queue.waiting_shards.oldest_ms())
+            {
+                let limit = backlog.tasks.min(queue.polls.len());
+                let (claims, skipped) = reservation.reserve(limit, || pop_fitting(&mut queue.polls, key));
+                self.waiting.fetch_sub(claims.len() + skipped, Ordering::Relaxed);
+                if claims.is_empty() {
+                    break;
+                }
+                backlog.tasks -= claims.len();
+                let (shard, tasks) = (backlog.shard, backlog.tasks);
+                if tasks == 0 {
+                    remote_backlogs.remove(&names, shard);
+                }
+                forwarded
+                    .extend(claims.into_iter().map(|it| (shard, ClaimTask { task_def_name: names.1.clone(), ..it })));
             }
-            forwarded.extend(claims.into_iter().map(|claim| (shard, claim)));
         }
         drop(guard);
         for (shard, claim) in forwarded {
-            let ClaimTask { task_def_name, poll_id, client_id, task_worker_version, takes_preview, .. } = claim;
+            let ClaimTask { task_def_name, poll_id, client_id, task_worker_version, takes_preview, fit, .. } = claim;
             let task_def_id = Some(pb::TaskDefId { name: task_def_name });
             let poll = pb::PollTaskRequest {
                 task_def_id,
                 client_id,
                 task_worker_version,
                 takes_preview,
+                fit,
                 ..Default::default()
             };
             let mut forwarded_poll = ForwardedPoll::new(shard, poll_id, self.forward_results.sender.clone());
@@ -193,6 +210,10 @@ impl Dispatcher {
         let mut guard = self.lock();
         let DispatcherState { reserved, remote_backlogs, .. } = &mut *guard;
         if let Some(ReservedPoll { tenant, task_def, .. }) = reserved.get(&number) {
+            // Those that still need polls report that again.
+            for names in remote_backlogs.side_queues(tenant, task_def) {
+                remote_backlogs.remove(&names, forwarded_to);
+            }
             remote_backlogs.remove(&(tenant.to_string(), task_def.to_string()), forwarded_to);
         }
         drop(guard);
@@ -216,7 +237,7 @@ impl Dispatcher {
         state.last_number += 1;
         let number = state.last_number;
         let queue = state.queues.entry(tenant).or_default().entry(task_def).or_default();
-        let pb::PollTaskRequest { client_id, task_worker_version, takes_preview, .. } = poll;
+        let pb::PollTaskRequest { client_id, task_worker_version, takes_preview, fit, .. } = poll;
         let heartbeat_timeout_ms = forwarded_poll.heartbeat_timeout_ms;
         let origin = Some(Box::new(ForwardOrigin { shard, poll: forwarded_poll }));
         // The memory of the poll is limited by the server where its worker polls, and by the number of local tasks.
@@ -227,6 +248,7 @@ impl Dispatcher {
                 client_id,
                 task_worker_version,
                 workflow: String::new(),
+                fit,
                 heartbeat_timeout_ms,
                 takes_preview,
                 bytes: 0,
@@ -242,9 +264,10 @@ impl Dispatcher {
     /// Offers a poll of another server to its shard again, because its claim found no task. The shard returns the poll
     /// if it has no other task.
     pub(super) fn reoffer_forwarded(&self, reserved: ReservedPoll, origin: ForwardOrigin) {
-        let ReservedPoll { poll: WaitingPoll { client_id, task_worker_version, .. }, tenant, task_def, .. } = reserved;
+        let ReservedPoll { poll: WaitingPoll { client_id, task_worker_version, fit, .. }, tenant, task_def, .. } =
+            reserved;
         let task_def_id = Some(pb::TaskDefId { name: task_def.to_string() });
-        let poll = pb::PollTaskRequest { task_def_id, client_id, task_worker_version, ..Default::default() };
+        let poll = pb::PollTaskRequest { task_def_id, client_id, task_worker_version, fit, ..Default::default() };
         let message = ShardMessage::ForwardPoll { tenant: tenant.to_string(), poll, forwarded_poll: origin.poll };
         self.shards.send(origin.shard, message);
     }

@@ -51,6 +51,7 @@ impl PollReservation<'_> {
                 takes_oldest: false,
                 heartbeat_timeout_ms: poll.heartbeat_timeout_ms,
                 takes_preview: poll.takes_preview,
+                fit: poll.fit.clone(),
             });
             self.reserved.insert(number, ReservedPoll { poll, since, tenant, task_def });
         }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use lh_machine::{
     admin::{ExceptionDetails, ReportExtension},
-    internal::{DescribeFailure, FailureCause, command},
+    internal::{DeclineTask, DescribeFailure, FailureCause, UnclaimTask, command},
     pb::{self, TaskStatus},
     run::activation::early,
 };
@@ -42,7 +42,8 @@ pub(super) async fn propose(
     if !report.early_activation.is_empty() && !admits_early_activation(frontend, caller, &report) {
         report.early_activation.clear();
     }
-    if let Some(description) = description(&report, request) {
+    let ReportExtension { exception, misfit } = extension(&report, request);
+    if let Some(description) = exception.map(|exception| description(&report, exception)) {
         let outcome = frontend.propose(&shard, caller, command::Kind::DescribeFailure(description)).await;
         // A cluster with servers of earlier releases rejects the command, and needs only the report.
         if let Some(status) = outcome.err().filter(|status| status.code() != Code::InvalidArgument) {
@@ -50,7 +51,17 @@ pub(super) async fn propose(
         }
     }
     let attempt = frontend.outstanding_tasks.attempt_id(task_run_id, report.attempt_number);
-    let outcome = frontend.propose(&shard, caller, command::Kind::ReportTask(report)).await;
+    let mut declined = None;
+    if misfit.is_some() {
+        let claim = Some(UnclaimTask { task_run_id: task_run_id.cloned(), attempt_number: report.attempt_number });
+        let outcome = frontend.propose(&shard, caller, command::Kind::DeclineTask(DeclineTask { claim, misfit })).await;
+        // If the command is rejected, the report hands the attempt back (04/TW-55a).
+        declined = Some(outcome).filter(|it| !it.as_ref().is_err_and(|status| status.code() == Code::InvalidArgument));
+    }
+    let outcome = match declined {
+        Some(outcome) => outcome,
+        None => frontend.propose(&shard, caller, command::Kind::ReportTask(report)).await,
+    };
     frontend.outstanding_tasks.on_report_answered(attempt);
     outcome?;
     frontend.outstanding_tasks.on_report_accepted();
@@ -65,13 +76,19 @@ fn admits_early_activation(frontend: &Frontend, caller: &Caller, report: &pb::Re
     is_allowed && frontend.quota_reporter.charge(caller, ChangeKind::TaskReport).is_ok()
 }
 
-/// Returns the exception that our workers append to the report of a failure (04/TW-57b).
-fn description(report: &pb::ReportTaskRun, request: Bytes) -> Option<DescribeFailure> {
+/// Returns what our workers append to the report of a failure (04/TW-57b, E-1300).
+fn extension(report: &pb::ReportTaskRun, request: Bytes) -> ReportExtension {
     if !matches!(report.status(), TaskStatus::TaskFailed | TaskStatus::TaskException) {
-        return None;
+        return ReportExtension::default();
     }
-    // Another client may use the number of the field for something else.
-    let ExceptionDetails { classes, text, fields } = decode::<ReportExtension>("ReportTask", request).ok()?.exception?;
+    // Another client may use the numbers of the fields for something else.
+    decode("ReportTask", request).unwrap_or_default()
+}
+
+fn description(
+    report: &pb::ReportTaskRun,
+    ExceptionDetails { classes, text, fields }: ExceptionDetails,
+) -> DescribeFailure {
     let cause = Some(FailureCause { classes, text, fields, is_masked: false });
-    Some(DescribeFailure { task_run_id: report.task_run_id.clone(), attempt_number: report.attempt_number, cause })
+    DescribeFailure { task_run_id: report.task_run_id.clone(), attempt_number: report.attempt_number, cause }
 }

@@ -5,12 +5,15 @@
 
 mod steps;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+};
 
 use lh_machine::{
     Command, MachineVersion, State,
     internal::{ClaimTask, command::Kind},
-    missing_records, step_queues,
+    misfits, missing_records, step_queues,
 };
 
 use crate::ports::{ClaimSource, PollDemand};
@@ -86,8 +89,12 @@ impl ClaimPlanner {
         }
     }
 
-    /// Records that a poll waits for this queue.
+    /// Records that a poll waits for this queue, and so for its side queues.
     pub fn on_poll_waiting(&mut self, queue: QueueKey) {
+        let following = self.short_of_polls.range::<QueueKey, _>((Bound::Excluded(&queue), Bound::Unbounded));
+        let related = following.take_while(|(tenant, name)| *tenant == queue.0 && name.starts_with(&queue.1));
+        let is_side = |name: &str| misfits::parts_of(name).is_some_and(|(task_def, _)| task_def == queue.1);
+        self.candidates.extend(related.filter(|(_, name)| is_side(name)).cloned());
         self.candidates.insert(queue);
     }
 
@@ -120,16 +127,19 @@ impl ClaimPlanner {
     pub fn plan(&mut self, now_ms: i64, state: &State, source: &dyn ClaimSource, commands: &[Command]) -> ClaimPlan {
         let mut plan = ClaimPlan::default();
         let candidates = std::mem::take(&mut self.candidates);
-        let mut demand: BTreeMap<(&str, &str), usize> =
-            candidates.iter().map(|(tenant, task_def)| ((tenant.as_str(), task_def.as_str()), 0)).collect();
+        // Side queues come first: their tasks have waited longer, and fewer polls fit them.
+        let mut demand: BTreeMap<(bool, &str, &str), usize> = candidates
+            .iter()
+            .map(|(tenant, name)| ((misfits::parts_of(name).is_none(), &**tenant, &**name), 0))
+            .collect();
         // Candidates request polls even if other shards have taken them all, to report the age of their tasks.
         if source.has_waiting_polls() {
-            for queue in commands.iter().flat_map(|command| state.feedable_queues(command)) {
-                *demand.entry(queue).or_default() += 1;
+            for (tenant, task_def) in commands.iter().flat_map(|command| state.feedable_queues(command)) {
+                *demand.entry((true, tenant, task_def)).or_default() += 1;
             }
         }
         let mut step_hints: BTreeMap<&str, BTreeMap<&str, usize>> = BTreeMap::new();
-        for ((tenant, task_def), hints) in demand {
+        for ((_, tenant, task_def), hints) in demand {
             let queue = (tenant.to_owned(), task_def.to_owned());
             if plan.worker_bytes > limits::BATCH_BYTES {
                 self.candidates.insert(queue);
@@ -207,7 +217,8 @@ impl ClaimPlanner {
         let (mut missing, mut claimed) = (Vec::new(), 0);
         for (preceding, poll) in polls.into_iter().enumerate() {
             let poll_id = poll.poll_id;
-            plan.worker_bytes += poll.client_id.len() + poll.task_worker_version.as_ref().map_or(0, String::len);
+            plan.worker_bytes +=
+                poll.fit.len() + poll.client_id.len() + poll.task_worker_version.as_ref().map_or(0, String::len);
             let command = Command { tenant: tenant.clone(), kind: Some(Kind::ClaimTask(poll)) };
             let keys = if preceding < queued { missing_records(state, &command, preceding) } else { Vec::new() };
             missing.extend(keys);

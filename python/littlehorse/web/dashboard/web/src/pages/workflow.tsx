@@ -17,7 +17,8 @@ import { clock, count, duration } from "../text";
 interface WorkflowSummary { name: string; version: string; versions: number; created: number; running: number; failed: number }
 interface Schedule { id: string; workflow: string; cron: string; next: number | null; inputs: Named[]; problem: { at: number; text: string } | null }
 interface Change { sign: "+" | "-"; text: string }
-interface One { workflow: Workflow; versions: string[]; before: string | null; changes: Change[]; schedules: Schedule[] }
+interface VersionUse { version: string; open: number; schedules: string[]; tasks: { name: string; title: string; workers: number | null }[] }
+interface One { inUse: VersionUse[]; workflow: Workflow; versions: string[]; before: string | null; changes: Change[]; schedules: Schedule[] }
 
 // A shorter list needs no filter.
 const FILTERED_MIN = 20;
@@ -125,6 +126,7 @@ export function WorkflowPage({ fields }: { fields: URLSearchParams }) {
       </section>
       {workflow.threads.map((one, index) => <VariablesTable key={one.name} thread={one} title={index ? `Variables of ${one.title}` : "Variables"} />)}
       {data.changes.length > 0 && <Changes before={data.before!} changes={data.changes} />}
+      {data.inUse.some(({ version }) => version !== data.versions[0]) && <VersionsInUse name={name} versions={data.inUse} />}
       <Schedules schedules={data.schedules} />
     </>
   );
@@ -166,6 +168,31 @@ function Legend({ many }: { many: StepStatistics }) {
       {has(({ here }) => here) && <span class="status busy">there now</span>}
       {many.runs > 0 && <span>bar and time: {many.runs === 1 ? "the last run" : `the last ${many.runs} runs`} that completed</span>}
     </p>
+  );
+}
+
+/** The versions that have open runs or schedules, with the tasks for which they need workers. */
+function VersionsInUse({ name, versions }: { name: string; versions: VersionUse[] }) {
+  return (
+    <Section title="Versions in use">
+      <table aria-label="Versions in use">
+        <thead><tr><th>Version</th><th>Used by</th><th>Needs workers for</th></tr></thead>
+        <tbody>
+          {versions.map(({ version, open, schedules, tasks }) => (
+            <tr key={version}>
+              <td><a href={to("workflow", { name, version })}>{version}</a></td>
+              <td>{[open > 0 && count(open, "open run"), schedules.length > 0 && count(schedules.length, "schedule")].filter(Boolean).join(", ")}</td>
+              <td>{tasks.map((one, index) => (
+                <span key={one.name}>
+                  {index > 0 && ", "}<a href={to("tasks", { name: one.name })}><bdi>{one.title}</bdi></a>
+                  {one.workers === 0 && <> <span class="status bad">no worker</span></>}
+                </span>
+              ))}</td>
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </Section>
   );
 }
 

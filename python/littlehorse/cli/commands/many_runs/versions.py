@@ -1,0 +1,130 @@
+"""`lh workflows versions` and `lh deploy --migrate`: show what old versions still need, and move their runs."""
+
+from __future__ import annotations
+
+import argparse
+import time
+from collections.abc import Sequence
+from functools import cache, partial
+from typing import Any
+
+import grpc
+from google.protobuf.struct_pb2 import Struct
+
+from littlehorse.cli.access.connection import Connection
+from littlehorse.cli.display.output import CommandResult, Table
+from littlehorse.cli.errors import CliError
+from littlehorse.cli.lookup import if_permitted
+from littlehorse.connection.admin.admin_pb2 import ChangeRepairRequest, CreateRepairRequest, GetRepairRequest, Repair
+from littlehorse.connection.admin.repair_outcome import count_left_behind
+from littlehorse.model import GetLatestWfSpecRequest, SearchWfSpecRequest, WfSpec, WfSpecId
+from littlehorse.runs.fallback.names import queue_title
+from littlehorse.runs.versions import Version, VersionsInUse, counted, workers_of
+
+_POLL_SECONDS = 0.3
+_RUNS_PER_SECOND = 100
+_NAMED_MAX = 5
+"""Number of the runs that have stayed on a version which the output names."""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh workflows versions`."""
+    parser.add_argument("workflow", nargs="?", default="", metavar="WORKFLOW", help="default: all versions in use")
+
+
+def versions(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
+    """Lists versions with their runs and schedules, and with the tasks that they need."""
+    name = arguments.workflow
+    in_use = if_permitted(partial(VersionsInUse, connection.call), None) or VersionsInUse(connection.call, [name])
+    found = {it.spec.id.SerializeToString(): it for it in in_use.versions if name in ("", it.workflow)}
+    ids = _ids(connection, name) if name else [each.spec.id for each in found.values()]
+    if name and not ids:
+        raise CliError(f"There is no workflow {name}. To see what exists: lh workflows list")
+    workers, rows = cache(partial(workers_of, connection.call)), list[dict[str, Any]]()
+    table = Table(
+        ["WORKFLOW", "VERSION", "OPEN", "FAILED", "ALSO USED BY", "NEEDS"], complete=["NEEDS", "ALSO USED BY"]
+    )
+    for id in ids:
+        version = found.get(id.SerializeToString()) or Version(WfSpec(id=id))
+        needs = {queue: workers(queue) for queue in version.queues}
+        failed = in_use.failed_runs.get((id.name, id.major_version, id.revision), 0)
+        parents = [f"{each.workflow} {each.number}" for each in version.parents]
+        users = [*(f"schedule {each}" for each in version.schedules), *parents]
+        texts = [queue_title(task) + (" (no worker)" if count == 0 else "") for task, count in needs.items()]
+        table.rows.append(
+            [id.name, version.number, f"{version.open_runs:,}", f"{failed:,}", ", ".join(users), ", ".join(texts)]
+        )
+        rows.append(
+            {"workflow": id.name, "version": version.number, "openRuns": version.open_runs, "failedRuns": failed}
+            | {"schedules": version.schedules, "parents": parents}
+            | {"tasks": [{"name": task, "workers": count} for task, count in needs.items()]}
+        )
+    content = Struct()
+    content.update({"versions": rows})
+    return CommandResult(content, [table])
+
+
+def _ids(connection: Connection, name: str) -> list[WfSpecId]:
+    request, ids = SearchWfSpecRequest(name=name), list[WfSpecId]()
+    while True:
+        page = connection.call("SearchWfSpec", request)
+        ids += page.results
+        if not page.HasField("bookmark"):
+            return ids
+        request.bookmark = page.bookmark
+
+
+def migrate_all(connection: Connection, workflows: Sequence[str]) -> tuple[Table, list[dict[str, Any]]]:
+    """Moves the runs of all earlier versions to the latest ones, as far as they can move.
+
+    Returns a table, and the same for JSON. Raises grpc.RpcError.
+    """
+    table, rows = Table(["WORKFLOW", "FROM", "TO", "MOVED", "STAYED"], complete=["STAYED"]), []
+    started: list[tuple[Version, Version, Repair | str]] = []
+    for old in VersionsInUse(connection.call, workflows).versions:
+        new = Version(connection.call("GetLatestWfSpec", GetLatestWfSpecRequest(name=old.workflow)))
+        if old.open_runs and old.spec.id != new.spec.id:
+            started.append((old, new, _start(connection, old.spec, new.spec)))
+    for old, new, outcome in started:
+        row: dict[str, Any] = {"workflow": old.workflow, "from": old.number, "to": new.number}
+        if isinstance(outcome, str):
+            row |= {"moved": 0, "stayed": old.open_runs, "reasons": [outcome]}
+        else:
+            repair = _finished(connection, outcome)
+            others = [it for it in repair.results if it.result != "good" or it.is_pending]
+            reasons = [f"{it.run}: {it.text or 'it moves later'}" for it in others[:_NAMED_MAX]]
+            reasons += [f"see lh repairs show {repair.id}"] if others[_NAMED_MAX:] or repair.state != "done" else []
+            stayed = count_left_behind(repair) if repair.state == "done" else max(old.open_runs - repair.good, 1)
+            row |= {"moved": repair.good - repair.pending, "stayed": stayed, "reasons": reasons, "repair": repair.id}
+        stayed_text = f"{counted(row['stayed'], 'run')}: {'; '.join(row['reasons'])}" if row["stayed"] else ""
+        table.rows.append([old.workflow, old.number, new.number, f"{row['moved']:,}", stayed_text])
+        rows.append(row)
+    return table, rows
+
+
+def _start(connection: Connection, old: WfSpec, new: WfSpec) -> Repair | str:
+    """Creates the repair that moves the runs of a version. Returns the reason if there can be none."""
+    from littlehorse.client.migration import fetch_migration  # slow to import
+
+    try:
+        plan = fetch_migration(connection.call, old, new).request
+        connection.call("PutWorkflowMigrationPlan", plan)
+    except ValueError as error:
+        return f"{error}. See --step in `lh runs migrate --help`"
+    except grpc.RpcError as error:
+        if error.code() not in (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.FAILED_PRECONDITION):
+            raise
+        return str(error.details())
+    request = CreateRepairRequest(wf_spec=old.id.name, does="migrate", plan=plan.name, rate=_RUNS_PER_SECOND)
+    repair: Repair = connection.call_admin("CreateRepair", request)
+    return repair
+
+
+def _finished(connection: Connection, repair: Repair) -> Repair:
+    """Continues a repair after its trial, and waits until it ends or stops."""
+    while repair.state in ("tries", "tried", "works"):
+        if repair.state == "tried":
+            connection.call_admin("ChangeRepair", ChangeRepairRequest(id=repair.id, state="works"))
+        time.sleep(_POLL_SECONDS)
+        repair = connection.call_admin("GetRepair", GetRepairRequest(id=repair.id))
+    return repair

@@ -1,0 +1,95 @@
+"""Compares the schemas of a version with those of a new program: tasks, children, events, forms and schedules."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from typing import Any
+
+from littlehorse.definitions.compatibility import call_problems
+from littlehorse.definitions.spec_extensions import DETACHED, RENEWING
+from littlehorse.durable.check.findings import Problem
+from littlehorse.runs.versions import Version
+from littlehorse.values.converter.json_schema import ALIASES, Schema
+from littlehorse.values.schemas.comparison import Difference, Kind, differences
+from littlehorse.worker.calling.expected_schemas import result_differences
+
+Schemas = Mapping[str, Any]
+
+_OF_TASK = (
+    "Keep the old form, give a renamed field its old name as an alias, or give the changed task a new name and keep "
+    "the old function"
+)
+_OF_CONTENT = "Keep the old form, or use a new name for the changed one"
+
+
+def defaulted_fields(expected: Mapping[str, Schemas], new: Mapping[str, Schemas]) -> dict[str, str]:
+    """Returns the new fields that a version does not pass to some functions, each with the name of one of these."""
+    pairs = ((name, differences(it["inputs"], new[name]["inputs"])) for name, it in expected.items() if name in new)
+    return {it.path[-1]: name for name, found in pairs for it in found if it.kind is Kind.DEFAULTED and it.path[1:]}
+
+
+def _lost(found: list[Difference], whole: str, defaulted: Mapping[str, str]) -> Iterator[str]:
+    """Yields the new fields that a run would drop from a value which it may pass on to another function."""
+    for each in found:
+        if each.kind is Kind.DROPPED and (receiver := defaulted.get(each.path[-1])):
+            yield f"{each.sentence(whole, 'the new code', 'the run')}, so {receiver} would get its default instead"
+
+
+def task_problems(
+    name: str, expected: Schemas, new: Schemas, defaulted: Mapping[str, str], renames_result: bool = True
+) -> Iterator[Problem]:
+    """Yields what goes wrong if a function with `new` schemas serves a caller that has `expected` ones.
+
+    A worker `renames_result` fields only for a version that has schemas.
+    """
+    inputs, result = differences(expected["inputs"], new["inputs"]), result_differences(new, expected)
+    unfit = (each for each in inputs if each.kind not in (Kind.DEFAULTED, Kind.RENAMED))
+    misread = (it for it in result if it.kind is not Kind.DROPPED and not (renames_result and it.kind is Kind.RENAMED))
+    texts = [each.sentence("", "the run", "the new code") for each in unfit]
+    texts += (each.sentence("result", "the new code", "the run") for each in misread)
+    texts += _lost(result, "result", defaulted)
+    return (Problem(f"task {name}", text, _OF_TASK) for text in texts)
+
+
+def _without_aliases(schema: Any) -> Any:
+    if isinstance(schema, dict):
+        return {keyword: _without_aliases(each) for keyword, each in schema.items() if keyword != ALIASES}
+    return list(map(_without_aliases, schema)) if isinstance(schema, list) else schema
+
+
+def content_problems(old: Schemas, new: Schemas, defaulted: Mapping[str, str]) -> Iterator[Problem]:
+    """Yields the events and forms for which senders with the new types would not reach a run, or mislead it.
+
+    A type may get wider, because the server refuses a value that is new to its sender. Aliases do not help, since no
+    sender knows the version of a run.
+    """
+    for part, noun in (("events", "event"), ("forms", "form")):
+        for name in sorted(old.get(part, {}).keys() & new.get(part, {}).keys()):
+            ours, theirs = old[part][name], _without_aliases(new[part][name])
+            found = differences(theirs, ours)
+            is_wider = all(each.kind in (Kind.DEFAULTED, Kind.RENAMED) for each in differences(ours, theirs))
+            harmful = (it for it in found if not is_wider and it.kind not in (Kind.DROPPED, Kind.RENAMED))
+            texts = [*(it.sentence("", "the new code", "the run") for it in harmful), *_lost(found, "", defaulted)]
+            yield from (Problem(f"{noun} {name}", text, _OF_CONTENT) for text in texts)
+
+
+def restart_problems(version: Version, new: Mapping[str, Schemas]) -> Iterator[Problem]:
+    """Yields the problems with workflows of which a version starts the latest one: itself, or one of its ancestors."""
+    reads_result: dict[str, bool] = {}
+    for node in version.nodes:
+        if (name := node.run_child_wf.wf_spec_var.literal_value.str) in new:
+            marks = {each.specific_failure for each in node.failure_handlers}
+            reads_result[name] = reads_result.get(name, False) or marks.isdisjoint((DETACHED, RENEWING))
+    for name in sorted(reads_result.keys() & version.schemas.get("children", {}).keys()):
+        for text in call_problems(version.schemas["children"][name], new[name], reads_result[name]):
+            yield Problem(f"it starts the latest version of {name}", text, _OF_CONTENT)
+
+
+def schedule_problems(id: str, given: Collection[str], old: Schema | None, new: Schema) -> Iterator[Problem]:
+    """Yields why the inputs that a schedule has got for the `old` parameters do not fit the `new` ones."""
+    properties = {name: (old or {}).get("properties", {}).get(name, {}) for name in given}
+    written = (old or {}) | {"type": "object", "properties": properties, "required": list(given)}
+    for each in differences(written, new):
+        if each.kind in (Kind.REFUSED, Kind.DROPPED):
+            text = each.sentence("", "the schedule", "the new code")
+            yield Problem(f"schedule {id}", text, "Delete the schedule, and create it again after the deployment")

@@ -1,0 +1,190 @@
+"""Compares a program with every version that has open runs or schedules, or that one of these starts."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Iterator, Mapping
+from typing import TYPE_CHECKING, Any
+
+import grpc
+
+from littlehorse.config import LHConfig
+from littlehorse.connection.admin.client import is_admin_rpc, rpc_on
+from littlehorse.connection.admin.workflow_code_pb2 import ListWfSpecCodeRequest, ListWfSpecCodeResponse, WfSpecCode
+from littlehorse.definitions.compatibility import breaks_callers
+from littlehorse.definitions.spec_extensions import (
+    COMPUTING_TASK,
+    PYTHON_RULES,
+    activation_header,
+    is_resumable,
+    needs_worker,
+)
+from littlehorse.definitions.spec_schemas import schemas_of
+from littlehorse.definitions.workflow_release import is_outdated, release_of
+from littlehorse.durable.activation.bundle import Bundle, digests_in
+from littlehorse.durable.activation.trust import Trust
+from littlehorse.durable.check import borders
+from littlehorse.durable.check.findings import Findings, Harm, Problem
+from littlehorse.durable.check.names import ProgramNames
+from littlehorse.durable.stored_code import waiting_reason
+from littlehorse.durable.task_schemas import function_path
+from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, SearchWfSpecRequest, TaskDefId, WfSpec
+from littlehorse.runs.fallback.names import is_job_workflow
+from littlehorse.runs.versions import Version, VersionsInUse, counted, find
+from littlehorse.worker.task_registration import fixed_differences
+
+if TYPE_CHECKING:
+    from littlehorse.durable.deployment import Deployment
+
+_CALL_SECONDS = 30
+"""Deadline of each request."""
+
+
+def _required(spec: WfSpec | PutWfSpecRequest) -> set[tuple[str, int, bool, bool]]:
+    """Returns what the contract compares of the required inputs to choose a major version (02/V-3)."""
+    declared = (it for it in spec.thread_specs[spec.entrypoint_thread_name].variable_defs if it.required)
+    return {
+        (it.var_def.name, it.var_def.type_def.primitive_type, it.var_def.type_def.masked, it.searchable)
+        for it in declared
+    }
+
+
+class DeploymentCheck:
+    """The check of one deployment. `served` has the names of further tasks that its workers execute."""
+
+    def __init__(self, deployment: Deployment, config: LHConfig, served: Collection[str] = ()) -> None:
+        self._config, self._served = config, {*served, *deployment.tasks}
+        self._findings, self._listed = Findings(), dict[str, ListWfSpecCodeResponse]()
+        self._requests = deployment.requests
+        self._workflows = {name: schemas_of(request) for name, request in self._requests.items()}
+        self._bundles = deployment.bundles
+        self._tasks = {name: task.schemas() for name, task in deployment.tasks.items() if not task.is_external}
+        self._definitions = {name: deployment.tasks[name] for name in self._tasks}
+        self._stored: dict[str, dict[str, Any]] = {}
+        functions = [each.function for each in (*deployment.tasks.values(), *deployment.workflows)]
+        self._names = ProgramNames(self._bundles.values(), functions, deployment.package)
+
+    def _call(self, rpc: str, request: Any) -> Any:
+        method = rpc_on(self._config.channel(), rpc) if is_admin_rpc(rpc) else getattr(self._config.stub(), rpc)
+        return method(request, timeout=_CALL_SECONDS)
+
+    def findings(self) -> Findings:
+        """Returns the findings. Raises grpc.RpcError if the versions in use cannot be read."""
+        try:
+            in_use = VersionsInUse(self._call, is_replaced=self._is_replaced)
+        except grpc.RpcError as error:
+            if error.code() is not grpc.StatusCode.PERMISSION_DENIED or not self._workflows:
+                raise
+            in_use = VersionsInUse(self._call, list(self._workflows), self._is_replaced)
+            self._findings.notes.append(f"Other workflows that call these tasks were not checked: {error.details()}")
+        for name in sorted(self._tasks):
+            self._check_task_def(name)
+        for version in in_use.versions:
+            for problem in dict.fromkeys(self._problems(version)):
+                self._findings.harms.append(
+                    Harm(version.workflow, version.number, version.open_runs, version.use, problem)
+                )
+        for schedule in (row.schedule for row in in_use.following):
+            if new := self._workflows.get((id := schedule.wf_spec_id).name):
+                old = schemas_of(find(self._call, "GetWfSpec", id) or WfSpec()).get("inputs")
+                for problem in borders.schedule_problems(schedule.id.id, schedule.variables, old, new["inputs"]):
+                    number = f"{id.major_version}.{id.revision}"
+                    self._findings.harms.append(Harm(id.name, number, 0, f"the schedule {schedule.id.id}", problem))
+        return self._findings
+
+    def _check_task_def(self, name: str) -> None:
+        """Reads the stored schemas of a task, and notes a signature that cannot change, and a name that is taken."""
+        try:
+            if (task_def := find(self._call, "GetTaskDef", TaskDefId(name=name))) is None:
+                return
+            if conflicts := fixed_differences(task_def, self._definitions[name].implementation):
+                self._findings.conflicts.append(f"The task {name} needs a new name. {'; '.join(conflicts)}.")
+            stored = self._stored[name] = json.loads(self._call("GetTaskDefSchema", task_def.id).json or "{}")
+            if stored.get("function", path := function_path(self._definitions[name])) != path:
+                users = {it.name for it in self._call("SearchWfSpec", SearchWfSpecRequest(task_def_name=name)).results}
+                if others := sorted(it for it in users - self._workflows.keys() if not is_job_workflow(it, name)):
+                    self._findings.notes.append(
+                        f"{path} and {stored['function']}, which {others[0]} uses, are both named {name}, so workers "
+                        "get each other's tasks. Unless the function has only moved, give it another name with name=..."
+                    )
+        except grpc.RpcError as error:  # without the right, registering the task fails, too
+            if error.code() not in (grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.PERMISSION_DENIED):
+                raise
+
+    def _is_replaced(self, request: GetLatestWfSpecRequest) -> bool:
+        """Returns whether this deployment adds a version that answers the request."""
+        if (new := self._requests.get(request.name)) is None:
+            return False
+        latest = find(self._call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=request.name))
+        if latest is None or is_outdated(release_of(new), latest):
+            return False
+        is_revision = _required(new) == _required(latest) and not breaks_callers(schemas_of(latest), schemas_of(new))
+        return not request.HasField("major_version") or (
+            is_revision and request.major_version == latest.id.major_version
+        )
+
+    def _is_own(self, version: Version) -> bool:
+        """Returns whether the workers of this program execute a version: it is of its workflows, or a former child."""
+        family = [version]
+        for each in family:
+            family += (parent for parent in each.parents if parent not in family)
+        return PYTHON_RULES in version.spec.thread_specs and any(each.workflow in self._workflows for each in family)
+
+    def _problems(self, version: Version) -> Iterator[Problem]:
+        expected: Mapping[str, Any] = version.schemas.get("tasks", {})
+        own = {name: each for name, each in expected.items() if "external" not in each}
+        children = version.schemas.get("children", {})
+        defaulted = borders.defaulted_fields(own, self._tasks) | borders.defaulted_fields(children, self._workflows)
+        for name in sorted(expected.keys() & self._tasks.keys()):
+            problems = borders.task_problems(name, expected[name], self._tasks[name], defaulted)
+            if name in own:
+                yield from problems
+            else:  # a declaration may always have differed from the function
+                where = f"Version {version.number} of {version.workflow} declares the task {name} differently"
+                self._findings.notes += (f"{where}: {each.text}" for each in problems)
+        for name in (each for each in version.queues if not version.schemas and self._stored.get(each)):
+            is_job = is_job_workflow(version.workflow, name)  # its client reads the result, with its own classes
+            stored = self._stored[name] | ({"result": {}} if is_job else {})
+            yield from borders.task_problems(name, stored, self._tasks[name], {}, renames_result=False)
+        yield from borders.restart_problems(version, {name: it for name, it in self._workflows.items() if it})
+        if not self._is_own(version):
+            return
+        yield from borders.content_problems(version.schemas, self._workflows.get(version.workflow, {}), defaulted)
+        named = own if version.schemas else [it for it in version.queues if COMPUTING_TASK not in it]
+        for name in sorted(set(named) - self._served):
+            advice = "Keep its function, and deploy it with the program"
+            yield Problem(f"task {name}", "the new code does not have it, so no new worker executes it", advice)
+        if is_resumable(version.spec):
+            yield from self._code_problems(version)
+        else:
+            self._findings.notes.append(
+                f"Version {version.number} of {version.workflow}, used by {version.use}, was deployed by an earlier "
+                "release, which stored neither schemas nor code. Its check is partial: its runs use the present "
+                "helper functions and classes, so keep these compatible"
+            )
+
+    def _code_problems(self, version: Version) -> Iterator[Problem]:
+        header, own = activation_header(version.spec), self._bundles.get(version.workflow)
+        if not needs_worker(version.spec) or (own is not None and digests_in(header)[0] == own.code_digest):
+            return
+        try:
+            if reason := waiting_reason(Trust.of(self._config, version.workflow), header, self._signatures(version)):
+                runs = counted(version.open_runs, "open run") if version.open_runs else "the runs"
+                self._findings.notes.append(
+                    f"Workflow {version.workflow}: {runs} of version {version.number} will wait once all workers have "
+                    f"the new code, because {reason}"
+                )
+            if code := find(self._call, "GetWfSpecCode", version.spec.id):
+                yield from self._names.problems(Bundle.from_bytes(code.bundle))
+        except (grpc.RpcError, ValueError) as error:
+            cause = error.details() if isinstance(error, grpc.RpcError) else error
+            where = f"version {version.number} of {version.workflow}"
+            self._findings.notes.append(f"The code of {where} cannot be read, so its check is partial: {cause}")
+
+    def _signatures(self, version: Version) -> WfSpecCode | None:
+        """Returns who has stored and signed the code of a version, which every deployer may read."""
+        if version.workflow not in self._listed:
+            request = ListWfSpecCodeRequest(name=version.workflow)
+            self._listed[version.workflow] = self._call("ListWfSpecCode", request)
+        listed = self._listed[version.workflow].versions
+        return next((it.code for it in listed if it.id == version.spec.id and it.HasField("code")), None)

@@ -1,0 +1,50 @@
+"""Defines the result of the check of a deployment."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+
+class Problem(NamedTuple):
+    """What is wrong at one border of a run, such as `task charge`, and how to avoid it."""
+
+    subject: str
+    text: str
+    advice: str
+
+
+@dataclass(frozen=True)
+class Harm:
+    """A problem of one version. `use` says what needs that version."""
+
+    workflow: str
+    version: str
+    open_runs: int
+    use: str
+    problem: Problem
+
+    def __str__(self) -> str:
+        subject, text, advice = self.problem
+        return f"Version {self.version} of {self.workflow}, used by {self.use}: {subject}: {text}. {advice}."
+
+
+@dataclass
+class Findings:
+    """The harms, for which a deployment is refused, and `notes` on what may need attention or was not checked."""
+
+    harms: list[Harm] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    conflicts: list[str] = field(default_factory=list)
+    """The changes to TaskDefs that the server will refuse, whether or not runs are open."""
+
+    def refusal(self, override: str) -> str:
+        """Returns the lines of an error. `override` says how to deploy in spite of the harms."""
+        return "\n".join(
+            [
+                "This deployment would harm open runs or schedules, so nothing was registered.",
+                *map(str, self.harms),
+                f"You can also wait until these versions are unused (`lh workflows versions`), or {override}. Tasks "
+                "that do not fit the new workers then wait for a worker with the old code.",
+            ]
+        )

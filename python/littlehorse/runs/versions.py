@@ -1,0 +1,162 @@
+"""Finds the versions of workflows that are in use, from the stored counts of runs. No run is read."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import Any
+
+import grpc
+
+from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest, ListSchedulesRequest, Schedule
+from littlehorse.definitions.spec_extensions import COMPUTING_TASK, is_resumable, needs_worker, step_queue
+from littlehorse.definitions.spec_schemas import schemas_of
+from littlehorse.model import GetLatestWfSpecRequest, Node, TaskDefId, WfSpec, WfSpecId
+from littlehorse.runs.story.run_data import Call
+
+_OPEN = ("STARTING", "RUNNING", "HALTING", "HALTED")
+
+
+def counted(number: int, noun: str) -> str:
+    """Returns a number with a noun that has a regular plural."""
+    return f"{number:,} {noun}{'s' * (number != 1)}"
+
+
+@dataclass(eq=False)
+class Version:
+    """A version with what still needs it. `parents` are the versions in use that start it."""
+
+    spec: WfSpec
+    open_runs: int = 0
+    schedules: list[str] = field(default_factory=list)
+    parents: list[Version] = field(default_factory=list)
+
+    @property
+    def workflow(self) -> str:
+        """Name of its workflow."""
+        return self.spec.id.name
+
+    @property
+    def number(self) -> str:
+        """Its number, such as 0.2."""
+        return f"{self.spec.id.major_version}.{self.spec.id.revision}"
+
+    @cached_property
+    def schemas(self) -> dict[str, Any]:
+        """What `schemas_of` returns."""
+        return schemas_of(self.spec)
+
+    @cached_property
+    def nodes(self) -> list[Node]:
+        """The nodes of all threads."""
+        return [node for thread in self.spec.thread_specs.values() for node in thread.nodes.values()]
+
+    @property
+    def queues(self) -> list[str]:
+        """The TaskDefs that it names. The built-in steps of an earlier release have the queue of their workflow."""
+        names = {node.task.task_def_id.name for node in self.nodes} - {""}
+        if is_resumable(self.spec) and not needs_worker(self.spec):
+            names.discard(f"{self.workflow}-{COMPUTING_TASK}")
+        return sorted(step_queue(self.workflow) if name == COMPUTING_TASK else name for name in names)
+
+    @property
+    def use(self) -> str:
+        """Says what needs it, such as `3 open runs and the schedule nightly`."""
+        parts = [counted(self.open_runs, "open run")] if self.open_runs else []
+        parts += [f"the schedule {each}" for each in self.schedules]
+        parts += [f"the open runs or schedules of {each.workflow} {each.number}" for each in self.parents[:1]]
+        return " and ".join(parts)
+
+    def children(self) -> Iterator[GetLatestWfSpecRequest]:
+        """Yields the requests for the versions that it starts."""
+        for child in (node.run_child_wf for node in self.nodes):
+            if name := child.wf_spec_name or child.wf_spec_var.literal_value.str:
+                yield GetLatestWfSpecRequest(
+                    name=name, major_version=child.major_version if child.major_version >= 0 else None
+                )
+
+
+def find(call: Call, rpc: str, request: Any) -> Any:
+    """Returns a definition; None if it does not exist. Runs outlive their version."""
+    try:
+        return call(rpc, request)
+    except grpc.RpcError as error:
+        if error.code() is not grpc.StatusCode.NOT_FOUND:
+            raise
+        return None
+
+
+def workers_of(call: Call, queue: str) -> int | None:
+    """Returns how many workers have called the server for a queue in the last 90 seconds; None without the right."""
+    try:
+        group = find(call, "GetTaskWorkerGroup", TaskDefId(name=queue))
+    except grpc.RpcError as error:
+        if error.code() is not grpc.StatusCode.PERMISSION_DENIED:
+            raise
+        return None
+    return 0 if group is None else len(group.task_workers)
+
+
+class VersionsInUse:
+    """The versions that have open runs or schedules, and those that these start. Raises grpc.RpcError.
+
+    `workflows` limits the runs and schedules that count; an empty name stands for all. `is_replaced` returns whether a
+    deployment gives a request for the latest version another one, so that its present answer is not needed any more.
+    """
+
+    def __init__(
+        self,
+        call: Call,
+        workflows: Sequence[str] = ("",),
+        is_replaced: Callable[[GetLatestWfSpecRequest], bool] = lambda _: False,
+        is_exact: bool = True,
+    ) -> None:
+        self._call, self._is_replaced = call, is_replaced
+        self._found: dict[tuple[str, int, int], Version] = {}
+        self._latest: dict[bytes, Version | None] = {}
+        self.following: list[Schedule] = []
+        """The schedules that will start a replacement."""
+        failed = {}
+        for workflow in workflows:
+            # An exact list flushes the shards, so that the counts have the latest runs.
+            for schedule in call("ListSchedules", ListSchedulesRequest(wf_spec=workflow, exact=is_exact)).schedules:
+                self._add_schedule(schedule)
+            for count in call("CountWfRuns", CountWfRunsRequest(wf_spec=workflow, all_days=True)).counts:
+                key = count.wf_spec, count.major_version, count.revision
+                failed[key] = count.runs.get("ERROR", 0)
+                if (runs := sum(count.runs.get(each, 0) for each in _OPEN)) and (version := self._version(*key)):
+                    version.open_runs += runs
+        pending = list(self._found.values())
+        for parent in pending:
+            for child in filter(None, map(self._latest_version, parent.children())):
+                pending += [] if child in pending else [child]
+                child.parents += [] if parent in (child, *child.parents) else [parent]
+        self.failed_runs = failed
+        """The numbers of failed runs of all versions, by workflow, major version and revision."""
+        self.versions = [version for _, version in sorted(self._found.items())]
+
+    def _add_schedule(self, row: Schedule) -> None:
+        name, major = row.schedule.wf_spec_id.name, row.major_version if row.HasField("major_version") else None
+        if major is not None and row.HasField("revision"):
+            version = self._version(name, major, row.revision)
+        elif (version := self._latest_version(GetLatestWfSpecRequest(name=name, major_version=major))) is None:
+            self.following.append(row)
+        if version is not None:
+            version.schedules.append(row.schedule.id.id)
+
+    def _version(self, name: str, major: int, revision: int) -> Version | None:
+        if (key := (name, major, revision)) in self._found:
+            return self._found[key]
+        return self._add(find(self._call, "GetWfSpec", WfSpecId(name=name, major_version=major, revision=revision)))
+
+    def _latest_version(self, request: GetLatestWfSpecRequest) -> Version | None:
+        if (key := request.SerializeToString()) not in self._latest:
+            spec = None if self._is_replaced(request) else find(self._call, "GetLatestWfSpec", request)
+            self._latest[key] = self._add(spec)
+        return self._latest[key]
+
+    def _add(self, spec: WfSpec | None) -> Version | None:
+        if spec is None:
+            return None
+        return self._found.setdefault((spec.id.name, spec.id.major_version, spec.id.revision), Version(spec))

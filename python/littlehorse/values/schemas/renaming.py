@@ -1,0 +1,66 @@
+"""Gives the fields of a value the names that its reader has for them, where one side has the other's as aliases."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from littlehorse.model.type_definition_pb2 import VariableValue
+from littlehorse.values.converter.json_schema import WRAPPED, Schema
+from littlehorse.values.converter.unions import WRAPPER
+from littlehorse.values.schemas.comparison import Comparison, item_of, members_of, paired_fields
+
+
+class Renaming(Comparison):
+    """Renames fields in values of the writer."""
+
+    def apply(self, value: VariableValue, writer: Schema, reader: Schema) -> None:
+        """Changes a value of the contract that has these parts of the schemas."""
+        case = value.WhichOneof("value")
+        if case in ("json_obj", "json_arr"):
+            data = json.loads(getattr(value, case))
+            if writer.get(WRAPPED):
+                data[WRAPPER] = self.renamed(data[WRAPPER], writer, reader)
+            else:
+                data = self.renamed(data, writer, reader)
+            setattr(value, case, json.dumps(data))
+        elif case == "array":
+            ours, theirs = self._members([], writer, reader)
+            for position, item in enumerate(value.array.items):
+                self.apply(item, item_of(ours, position), item_of(theirs, position))
+        elif case == "map":
+            ours, theirs = (it.get("additionalProperties", {}) for it in self._members({}, writer, reader))
+            for entry in value.map.entries:
+                self.apply(entry.value, ours, theirs)
+
+    def renamed(self, data: Any, writer: Schema, reader: Schema) -> Any:
+        """Returns JSON data with the names of the reader."""
+        if not (writer and reader and isinstance(data, (list, dict))):
+            return data
+        ours, theirs = self._members(data, writer, reader)
+        if isinstance(data, list):
+            return [self.renamed(it, item_of(ours, at), item_of(theirs, at)) for at, it in enumerate(data)]
+        pairs = paired_fields(ours, theirs)
+        names = ((name, pairs.get(name, name)) for name in map(str, data))
+        return {new: self.renamed(data[name], _field(ours, name), _field(theirs, new)) for name, new in names}
+
+    def _members(self, data: Any, writer: Schema, reader: Schema) -> tuple[Schema, Schema]:
+        """Returns the alternative by which a list or an object was written, and the one by which it is read."""
+        kind = "array" if isinstance(data, list) else "object"
+        members = [each for each in members_of(writer, self.writer) if each.get("type") == kind]
+        ours: Schema = min(members, key=lambda each: _distance(data, each), default={})
+        return ours, self.counterpart(ours, list(members_of(reader, self.reader)))[0]
+
+
+def _field(schema: Schema, name: str) -> Schema:
+    found: Schema = schema.get("properties", {}).get(name) or schema.get("additionalProperties") or {}
+    return found
+
+
+def _distance(data: Any, member: Schema) -> tuple[int, int]:
+    """Returns the numbers of the tags and of the field names in which data differs from an alternative."""
+    if not isinstance(data, dict) or "properties" not in member:
+        return 0, 1
+    fields = member["properties"]
+    tags = sum(data[name] not in it["enum"] for name, it in fields.items() if "enum" in it and name in data)
+    return tags, 2 * len(fields.keys() ^ data.keys())

@@ -1,0 +1,107 @@
+"""Decides whether a task function fits the schemas that the caller of a task expects (04/E-1302)."""
+
+from __future__ import annotations
+
+import functools
+import json
+from collections.abc import Mapping
+from typing import Any
+
+from google.protobuf.unknown_fields import UnknownFieldSet
+
+from littlehorse.model.service_pb2 import ScheduledTask
+from littlehorse.model.type_definition_pb2 import VariableValue
+from littlehorse.utils import extract_value
+from littlehorse.values.converter.json_schema import Schema
+from littlehorse.values.schemas.comparison import Difference, Kind, differences
+from littlehorse.values.schemas.renaming import Renaming
+from littlehorse.worker.calling.activations import CannotExecute
+
+_SCHEMAS_FIELD = 1095
+"""Number of the field that the server adds to a ScheduledTask (rust/lh_proto/build.rs)."""
+
+_CALLERS_MAX = 64
+"""Number of the other schemas for which a worker keeps its decision."""
+
+
+def result_differences(function: Mapping[str, Any], caller: Mapping[str, Any]) -> list[Difference]:
+    """Returns how the result of a function differs from the expected one. A caller that expects None ignores it."""
+    return [] if caller["result"].get("type") == "null" else differences(function["result"], caller["result"])
+
+
+class Caller:
+    """The schemas of a caller, compared with those of the worker."""
+
+    def __init__(self, own: Mapping[str, Any], text: bytes) -> None:
+        expected = json.loads(text)
+        # Those of a TaskDef stand in for a caller without any, whose values may be of any release.
+        self._is_exact = "function" not in expected
+        inputs = differences(expected["inputs"], own["inputs"])
+        result = result_differences(own, expected) if self._is_exact else []
+        self._unfit = [each for each in inputs if each.kind in (Kind.REFUSED, Kind.DROPPED)]
+        # An older function lacks a new field of the result, and a newer one has one more. Both are a renamed field.
+        parents = {each.path[:-1] for each in result if each.kind is Kind.DROPPED}
+        self._misread = [
+            each.sentence("result", "the worker", "the run")
+            for each in result
+            if each.kind is Kind.REFUSED or (each.kind is Kind.DEFAULTED and each.path[:-1] in parents)
+        ]
+        self._inputs = _renaming(expected["inputs"], own["inputs"], inputs)
+        self._result = _renaming(own["result"], expected["result"], result)
+
+    def adapt_inputs(self, task: ScheduledTask) -> None:
+        """Gives the inputs of a task the worker's field names. Raises CannotExecute if the worker does not fit it."""
+        unfit = (it for it in self._unfit if self._is_exact or _shows(it, task))
+        if problems := [*(each.sentence("", "the run", "the worker") for each in unfit), *self._misread]:
+            id = task.source.wf_spec_id
+            version = f"version {id.major_version}.{id.revision} of {id.name}" if self._is_exact else "its inputs"
+            text = f"The task needs a worker that fits {version}, and one does not: {'; '.join(problems)}"
+            raise CannotExecute(text, is_of_version=self._is_exact)
+        if (renaming := self._inputs) is not None:
+            for each in task.variables:
+                parts = (it["properties"].get(each.var_name, {}) for it in (renaming.writer, renaming.reader))
+                renaming.apply(each.value, *parts)
+
+    def adapt_result(self, output: VariableValue) -> None:
+        """Gives the result of the function the caller's field names."""
+        if self._result is not None:
+            self._result.apply(output, self._result.writer, self._result.reader)
+
+
+def _shows(difference: Difference, task: ScheduledTask) -> bool:
+    """Returns whether an input has a field that the worker would drop, or a fraction where it takes an integer."""
+    name, *fields = difference.path
+    value = next((each.value for each in task.variables if each.var_name == name), VariableValue())
+    if difference.kind is Kind.REFUSED:
+        return not (fields or value.double.is_integer())
+    return bool(fields) and _has_field(extract_value(value), fields[-1])
+
+
+def _has_field(data: Any, name: str) -> bool:
+    if isinstance(data, dict):
+        return name in data or _has_field(list(data.values()), name)
+    return isinstance(data, list) and any(_has_field(each, name) for each in data)
+
+
+def _renaming(writer: Schema, reader: Schema, found: list[Difference]) -> Renaming | None:
+    return Renaming(writer, reader) if any(each.kind is Kind.RENAMED for each in found) else None
+
+
+class OwnSchemas:
+    """The schemas of a function with `@task`. `names` has the TaskDef's names of its inputs, by its own."""
+
+    def __init__(self, schemas: Mapping[str, Any], names: Mapping[str, str]) -> None:
+        self.id: str = schemas["id"]
+        inputs = schemas["inputs"] | {
+            "properties": {names.get(name, name): it for name, it in schemas["inputs"]["properties"].items()},
+            "required": [names.get(name, name) for name in schemas["inputs"]["required"]],
+        }
+        self._caller = functools.lru_cache(_CALLERS_MAX)(functools.partial(Caller, {**schemas, "inputs": inputs}))
+
+    def caller_of(self, task: ScheduledTask) -> Caller | None:
+        """Returns what the caller of a task expects; None if that is the same, or unknown."""
+        fields: Any = UnknownFieldSet(task)
+        for each in fields if len(fields) else ():
+            if each.field_number == _SCHEMAS_FIELD:
+                return self._caller(each.data)
+        return None

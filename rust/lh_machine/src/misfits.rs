@@ -1,0 +1,113 @@
+//! Keeps tasks from the workers that cannot execute them (04/E-1300 to E-1303, decision 060).
+//!
+//! Only a worker can tell whether it fits a task. It declines one under a *key*, and its polls then list that key. Such
+//! attempts wait in the *side queue* `TASK@KEY`, which serves only the polls that do not list it.
+
+use std::collections::BTreeMap;
+
+use prost::Message;
+use serde_json::Value as Json;
+
+use crate::{
+    admin::{Misfit, WorkerFit},
+    internal::TaskState,
+    node::task::{task_def_name, truncate_message},
+    pb::{self, task_attempt},
+    run::Run,
+    schema,
+    state::definitions::Definitions,
+};
+
+/// Separates the TaskDef from the key in the name of a side queue. No TaskDef has it in its name.
+const SEPARATOR: char = '@';
+
+/// Returns the name of a side queue.
+pub fn side_queue(task_def: &str, key: &str) -> String {
+    format!("{task_def}{SEPARATOR}{key}")
+}
+
+/// Returns the TaskDef and the key of a side queue; `None` for any other queue.
+pub fn parts_of(queue: &str) -> Option<(&str, &str)> {
+    queue.split_once(SEPARATOR)
+}
+
+/// Returns what a poll says about its worker. Another client may use the number of the field for something else.
+pub(crate) fn decode(fit: &[u8]) -> WorkerFit {
+    WorkerFit::decode(fit).unwrap_or_default()
+}
+
+/// Returns whether a poll lists a key.
+pub fn declines(fit: &[u8], key: &str) -> bool {
+    decode(fit).declined.iter().any(|misfit| misfit.key == key)
+}
+
+fn version_of(task_run: &pb::TaskRun) -> Option<&pb::WfSpecId> {
+    task_run.source.as_ref()?.wf_spec_id.as_ref()
+}
+
+/// Returns the key of all tasks of the version that has scheduled this one.
+pub(crate) fn key_of(task_run: &pb::TaskRun) -> String {
+    version_of(task_run).map_or_else(String::new, |id| format!("{}/{}.{}", id.name, id.major_version, id.revision))
+}
+
+/// Assigns the last attempt, which is in no queue, to a side queue. It shows the reason until it is claimed.
+pub(crate) fn set_aside(task_run: &mut pb::TaskRun, state: &mut TaskState, misfit: &Misfit) {
+    state.misfit_key.clone_from(&misfit.key);
+    let message = match misfit.reason.as_str() {
+        "" => format!("A worker does not fit {}, and its log says why", misfit.key),
+        reason => truncate_message(reason),
+    };
+    if let Some(attempt) = task_run.attempts.last_mut() {
+        let error = pb::LhTaskError { r#type: pb::LhErrorType::InternalError as i32, message };
+        attempt.result = Some(task_attempt::Result::Error(error));
+    }
+}
+
+/// The schemas of the parameters and the result of a task.
+#[derive(Debug)]
+pub struct TaskSchemas {
+    id: String,
+    json: String,
+}
+
+impl TaskSchemas {
+    /// Reads the schemas of a task, whose `$defs` may be indexes into `definitions`; `None` if they have no id.
+    pub(crate) fn of(mut task: Json, definitions: &Json) -> Option<Self> {
+        let id = task.get("id")?.as_str()?.to_owned();
+        let named = task.as_object_mut()?.values_mut().filter_map(|schema| schema.get_mut("$defs")?.as_object_mut());
+        for definition in named.flat_map(serde_json::Map::values_mut) {
+            if let Some(index) = definition.as_u64() {
+                *definition = definitions.get(usize::try_from(index).ok()?)?.clone();
+            }
+        }
+        Some(Self { id, json: task.to_string() })
+    }
+}
+
+/// Returns the schemas that a version expects of the tasks of its own program, by their TaskDefs.
+fn expected_schemas(wf_spec: &pb::WfSpec) -> BTreeMap<String, TaskSchemas> {
+    let stored: Json = schema::text_in(wf_spec).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+    let tasks = stored["tasks"].as_object().into_iter().flatten();
+    tasks
+        .filter_map(|(name, task)| Some((name.clone(), TaskSchemas::of(task.clone(), &stored["definitions"])?)))
+        .collect()
+}
+
+/// Returns the schemas that the version of a task expects, or else those of its TaskDef, if the worker has others. The
+/// run may have migrated since.
+pub(crate) fn other_schemas(
+    run: &Run,
+    task_run: &pb::TaskRun,
+    own_id: &str,
+    definitions: &Definitions,
+) -> Option<String> {
+    let (id, name) = (version_of(task_run).filter(|_| !own_id.is_empty())?, task_def_name(task_run));
+    let spec = if *id == run.spec.id {
+        Some(&run.spec)
+    } else {
+        definitions.find_wf_spec(&run.tenant, &id.name, Some(id.major_version), Some(id.revision))
+    };
+    let expected = spec.and_then(|it| it.task_schemas.get_or_init(|| expected_schemas(&it.wf_spec)).get(name));
+    let schemas = expected.or_else(|| definitions.announced_schemas(&run.tenant, name))?;
+    (schemas.id != own_id).then(|| schemas.json.clone())
+}

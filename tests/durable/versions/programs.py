@@ -1,0 +1,207 @@
+"""Generates programs with an edited release, and computes with CPython what their runs must return."""
+
+import asyncio
+import copy
+import random
+import types
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from enum import Enum
+from typing import Any
+
+HEADER = """
+import os
+from dataclasses import dataclass, field, replace
+from enum import Enum
+from littlehorse.durable import receive, task, workflow
+
+def served(run, step):
+    with open(os.environ["SERVED"], "a") as file:
+        print(run, step, os.environ["RELEASE"], file=file)
+"""
+BORDERS = ("make", "change", "show", "risky", "rate", "child")
+
+
+@dataclass
+class Field:
+    """A field of the class `Order`. Its name stays the same up to the `_` if it is renamed."""
+
+    name: str
+    default: int | None
+    type: str = "int"
+    formerly: str = ""
+    is_set: bool = True
+    """Whether `make` gives it a value."""
+
+
+@dataclass
+class Release:
+    """A program. `steps` are the statements of its workflow."""
+
+    seed: int
+    steps: list[str]
+    fields: list[Field]
+    order: str = "Order"
+    error: str = "Declined"
+    has_error_alias: bool = False
+    is_error_moved: bool = False
+    members: str = "ab"
+    factor: int = 1
+    increment: int = 1
+    step_type: str = "int"
+    has_option: bool = False
+    child_returns_list: bool = False
+    removed: set[str] = field(default_factory=set)
+
+    def error_class(self) -> str:
+        alias = f"Declined_{self.seed} = {self.error}_{self.seed}\n" * self.has_error_alias
+        return f"class {self.error}_{self.seed}(Exception):\n    pass\n{alias}"
+
+    def classes(self) -> str:
+        lines = [f"from errors import {self.error}_{self.seed}" if self.is_error_moved else self.error_class()]
+        lines += ["@dataclass(kw_only=True)", f"class {self.order}_{self.seed}:"]
+        for each in self.fields:
+            options = [f"default={each.default}"] * (each.default is not None)
+            options += [f"metadata={{'formerly': {each.formerly!r}}}"] * bool(each.formerly)
+            lines.append(f"    {each.name}: {each.type} = field({', '.join(options)})")
+        return "\n".join(lines) + "\n"
+
+    def code(self) -> str:
+        """Returns the functions, in which `#` stands for the seed."""
+        order, first, names = f"{self.order}_#", self.fields[0].name, [each.name for each in self.fields]
+        values = ", ".join(f"{it.name}={10 + int(it.name[1])}" for it in self.fields if it.is_set)
+        option = ", option: int = 0" * self.has_option
+        tasks = {
+            "make": (f") -> {order}", f"return {order}({values})"),
+            "change": (
+                f", order: {order}) -> {order}",
+                f"return replace(order, {first}=order.{first} + {self.increment})",
+            ),
+            "show": (f", order: {order}{option}) -> str", f"return str([int(getattr(order, it)) for it in {names}])"),
+            "risky": (") -> str", f"raise {self.error}_#('no')"),
+            "rate": (") -> Rate_#", f"return Rate_#({self.members[-1]!r})"),
+        }
+        lines = ["class Rate_#(Enum):", *(f"    {each.upper()} = {each!r}" for each in self.members)]
+        for name, (signature, body) in tasks.items():
+            if name not in self.removed:
+                lines += ["@task", f"async def {name}_#(run: str, step: {self.step_type}{signature}:"]
+                lines += ["    served(run, int(step))", f"    {body}"]
+        result, value = ("list[int]", "[5]") if self.child_returns_list else ("int", "5")
+        lines += ["@workflow", f"async def child_#() -> {result}:", f"    return {value}"]
+        lines += ["def fee_#(cents):", f"    return cents * {self.factor}"]
+        lines += ["@workflow", "async def main_#(run: str) -> list[str]:", "    out = []"]
+        lines += [f"    {line}" for at, it in enumerate(self.steps) for line in self._step(it, at).splitlines()]
+        return "\n".join([*lines, "    return out", ""]).replace("#", str(self.seed))
+
+    def _step(self, step: str, at: int) -> str:
+        catching = f"except {self.error}_#:\n    out.append('declined')\nexcept Exception:\n    out.append('other')"
+        values = ", ".join(f"{it.name}={20 + int(it.name[1])}" for it in self.fields)
+        statements = {
+            "make": f"order = await make_#(run, {at})",
+            "build": f"order = {self.order}_#({values})",
+            "change": f"order = await change_#(run, {at}, order)",
+            "show": f"out.append(await show_#(run, {at}, order{', 1' * self.has_option}))",
+            "read": f"out.append(str(int(order.{self.fields[at % len(self.fields)].name})))",
+            "risky": f"try:\n    await risky_#(run, {at})\n{catching}",
+            "rate": f"out.append((await rate_#(run, {at})).value)",
+            "child": f"out.append(str((await child_#()){'[0]' * self.child_returns_list} + 1))",
+            "fee": "out.append(str(fee_#(100)))",
+            "wait": "await receive('go')",
+        }
+        return "pass" if step in self.removed else statements[step]
+
+
+def _rename_field(release: Release, choose: random.Random, has_alias: bool) -> None:
+    renamed = choose.choice([each for each in release.fields if "_" not in each.name] or [Field("", 0)])
+    renamed.name, renamed.formerly = f"{renamed.name}_new", renamed.name * has_alias
+
+
+def _setting(**values: Any) -> Callable[[Release, random.Random], Any]:
+    return lambda release, _: vars(release).update(values)
+
+
+EDITS: dict[str, tuple[bool, tuple[str, ...], Callable[[Release, random.Random], Any]]] = {
+    "helper": (True, (), _setting(factor=3)),
+    "steps": (True, (), lambda it, choose: it.steps.insert(choose.randint(1, len(it.steps)), "show")),
+    "body": (True, (), _setting(increment=2)),
+    "optional parameter": (True, (), _setting(has_option=True)),
+    "wider parameter": (True, (), _setting(step_type="float")),
+    "optional field": (True, (), lambda it, _: it.fields.append(Field("f7", 70, is_set=False))),
+    "alias": (True, (), lambda it, choose: _rename_field(it, choose, True)),
+    "class name": (True, (), _setting(order="Sale")),
+    "moved exception": (True, (), _setting(is_error_moved=True)),
+    "child": (True, (), _setting(child_returns_list=True)),
+    "exception alias": (True, (), _setting(error="Refused", has_error_alias=True)),
+    "exception name": (False, ("risky",), _setting(error="Refused")),
+    "optional field with a value": (False, ("make", "change", "show"), lambda it, _: it.fields.append(Field("f8", 80))),
+    "required field": (False, ("change", "show"), lambda it, _: it.fields.append(Field("f9", None))),
+    "field name": (False, BORDERS[:3], lambda it, choose: _rename_field(it, choose, False)),
+    "removed field": (False, BORDERS[:3], lambda it, _: it.fields.pop(1)),
+    "wider field": (False, ("make", "change"), lambda it, _: setattr(it.fields[0], "type", "float")),
+    "enum member": (False, ("rate",), _setting(members="abc")),
+    "removed task": (False, ("risky",), _setting(removed={"risky"})),
+}
+"""Whether an edit is harmless, else the tasks through which it can harm, and its function."""
+
+
+@dataclass
+class Case:
+    """Two releases of a program."""
+
+    old: Release
+    new: Release
+    edits: list[str]
+
+    @classmethod
+    def of(cls, seed: int) -> "Case":
+        choose = random.Random(seed)
+        steps = choose.choices(("build", "read", "fee", *BORDERS), k=choose.randint(2, 7))
+        steps.insert(choose.randint(0, len(steps)), "wait")
+        steps.insert(choose.randint(0, steps[0] == "wait"), choose.choice(("make", "build")))
+        old = Release(seed, steps, [Field(f"f{at}", choose.choice((None, at))) for at in range(choose.randint(2, 3))])
+        new, edits = copy.deepcopy(old), choose.sample(list(EDITS), choose.randint(1, 2))
+        for name in edits:
+            EDITS[name][2](new, choose)
+        if new.steps[:2] == ["wait", "show"]:
+            del new.steps[1]
+        return cls(old, new, edits)
+
+    @property
+    def can_harm(self) -> bool:
+        """Whether an edit concerns a task that the old workflow calls after its wait."""
+        later = self.old.steps[self.old.steps.index("wait") :]
+        return any(task in later for name in self.edits for task in EDITS[name][1])
+
+    def expected(self, release: str, served: Mapping[int, str]) -> Any:
+        """Calls the workflow of a release as plain Python. `served` has the release whose task each step has run."""
+        releases, error = {"old": self.old, "new": self.new}, type("Error", (Exception,), {})
+        modules = {name: self._executed(each, error) for name, each in releases.items()}
+        bodies = {name: dict(module) for name, module in modules.items()}
+        for name in (f"{each}_{self.old.seed}" for each in BORDERS[:-1]):
+            modules[release][name] = lambda run, step, *more, name=name: _call(bodies[served[step]][name], step, more)
+        return asyncio.run(modules[release][f"main_{self.old.seed}"](""))
+
+    def _executed(self, release: Release, error: type) -> dict[str, Any]:
+        """Returns functions whose objects pass unchanged between the releases, whatever fields they have."""
+        known = {it.name[:2] for it in self.old.fields}
+        added = {it.name[:2]: it.default for it in self.new.fields if it.name[:2] not in known and it.default}
+
+        class Order(types.SimpleNamespace):
+            def __init__(self, **values: int) -> None:
+                super().__init__(**added | {name[:2]: value for name, value in values.items()})
+
+            def __getattr__(self, name: str) -> int:
+                return int(vars(self)[name[:2]])
+
+        async def receive(_name: str) -> None:
+            pass
+
+        namespace = {f"{release.order}_{release.seed}": Order, f"{release.error}_{release.seed}": error, "Enum": Enum}
+        namespace |= {"task": lambda it: it, "workflow": lambda it: it, "served": lambda *_: None, "receive": receive}
+        namespace["replace"] = lambda order, **values: Order(**vars(order) | values)
+        exec(release.code(), namespace)
+        return namespace
+
+
+def _call(function: Any, step: int, more: tuple[Any, ...]) -> Any:
+    return function("", step, *more[: function.__code__.co_argcount - 2])

@@ -1,0 +1,134 @@
+"""The comparison of two schemas agrees with an independent validator about generated types and values."""
+
+import dataclasses
+import functools
+import itertools
+import json
+import random
+from datetime import date
+from decimal import Decimal
+from enum import Enum
+from typing import Annotated, Any, Literal, NotRequired, TypedDict
+
+import jsonschema
+import pytest
+from pydantic import AliasChoices, BaseModel, Field
+
+from littlehorse.model import VariableValue
+from littlehorse.values.converter import codec_for
+from littlehorse.values.schemas import resolved, schema_of
+from littlehorse.values.schemas.comparison import Kind, differences
+from littlehorse.values.schemas.renaming import Renaming
+
+LEAVES = (
+    *(bool, int, float, str, date, Decimal, Any, None),
+    *(Literal["a"], Literal["a", "b"], Literal[1, 2], Enum("Colour", {"A": "a", "B": "b", "C": "ccc"})),
+    *(Annotated[int, Field(ge=0)], Annotated[int, Field(gt=0, le=4)], Annotated[float, Field(lt=4)]),
+    *(Annotated[int, Field(multiple_of=2)], Annotated[int, Field(multiple_of=4)]),
+    *(Annotated[str, Field(max_length=2)], Annotated[str, Field(min_length=1)]),
+)
+SCALARS = (None, True, False, -1, 0, 1, 2, 4, 6, 0.5, 4.5, "", "a", "b", "ccc", "1.5", "2026-12-24")
+
+
+def generated_type(shape: random.Random, edits: random.Random, depth: int = 3) -> Any:
+    """Returns a type. Two calls with equal `shape` generators differ in a few places."""
+    kind, leaf = shape.randrange(9) if depth else 0, shape.choice(LEAVES)
+    if kind < 2:
+        return edits.choice(LEAVES) if edits.random() < 0.2 else leaf
+    first, second = (generated_type(shape, edits, depth - 1) for _ in range(2))
+    is_edited = edits.random() < 0.2
+    if kind == 2:
+        return set[int] if is_edited else list[first]
+    if kind == 3:
+        return tuple[first, ...] if is_edited else tuple[first, second]
+    if kind == 4:
+        return dict[Literal["a"] if is_edited else str, first]
+    if kind == 5:
+        return first if is_edited else Annotated[first, ""] | Annotated[second, ""]
+    if kind == 6:
+        return TypedDict("Row", {"a": first, "b": NotRequired[second] if is_edited else second})
+    last = (edits.choice("bc"), second, *[None] * edits.randrange(2)) if is_edited else ("b", second)
+    return dataclasses.make_dataclass("Record", [("a", first), last])
+
+
+def written(schema: Any, root: Any, choose: random.Random) -> Any:
+    """Returns data in the form of a schema. The validator decides whether it is valid."""
+    schema = resolved(schema, root)
+    if "anyOf" in schema:
+        return written(choose.choice(schema["anyOf"]), root, choose)
+    if "properties" in schema:
+        names = [it for it in schema["properties"] if it in schema["required"] or "x-partial" not in schema]
+        return {name: written(schema["properties"][name], root, choose) for name in names}
+    if schema.get("type") == "object":
+        return {choose.choice("ab"): written(schema["additionalProperties"], root, choose)}
+    if schema.get("type") == "array":
+        items = schema.get("prefixItems") or [schema["items"]] * choose.randrange(4)
+        return [written(each, root, choose) for each in items]
+    return choose.choice(valid_scalars(json.dumps(schema)))
+
+
+@functools.cache
+def valid_scalars(schema: str) -> list[Any]:
+    return list(filter(validator(json.loads(schema)).is_valid, SCALARS))
+
+
+def validator(schema: Any) -> Any:
+    return jsonschema.Draft202012Validator(schema, format_checker=jsonschema.FormatChecker())
+
+
+@pytest.mark.parametrize("seeds", [range(100), pytest.param(range(100, 1500), marks=pytest.mark.slow)])
+def test_a_reader_without_differences_accepts_every_value(seeds: range) -> None:
+    """04/E-1302: and most refusals have a value that shows them."""
+    accepted = refused = shown = 0
+    for seed in seeds:
+        choose = random.Random(seed)
+        writer, reader = (schema_of(generated_type(random.Random(seed), choose)) for _ in range(2))
+        values = filter(validator(writer).is_valid, (written(writer, writer, choose) for _ in range(12)))
+        invalid = list(itertools.filterfalse(validator(reader).is_valid, values))
+        if {each.kind for each in differences(writer, reader)} & {Kind.REFUSED, Kind.UNTYPED}:
+            refused, shown = refused + 1, shown + bool(invalid)
+        else:
+            accepted += writer != reader
+            assert not invalid, (seed, writer, reader)
+    assert accepted > len(seeds) / 15
+    assert shown > 0.7 * refused > len(seeds) / 10
+
+
+@dataclasses.dataclass
+class Tree:
+    cents: int
+    children: list["Tree"]
+
+
+@dataclasses.dataclass
+class Renamed:
+    amount: float = dataclasses.field(metadata={"formerly": "cents"})
+    children: list["Renamed"]
+    note: str = ""
+
+
+class Model(BaseModel):
+    amount: int = Field(validation_alias=AliasChoices("amount", "cents"))
+    children: list["Model"]
+
+
+def test_differences_have_paths_also_in_classes_that_contain_themselves() -> None:
+    old, new = schema_of(dict[str, Tree]), schema_of(dict[str, Renamed])
+    assert [(each.kind, each.path) for each in differences(new, old)] == [
+        (Kind.RENAMED, ("*", "amount")),
+        (Kind.REFUSED, ("*", "amount")),
+        (Kind.DROPPED, ("*", "note")),
+    ]
+    assert [each.kind for each in differences(old, new)] == [Kind.RENAMED, Kind.DEFAULTED]
+
+
+@pytest.mark.parametrize("new", [Renamed, Model])
+def test_an_alias_renames_a_field_in_both_directions(new: type) -> None:
+    """04/E-1303"""
+    text = '[{"cents": 1, "children": [{"cents": 2, "children": []}]}, null]'
+    value, schemas = VariableValue(json_arr=text), [schema_of(list[each | None]) for each in (Tree, new)]
+    assert codec_for(list[new | None]).read(value)[0].children[0].amount == 2
+    Renaming(*schemas).apply(value, *schemas)
+    assert value.json_arr == text.replace("cents", "amount")
+    Renaming(*schemas[::-1]).apply(value, *schemas[::-1])
+    assert value.json_arr == text

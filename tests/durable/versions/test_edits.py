@@ -1,0 +1,108 @@
+"""Executes the table in "Deploy a new version": each edit is refused, or an open run keeps its result."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from littlehorse.client import AsyncClient
+from littlehorse.config import LHConfig
+from littlehorse.durable.deployment import Deployment
+from littlehorse.worker import Workers
+from littlehorse.worker.step_workers import TaskFunctions
+from tests.durable.versions.releases import RESULT, Shop
+from tests.support.driver import DEADLINE_SECONDS
+
+PAGE = Path(__file__).parents[3] / "docs" / "how-to" / "new-versions.md"
+DECLINED = "class Declined(Exception):\n    pass\n"
+CURRENCY = {"    cents: int\n": '    cents: int\n    currency: str = "EUR"\n'}
+FLAGGED = "flagged: bool = False"
+
+ACCEPTED = {
+    "Change anything in a workflow, its helpers or its constants": {"fee": "commission", "// 10": "// 5"},
+    "Change the body of a task": {'"no money"': '"expired"'},
+    "Add a parameter with a default at the end": {"tries: int)": "tries: int, is_fast: bool = False)"},
+    "Add a field with a default": CURRENCY | {FLAGGED: f"{FLAGGED}\n    score: int = 7"},
+    "Widen the type of a parameter or of its field": {
+        "    cents: int": "    cents: float | None",
+        "tries: int": "tries: float",
+    },
+    "Rename a field, and keep its old name as an alias": {
+        ".flagged": ".suspicious",
+        FLAGGED: 'suspicious: bool = field(default=False, metadata={"formerly": "flagged"})',
+        "    cents: int": '    amount: int = field(metadata={"formerly": "cents"})',
+        "order.cents": "order.amount",
+    },
+    "Rename a data class, or move any class to another module": {
+        "Order": "Sale",
+        DECLINED: "from errors_N import Declined\n",
+    },
+    "Rename an exception class, and keep its old name beside it": {
+        "Declined": "Refused",
+        "class Risk": "Declined = Refused\n\nclass Risk",
+    },
+    "Change the parameters or the result of a child workflow": {
+        "-> int:\n    return 5": "-> list[int]:\n    return [5]"
+    },
+}
+REFUSED = {
+    "Rename or remove a field without an alias": ({"flagged": "suspicious"}, "result.flagged is not sent"),
+    "Add a field without a default to a parameter": (
+        {"    cents: int\n": "    cents: int\n    note: str\n", "Order(cents)": 'Order(cents, "")'},
+        "order.note is required",
+    ),
+    "Add a field to a class that a run both receives and passes on": (
+        {FLAGGED: f'{FLAGGED}\n    currency: str = "EUR"'} | CURRENCY,
+        "would get its default instead",
+    ),
+    "Narrow the type of a parameter": ({"    cents: int": "    cents: bool"}, "order.cents may be an integer"),
+    "Widen the type of a result, or add a member to its enum": (
+        {'    LOW = "low"': '    NONE = "none"\n    LOW = "low"'},
+        'result.risk may be "none"',
+    ),
+    "Rename an exception class that a run catches": ({"Declined": "Refused"}, "`Declined = NewName`"),
+    "Remove or rename a task": ({"charge_N": "bill_N"}, "no new worker executes it"),
+    "Remove a global that stays live, such as a client": ({"AUDIT": "LOG"}, "AUDIT: the run takes it from its worker"),
+    "Rename, remove or retype a field of an event or a form": (
+        {"is_urgent": "is_express", "approved": "accepted"},
+        "is_urgent is not sent .* form approval: approved is not sent",
+    ),
+}
+
+
+def test_the_table_has_these_edits() -> None:
+    rows = re.findall(r"^\| (.+?) \| (accepted|refused) \|", PAGE.read_text(), re.MULTILINE)
+    assert dict(rows) == dict.fromkeys(ACCEPTED, "accepted") | dict.fromkeys(REFUSED, "refused")
+
+
+@pytest.mark.anyio
+@pytest.mark.usefixtures("lh_server")
+async def test_an_edit_is_refused_or_leaves_an_open_run_unharmed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """02/E-1310, E-1312, 03/E-1311, E-1313, 04/E-1303"""
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    async with AsyncClient() as client:
+        with LHConfig() as config:
+            shop = Shop(tmp_path, monkeypatch)
+            Deployment(shop.load()).register(config)
+            await client.start(shop.workflow, inputs={"cents": 100})
+            for label, (edits, expected) in REFUSED.items():
+                harms = Deployment(shop.load(edits)).check(config, is_required=True).harms
+                assert re.search(expected, " ".join(map(str, harms))), (label, harms)
+                assert {(each.version, each.use) for each in harms} == {("0.0", "1 open run")}
+            functions, runs = TaskFunctions(), {}
+            for label, edits in ACCEPTED.items():
+                shop = Shop(tmp_path, monkeypatch)
+                Deployment(shop.load()).register(config)
+                runs[label] = await client.start(shop.workflow, inputs={"cents": 100})
+                await runs[label].send_event(shop.event, {"is_urgent": True})
+                shop.load(text=DECLINED, name="errors")
+                deployment = Deployment(shop.load(edits))
+                findings = deployment.check(config, is_required=True)
+                assert (findings.harms, findings.notes) == ([], []), label
+                deployment.register(config)
+                functions |= deployment.task_functions()
+        async with Workers(functions):
+            results = {label: await run.result(timeout=DEADLINE_SECONDS) for label, run in runs.items()}
+    assert results == dict.fromkeys(ACCEPTED, RESULT)
