@@ -31,11 +31,12 @@ CASES = {
     "lh completion ": ["bash", "fish", "zsh"],
 }
 GREETING = """
+from typing import Literal
 from littlehorse.durable import task, workflow
 @task
 def wave() -> None: ...
 @workflow
-async def greeting() -> None: ...
+async def greeting(tone: Literal["warm", "cool"] = "warm") -> None: ...
 """
 BASH = """
 source "$1"; shift
@@ -43,13 +44,14 @@ for line in "$@"; do
     read -ra COMP_WORDS <<< "$line"
     [[ $line == *' ' ]] && COMP_WORDS+=("")
     COMP_CWORD=$((${#COMP_WORDS[@]} - 1))
+    COMP_LINE=$line COMP_POINT=${#line}
     COMPREPLY=(); _lh; echo "${COMPREPLY[*]}"
 done
 """
 ZSH = """
 compdef() { : }
 source "$1"; shift
-compadd() { local -a given=("$@"); print -rn -- "${(@M)given[2,-1]:#${words[CURRENT]}*}" }
+compadd() { local -a given=("$@"); print -rn -- "${(@M)given[${given[(i)--]}+1,-1]:#${words[CURRENT]}*}" }
 _describe() { local -a offered=("${(@)found%%:*}"); print -rn -- "${(@M)offered:#${words[CURRENT]}*}" }
 for line in "$@"; do words=("${(@s: :)line}"); CURRENT=$#words; _lh; print; done
 """
@@ -79,7 +81,7 @@ def test_the_tab_key_knows_commands_and_flags(shell: str, lh: Lh, tmp_path: Path
 
 @pytest.mark.parametrize("shell", SHELLS)
 def test_the_tab_key_asks_the_server_for_names(shell: str, real_lh: Lh, tmp_path: Path) -> None:
-    """Also after a declared spelling."""
+    """Also after a declared spelling, and for the inputs of a workflow (03/E-1278)."""
     if shutil.which(shell) is None:
         pytest.skip(f"{shell} is not installed")
     (tmp_path / f"greet_{shell}.py").write_text(GREETING)
@@ -89,6 +91,9 @@ def test_the_tab_key_asks_the_server_for_names(shell: str, real_lh: Lh, tmp_path
     script = tmp_path / "script"
     script.write_text(real_lh(f"completion {shell}").out)
     cases = {"lh runs start gr": "greeting", "lh tasks start w": "wave", f"lh stop {shell}": f"{shell}-1"}
+    # Bash replaces only the part after an equals sign.
+    choice = "cool" if shell == "bash" else "tone=cool"
+    cases |= {"lh runs start greeting --var t": "tone=", "lh runs start greeting --id a --var tone=c": choice}
     path = os.environ | {"PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"}
     done = subprocess.run([*SHELLS[shell], script, *cases], capture_output=True, text=True, env=path, timeout=100)
     assert (done.stderr, done.stdout.split()) == ("", list(cases.values()))

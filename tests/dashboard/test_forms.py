@@ -204,7 +204,8 @@ def test_another_run_gets_the_whole_input(browser: Browser, shop: Client) -> Non
     name = shop.deploy("long", entrypoint)
     details = VariableValue(json_obj='{"total":9007199254740993,"a":1}')
     run = shop.run(name, text="s" * 70_000, details=details, count=2)
-    shown = {one["name"]: one["value"]["text"] for one in browser.view("inputs", id=run.id.id)["values"]}
+    fields = browser.view("start-form", name=name, version="0.0", like=run.id.id)["fields"]
+    shown = {one["name"]: one["value"]["text"] for one in fields}
     assert shown["text"] == "s" * 70_000
     assert json.loads(shown["details"])["total"] == 9007199254740993
     started = submit(browser, "RunWf", {"wfSpecName": name}, texts={"count": "3"}, like=run.id.id)

@@ -1,80 +1,53 @@
-"""The schema of a Python type accepts what the converter writes, and its reader agrees with a validator."""
+"""Versions of earlier releases have a signature in their source, which the server does not check values against.
+
+`signatures.json` has schemas that such a release has written.
+"""
 
 import json
-from dataclasses import dataclass, field
-from datetime import datetime
-from decimal import Decimal
-from enum import IntEnum
-from typing import Annotated, Any, Literal, NewType, NotRequired, TypedDict
-from uuid import UUID, uuid4
+from pathlib import Path
+from typing import Any
+from uuid import UUID
 
+import httpx
 import jsonschema
 import pydantic
 import pytest
 from pydantic.alias_generators import to_camel
 
-from littlehorse.durable.values.signature import signature_text
+from littlehorse.cli.main import main
+from littlehorse.client.catalog.readers import reader_of
+from littlehorse.connection.admin.admin_pb2 import WfSpecSource
+from littlehorse.definitions.spec_extensions import use_python_rules
+from littlehorse.definitions.workflow_source import put_source
 from littlehorse.values.converter import ValueMismatch
-from littlehorse.web.api.readers import reader_of
+from littlehorse.workflow import Workflow, WorkflowThread
+from tests.dashboard.conftest import Browser
+from tests.dashboard.test_forms import submit
+from tests.http_api.conftest import config_of, ok, problem
+from tests.support.driver import ServerProcess
 
-
-class Level(IntEnum):
-    """A choice of numbers."""
-
-    LOW = 1
-
-
-class Options(TypedDict):
-    """A record without a class."""
-
-    a: int
-    b: "NotRequired[str]"
-
-
-@dataclass
-class Ticket:
-    """Has defaults that only its own code can compute."""
-
-    id: UUID = field(default_factory=uuid4)
-    created: datetime = field(default_factory=datetime.now)
-    total: int = field(init=False, default=0)
-    price: Decimal = Decimal("1.50")
-
-
-class Model(pydantic.BaseModel):
-    """Has constraints and an alias."""
-
-    count: int = pydantic.Field(gt=0, alias="Count")
-    name: str | None = pydantic.Field(default=None, max_length=2)
-
-
+RECORDED = json.loads(Path(__file__).with_name("signatures.json").read_text())
 TICKET = {"id": str(UUID(int=1)), "created": "2026-01-01T00:00:00+00:00", "total": 1}
 CASES = [
-    (Level, [1], [2, True, "1", [1]]),
-    (Literal["a", 1, None], ["a", 1, None], ["b", True]),
-    (Options, [{"a": 1}, {"a": 1, "b": ""}], [{}, {"a": 1, "c": 1}]),
-    (Ticket, [TICKET], [{k: v for k, v in TICKET.items() if k != name} for name in TICKET]),
-    (Model, [{"count": 1}, {"count": 1, "name": "ab"}], [{"count": 0}, {"count": 1, "name": "abc"}, {"Count": 1}]),
-    (Annotated[NewType("Id", int) | None, "note"], [1, None], ["1"]),
-    (tuple[int, str], [[1, "a"]], [[1], [1, "a", 2], ["a", 1]]),
-    (frozenset[int], [[1, 2]], [[1, 1], [None]]),
-    (dict[Level, bool], [{"1": True}], [{"2": True}, {"1": 1}]),
-    (dict[int, Any], [{"-1": [None]}], [{"01": 1}, {"a": 1}]),
-    (list[int] | str, [[1], "a"], [["a"], 1]),
-    (bytes, ["", "aGk="], ["aGk", "a b="]),
+    ("enum", [1], [2, True, "1", [1]]),
+    ("literal", ["a", 1, None], ["b", True]),
+    ("typed dict", [{"a": 1}, {"a": 1, "b": ""}], [{}, {"a": 1, "c": 1}]),
+    ("computed defaults", [TICKET], [{k: v for k, v in TICKET.items() if k != name} for name in TICKET]),
+    ("model", [{"count": 1}, {"count": 1, "name": "ab"}], [{"count": 0}, {"count": 1, "name": "abc"}, {"Count": 1}]),
+    ("optional", [1, None], ["1"]),
+    ("row", [[1, "a"]], [[1], [1, "a", 2], ["a", 1]]),
+    ("set", [[1, 2]], [[1, 1], [None]]),
+    ("enum keys", [{"1": True}], [{"2": True}, {"1": 1}]),
+    ("number keys", [{"-1": [None]}], [{"01": 1}, {"a": 1}]),
+    ("union", [[1], "a"], [["a"], 1]),
+    ("bytes", ["", "aGk="], ["aGk", "a b="]),
 ]
 
 
-def schema_of(annotation: Any) -> dict[str, Any]:
-    """Returns the schema of a parameter."""
-    inputs = json.loads(signature_text({"it": annotation}, None))["inputs"]
-    return {**inputs["properties"]["it"], "$defs": inputs["$defs"]}
-
-
-@pytest.mark.parametrize(("annotation", "valid", "invalid"), CASES)
-def test_reader_and_validator_agree(annotation: Any, valid: list[Any], invalid: list[Any]) -> None:
+@pytest.mark.parametrize(("name", "valid", "invalid"), CASES)
+def test_reader_and_validator_agree(name: str, valid: list[Any], invalid: list[Any]) -> None:
     """The validator is the library jsonschema."""
-    schema = schema_of(annotation)
+    schema = RECORDED[name]
     jsonschema.Draft202012Validator.check_schema(schema)
     validator, read = jsonschema.Draft202012Validator(schema), reader_of(schema)
     for data in valid:
@@ -120,10 +93,44 @@ class Refund(pydantic.BaseModel):
 def test_a_payload_is_read_by_aliases_as_pydantic_does(payload: dict[str, Any]) -> None:
     """As an unknown field, the value would be dropped, and the run would get the default."""
     expected = pydantic.TypeAdapter(Invoice | Refund).validate_python(payload, by_alias=True, by_name=True)
-    assert reader_of(schema_of(Invoice | Refund), drops_unknown=True)(payload) == expected.model_dump()
+    assert reader_of(RECORDED["aliases"], drops_unknown=True)(payload) == expected.model_dump()
 
 
 def test_readers_return_the_stored_form() -> None:
     """Constant defaults are added, and a union keeps the class of a number."""
-    assert reader_of(schema_of(Ticket))(TICKET) == TICKET | {"price": "1.50"}
-    assert repr(reader_of(schema_of(list[float | int]))([1, 1.5])) == "[1, 1.5]"
+    assert reader_of(RECORDED["computed defaults"])(TICKET) == TICKET | {"price": "1.50"}
+    assert repr(reader_of(RECORDED["numbers"])([1, 1.5])) == "[1, 1.5]"
+
+
+def earlier(thread: WorkflowThread) -> None:
+    """Has the variables that a compiler has made of the signature, and a hidden one."""
+    thread.declare_str("mode").required()
+    thread.declare_json_obj("line").required()
+    thread.declare_int("_group", 0)
+    thread.complete(thread.declare_json_obj("reference").required())
+
+
+def test_every_entrance_checks_such_a_version(
+    api: httpx.Client, shop: ServerProcess, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """03/E-1278: the HTTP API, the start form and `lh`."""
+    request = Workflow("earlier", earlier).compile()
+    use_python_rules(request)
+    with config_of(shop) as config:
+        put_source(
+            config, config.stub().PutWfSpec(request).id, WfSpecSource(signature=json.dumps(RECORDED["workflow"]))
+        )
+    path, body = "/workflows/earlier/runs", {"mode": "live", "line": {"price": "1.50"}, "reference": 7}
+    start = ok(api.get("/openapi.json?prefix=earlier"))["paths"][path]["post"]
+    assert start["requestBody"]["content"]["application/json"]["schema"]["properties"].keys() == body.keys()
+    assert ok(api.post(f"{path}?wait=50", json=body), 201)["result"] == 7
+    assert "mode must be one of" in problem(api.post(path, json=body | {"mode": "Live"}), 422)
+    texts = {"mode": "live", "line": '{"price": "a"}', "reference/": "0", "reference/0": "7"}
+    refused = submit(Browser(str(api.base_url)), "RunWf", {"wfSpecName": "earlier"}, texts=texts)
+    assert refused.json["fields"]["line"].startswith("price must be a decimal number")
+    host, _, port = shop.address.rpartition(":")
+    monkeypatch.setenv("LHC_API_HOST", host)
+    monkeypatch.setenv("LHC_API_PORT", port)
+    command = ["runs", "start", "earlier", "--var", 'line={"price": "1"}', "--var", "reference=a", "--var"]
+    assert (main([*command, "mode=live"]), main([*command, "mode=Live"])) == (0, 1)
+    assert 'Invalid value of mode: it must be one of "dry-run", "live".' in capsys.readouterr().err

@@ -3,6 +3,7 @@
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, date, datetime, time, timedelta, timezone
 from decimal import Decimal
+from pprint import pformat
 from typing import Any
 from uuid import UUID
 
@@ -85,7 +86,7 @@ def test_a_run_stores_what_the_python_client_would_send(api: httpx.Client, shop:
 
         def stored(id: str) -> str:
             variables = config.stub().ListVariables(ListVariablesRequest(wf_run_id=WfRunId(id=id))).results
-            return repr({each.id.name: extract_value(each.value) for each in variables})
+            return pformat({each.id.name: extract_value(each.value) for each in variables})
 
         assert client.run(started["run"], of=getattr(workflows, name)).result() == run.result(timeout=50)
         assert stored(started["run"]) == stored(run.id)
@@ -119,12 +120,11 @@ def test_a_workflow_of_the_builder_gets_the_declared_types(api: httpx.Client) ->
     ("change", "pointer", "reason"),
     [
         ({"order": {**ORDER, "day": "24.12.2026"}}, "/order/day", "a date such as"),
-        ({"order": {**ORDER, "day": "2026-02-30"}}, "/order/day", "out of range"),
-        ({"order": {**ORDER, "lines": [{"item": "tea", "price": 9.9}]}}, "/order/lines/0/price", "as text"),
+        ({"order": {**ORDER, "day": "2026-02-30"}}, "/order/day", "a date such as"),
         ({"order": {**ORDER, "lines": [{"item": "tea", "price": "NaN"}]}}, "/order/lines/0/price", "decimal"),
-        ({"order": {**ORDER, "lines": [{"item": "tea"}]}}, "/order/lines/0", "lacks price"),
+        ({"order": {**ORDER, "lines": [{"item": "tea"}]}}, "/order/lines/0/price", "must be given"),
         ({"order": {**ORDER, "notes": ""}}, "/order", "has no field 'notes'; it has: number, day, lines, note, tags"),
-        ({"order": {**ORDER, "note": 1}}, "/order/note", "must be text, or must be null"),
+        ({"order": {**ORDER, "note": 1}}, "/order/note", "must be text, or null"),
         ({"count": "2"}, "/count", "whole number"),
         ({"count": True}, "/count", "whole number"),
         ({"count": 1.5}, "/count", "whole number"),
@@ -193,3 +193,12 @@ def test_masked_values_stay_masked(api: httpx.Client) -> None:
     assert "4111" not in problem(api.post("/workflows/secret/runs", json={"card": 41111111}), 422)
     stars = ok(api.post("/workflows/pay/runs?wait=50", json={**SAME_CALLS["pay"][0], "reference": "*****"}), 201)
     assert stars["result"] == "*****"
+
+
+def test_a_repetition_may_have_another_spelling_than_the_run(api: httpx.Client) -> None:
+    """The server adds defaults and converts numbers, so it stores other JSON than it has got."""
+    lines = [{"item": "tea", "price": 9.9}]
+    request: dict[str, Any] = {"url": CHECKOUT, "headers": {"Idempotency-Key": "spelled"}}
+    body = {"customer": "spelled", "order": {**ORDER, "lines": lines}}
+    assert [api.post(**request, json=body).status_code for _ in range(2)] == [201, 200]
+    assert "another order" in problem(api.post(**request, json=body | {"order": {**ORDER, "note": "a"}}), 422)

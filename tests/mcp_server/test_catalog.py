@@ -6,6 +6,9 @@ import asyncio
 import json
 import random
 import re
+from dataclasses import dataclass
+from decimal import Decimal
+from typing import Literal
 
 import pytest
 from google.protobuf.json_format import ParseDict
@@ -14,7 +17,7 @@ from pydantic_ai import Agent
 
 from littlehorse import create_workflow_spec
 from littlehorse.config import LHConfig
-from littlehorse.durable import deploy, workflow
+from littlehorse.durable import ask, deploy, workflow
 from littlehorse.mcp_server import tool_changes
 from littlehorse.mcp_server.catalog import OfferedWorkflow
 from littlehorse.mcp_server.names import argument_names, tool_name
@@ -148,3 +151,47 @@ def test_changes_are_announced(monkeypatch: pytest.MonkeyPatch) -> None:
             assert not await is_offered()
 
     listen()
+
+
+@dataclass
+class Parcel:
+    """A record."""
+
+    weight: Decimal
+    speed: Literal["normal", "express"] = "normal"
+
+
+@dataclass
+class Receipt:
+    """A form with a list."""
+
+    parcels: list[Parcel]
+
+
+@workflow
+async def send(parcel: Parcel, reference: int | str, note: str | None) -> str:
+    async with asyncio.TaskGroup() as group:
+        receipt = group.create_task(ask(Receipt, user="ada"))
+    return repr((parcel.speed, reference, note, receipt.result().parcels[0].weight))
+
+
+@with_assistant("send")
+async def test_a_function_offers_its_annotations(client: Client) -> None:
+    """03/E-1278: without references and null, which some providers refuse. So does its form."""
+    await asyncio.to_thread(deploy, send)
+    schema = next(tool for tool in (await client.list_tools()).tools if tool.name == "send").input_schema
+    assert (list(schema["properties"]), schema["required"]) == (
+        ["parcel", "reference", "note", "run_key"],
+        ["parcel", "reference"],
+    )
+    fields = schema["properties"]["parcel"]["properties"]
+    assert fields["speed"]["enum"] == ["normal", "express"]
+    assert "parcel.speed" in await error_of(client, "send", parcel={"weight": 1, "speed": "fast"}, reference=7)
+    assert "no field 'sped'" in await error_of(client, "send", parcel={"weight": 1, "sped": "fast"}, reference=7)
+    async with Workers([send]):
+        state = await call(client, "send", parcel={"weight": 1}, reference=7)
+        (task,) = state["user_tasks"]
+        assert task["answers_schema"]["properties"]["parcels"]["items"]["properties"] == fields
+        answers = {"parcels": [{"weight": 2.5}]}
+        await call(client, "answer_user_task", user_task=task["user_task"], answers=answers, user="ada")
+        assert (await call(client, "wait_for_run", run=state["run"]))["output"] == "('normal', 7, None, Decimal('2.5'))"

@@ -8,8 +8,11 @@ from typing import Any, Literal
 
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.values import to_request_value
+from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.model import UserTaskField, UserTaskRun, VariableValue
 from littlehorse.utils import to_type
+from littlehorse.values.converter import json_text
+from littlehorse.values.readers.json_text import read_json
 
 UserTaskStatus = Literal["UNASSIGNED", "ASSIGNED", "DONE", "CANCELLED"]
 """Assigned to a group only, assigned to a user, completed, or cancelled."""
@@ -42,6 +45,22 @@ def field_of(field: UserTaskField) -> Field:
 def has_answers(task: UserTaskRun, answers: Mapping[str, VariableValue]) -> bool:
     """Returns whether a completed task has these answers, as far as its masks show."""
     return all(task.results.get(name) in (value, VariableValue(str="*****")) for name, value in answers.items())
+
+
+def needs_schema(fields: tuple[Field, ...], answers: Mapping[str, Any]) -> bool:
+    """Returns whether an answer to a text field is no text, so that only the form's schema says how to send it."""
+    texts = {field.name for field in fields if field.type is str}
+    return any(name in texts and not isinstance(it, str | VariableValue | None) for name, it in answers.items())
+
+
+def answers_by_schema(task: InboxTask, answers: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Returns the answers as values of the contract, if their form has a schema. Raises InvalidRequest."""
+    from littlehorse.client.catalog.answers import Answers  # slow to import
+
+    try:
+        return Answers(task).read(read_json(json_text(dict(answers)))) if task.form_schema else answers
+    except (TypeError, ValueError, RecursionError) as error:
+        raise InvalidRequest(f"The answers cannot be sent: {error}") from error
 
 
 def answers_for(fields: tuple[Field, ...], answers: Mapping[str, Any]) -> dict[str, VariableValue]:

@@ -42,6 +42,7 @@ MOVED = {
     "durable.values.types": "values.passing.types",
     "durable.values.unions": "values.passing.unions",
     "http_api": "web.api",
+    "http_api.readers": "client.catalog.readers",
     "http_server": "server.monitoring.http_server",
     "limit": "durable.limit",
     "loopback": "connection.loopback",
@@ -68,6 +69,7 @@ MOVED = {
     "web.supervisor": "server.web_supervisor",
     "web.tls": "web_settings.tls",
     "workflow_release": "definitions.workflow_release",
+    "web.api.readers": "client.catalog.readers",
 }
 _PREFIX = "littlehorse."
 

@@ -8,7 +8,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import inspect
-from collections.abc import Callable, Coroutine, Iterable
+import logging
+from collections.abc import Callable, Coroutine, Iterable, Mapping
 from typing import Any, TypeVar, overload
 
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
@@ -185,27 +186,56 @@ async def ask(
     notes: str | None = None,
     reassign_after: int | None = None,
     reassign_to: str | None = None,
+    prefill: T | Mapping[str, object] | None = None,
+    remind: Callable[[], object] | None = None,
+    remind_after: float | Iterable[float] | None = None,
 ) -> T:
     """Assigns a user task to a user or a group, and returns their answers.
 
         approval = await ask(Approval, group="finance", notes=f"{order.total} for {order.customer}")
 
-    Raises UserTaskCancelled if the task is cancelled.
+    Raises UserTaskCancelled if the task is cancelled. If a validator of the form refuses the answers, a new task has
+    them, with the reason in its notes.
 
     Args:
-        form: A dataclass whose fields are `str`, `int`, `float` or `bool`. Those with a default are optional.
+        form: A dataclass or a Pydantic model. Fields that have a default or allow None are optional.
         user: Id of the user.
         group: Id of the group, any of whose members can take the task.
         notes: Text that is shown with the form.
         reassign_after: Seconds after which an open task goes to `reassign_to`, with its draft and comments. Without
             that user, it returns to its group this long after each assignment to a user.
         reassign_to: Id of the user that gets the task then.
+        prefill: Values that the user finds in the form: an instance of it, or some of its fields by name.
+        remind: A function that is called while the task is open, such as `lambda: send_mail(user)`. Its result is
+            awaited. An exception is logged, and the task stays open.
+        remind_after: Seconds from now after which `remind` is called; several for several reminders.
     """
     if user is None and group is None:
         raise ValueError("ask() needs a user or a group")
-    given = await _mailbox(f"the form {form.__name__}").take(form)
+    from littlehorse.durable.library.primitives import reminder_delays  # these are slow to import
+    from littlehorse.durable.values.prefill import prefilled_results
+
+    prefilled_results(form, prefill)
+    mailbox, delays = _mailbox(f"the form {form.__name__}"), reminder_delays(remind, remind_after)
+    reminding = asyncio.create_task(_remind(remind, delays)) if delays else None
+    try:
+        given = await mailbox.take(form)
+    finally:
+        if reminding is not None:
+            reminding.cancel()
     answer: T = read_data(as_sent(given), form, f"The form {form.__name__}")
     return answer
+
+
+async def _remind(remind: Any, delays: list[float]) -> None:
+    clock = asyncio.get_running_loop().time
+    for due in [clock() + each for each in delays]:
+        await asyncio.sleep(due - clock())
+        try:
+            if inspect.isawaitable(result := remind()):
+                await result
+        except Exception:  # the user can answer without it
+            logging.getLogger("littlehorse.workflow").exception("A reminder of a user task failed")
 
 
 async def emit(name: str, content: object = None, /) -> None:

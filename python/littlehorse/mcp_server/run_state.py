@@ -7,10 +7,11 @@ from functools import partial
 from typing import Any
 
 from littlehorse.client import AsyncRun, TimedOut, Unreachable
-from littlehorse.client.catalog.descriptions import describe_user_task, outcome, summary, time_text
+from littlehorse.client.catalog.descriptions import describe_user_task, fetch_user_task, outcome, summary, time_text
 from littlehorse.client.catalog.schemas import jsonable
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.failures import failure_of
+from littlehorse.client.keys import user_task_id_of
 from littlehorse.client.waiting import ENDS
 from littlehorse.model import (
     COMPLETED,
@@ -71,15 +72,15 @@ async def describe(connection: AsyncConnection, run: AsyncRun) -> dict[str, Any]
         failure = failure_of(story)
         state["failure"] = {"name": failure.name, "content": jsonable(failure.content)}
     elif any(reason.kind == "person" for reason in reasons):
-        state["user_tasks"] = await _open_user_tasks(run)
+        state["user_tasks"] = await _open_user_tasks(connection, run)
     return state
 
 
-async def _open_user_tasks(run: AsyncRun) -> list[dict[str, Any]]:
+async def _open_user_tasks(connection: AsyncConnection, run: AsyncRun) -> list[dict[str, Any]]:
     found = []
     async for task in run.user_tasks():
         if task.is_open:
-            found.append(describe_user_task(task))
+            found.append(describe_user_task(await fetch_user_task(connection, user_task_id_of(task.id))))
         if len(found) == REASONS_MAX:
             break
     return found

@@ -23,9 +23,10 @@ from littlehorse.client import (
     TimedOut,
     Unreachable,
 )
+from littlehorse.client.catalog.answers import Answers
 from littlehorse.client.catalog.catalog import Catalog
-from littlehorse.client.catalog.descriptions import describe_user_task, field_type, summary
-from littlehorse.client.catalog.schemas import from_json
+from littlehorse.client.catalog.descriptions import describe_user_task, fetch_user_task, summary
+from littlehorse.client.catalog.schemas import invalid_value
 from littlehorse.client.catalog.workflow import Workflow
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.forms import answers_for
@@ -36,6 +37,7 @@ from littlehorse.mcp_server.catalog import KEY
 from littlehorse.mcp_server.run_state import describe, wait_for_end
 from littlehorse.model import CompleteUserTaskRunRequest, SearchWfRunRequest, VariableMatch, WfRunId
 from littlehorse.text.run_ids import run_name
+from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import Schema
 
 RESULTS_MAX = 100
@@ -136,7 +138,7 @@ class Tools:
         async for task in self._client.user_tasks(user=user, group=group, form=form):
             if len(found) == limit:
                 return {"user_tasks": found, "note": "There are more: filter by user, group or form."}
-            found.append(describe_user_task(task))
+            found.append(describe_user_task(await fetch_user_task(self._connection, user_task_id_of(task.id))))
         return {"user_tasks": found}
 
     async def answer_user_task(
@@ -152,16 +154,18 @@ class Tools:
         Call it only with answers that the user has given. Afterwards, the run continues: see wait_for_run.
         """
         task = await self._client.user_task(user_task)
-        types = {field.name: field_type(field) for field in task.fields}
-        values = {
-            name: from_json(value, types[name], name, {}) if name in types and value is not None else value
-            for name, value in answers.items()
-        }
+        found = await fetch_user_task(self._connection, user_task_id_of(task.id))
+        form = Answers(found)
+        try:
+            values = form.read(answers)
+        except ValueMismatch as mismatch:
+            raise invalid_value("answers", mismatch) from None
         if user:
             await task.complete(user, values)
         else:
             await self._complete_as_caller(task, values)
-        return {**describe_user_task(task), "run": user_task.rpartition("/")[0]}
+        done = {"status": task.status, "user": task.user, "saved_answers": form.contents(found.task.results) | answers}
+        return {**describe_user_task(found), **done, "run": user_task.rpartition("/")[0]}
 
     async def _complete_as_caller(self, task: AsyncUserTask, answers: dict[str, Any]) -> None:
         """Completes a user task in the name that the server knows from the certificate or login (06/U-45a)."""

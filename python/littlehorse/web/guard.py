@@ -182,7 +182,7 @@ def _response_of(error: Exception, scope: Scope) -> Response:
         problem = {"type": "about:blank", "title": HTTPStatus(status).phrase, "status": status, "detail": str(error)}
         response = Response(as_json(problem), status, media_type="application/problem+json")
     else:
-        response = to_asgi(error_response(status, error.reason, str(error)))
+        response = to_asgi(error_response(status, error.reason, str(error), error.fields))
     # A client that waits for `100 Continue` never sends its body, so its next request would be read as that body.
     # With two lengths, a proxy may see the next request begin at another place (RFC 9112, section 6.1).
     if status == 408 or error.reason == "two lengths" or "expect" in Headers(scope=scope):

@@ -98,11 +98,11 @@ def test_the_greeting_names_tasks_and_workflows(office: Lh, tmp_path: Path) -> N
 
 
 def test_inputs_are_checked_against_their_annotations(office: Lh) -> None:
-    """The contract has only STR for a Decimal, and JSON_OBJ for a record. An earlier spelling starts the run."""
+    """The contract has only STR for a Decimal, and JSON_OBJ for a record. The server checks an earlier spelling too."""
     for flag, reason in {
-        "amount=abc": "Input 'amount' of workflow claim is wrong: it must be a decimal number",
-        """items='[{"waht": "tea", "day": "2026-12-01"}]'""": "items.0 has no field 'waht'; it has: what, day, seen",
-        """items='[{"what": "tea", "day": "today"}]'""": "items.0.day must be a date",
+        "amount=abc": "Invalid value of amount: it must be a decimal number",
+        """items='[{"waht": "tea", "day": "2026-12-01"}]'""": "0: it has no field 'waht'; it has: what, day, seen",
+        """items='[{"what": "tea", "day": "today"}]'""": "items.0.day: it must be a date",
         "speed=quick": 'it must be one of "slow", "fast"',
     }.items():
         result = office(f"{CLAIM} --var {flag}")
@@ -111,14 +111,14 @@ def test_inputs_are_checked_against_their_annotations(office: Lh) -> None:
     items = [{"what": "tea", "day": "2026-12-01", "seen": seen} for seen in ("2026-12-01T09:00:00", None)]
     assert office(f"{CLAIM} --var items='{json.dumps(items)}' --var speed=fast").exit_code == 0
     assert office("""runs start payout --var account='{"value": 5}'""").exit_code == 0
-    assert office("run claim --var amount=abc --var items=[]").exit_code == 0
+    assert office("run claim --var amount=abc --var items=[]").exit_code == 1
 
 
 def test_messages_name_the_mistake(office: Lh, monkeypatch: pytest.MonkeyPatch) -> None:
     """Placeholders follow the annotations."""
     flags = """--var amount=DECIMAL --var items='[{"what": "STR", "day": "YYYY-MM-DD"}]'\n"""
     for command, text, message in (
-        ("runs start claim --input -", '{"note": 5}', "variable 'note': it is not text: write it in double quotes."),
+        ("runs start claim --input -", '{"note": 5}', "Invalid value of note: it must be text, or null."),
         ("deploy -", "{", "it is not valid JSON"),
         ("deploy -", "{a: 1}", "it is not valid JSON"),
         ("runs start claim --var items=[", "", "it is not valid JSON"),
@@ -127,7 +127,7 @@ def test_messages_name_the_mistake(office: Lh, monkeypatch: pytest.MonkeyPatch) 
         ("runs list claim --major 7", "", "Workflow claim has no version 7."),
         ("runs start claim", "", f"Workflow claim needs more inputs: add {flags}"),
         ("schedules create claim '0 9 * * *' --var note=x", "", f"Workflow claim needs more inputs: add {flags}"),
-        ("runs start payout", "", """add --var account='{"value": INT}'"""),
+        ("runs start payout", "", "add --var account=INT"),
     ):
         monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(text.encode())))
         result = office(command)
@@ -152,8 +152,8 @@ def test_a_comparison_shows_where_values_differ(office: Lh) -> None:
         assert office(f"{CLAIM} --id {id} --var items='{json.dumps(items)}' {flags}").exit_code == 0
     output = office("runs diff a b").out
     assert 'note is null in a, and "null" in b.' in output
-    assert '{"what": "tea", "day": "2026-12-01"}] in a' in output
-    assert '{"what": "cake", "day": "2026-12-01"}] in b' in output
+    assert '{"what": "tea", "day": "2026-12-01", "seen": null}] in a' in output
+    assert '{"what": "cake", "day": "2026-12-01", "seen": null}] in b' in output
 
 
 def test_a_cut_list_of_records_has_no_escapes() -> None:

@@ -29,7 +29,7 @@ async def download() -> None: await CLIENT.aclose()
 async def decorated() -> None: ...
 @dataclass
 class Form:
-    items: list[str]
+    items: complex
 @task
 async def sort_in_place(tags: list[str]) -> None: tags.sort()
 """
@@ -116,7 +116,7 @@ REFUSED = {
     "global PRICES\nPRICES = {}  # here": "a run cannot change it",
     "SEEN.append(1)  # here": "a run cannot change it",
     "await receive(f'paid-{await check(1)}')  # here": "constant name",
-    "await ask(Form, user='a')  # here": "use str, int, float or bool",
+    "await ask(Form, user='a')  # here": "Form cannot be a form",
     "asyncio.run(None)  # here": "no real event loop for asyncio.run",
     "async with httpx.AsyncClient():  # here\n    pass": "httpx.AsyncClient is not deployed with the workflow",
     "async with CLIENT.stream('GET', ''):  # here\n    pass": "CLIENT.stream is not deployed",

@@ -39,6 +39,11 @@ class CompletionContext:
     # The command line that prints the names for its first argument, without the prefix; or empty.
     names: str = ""
 
+    @property
+    def takes_inputs(self) -> bool:
+        """Whether its `--var` sets inputs of the workflow that it names."""
+        return self.names.endswith("WORKFLOW") and "--var" in self.values and "--input" in self.values
+
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh completion`."""
@@ -99,6 +104,10 @@ def _commands(contexts: list[CompletionContext]) -> list[str]:
     return [context.command for context in contexts if context.command != "lh"]
 
 
+def _with_inputs(contexts: list[CompletionContext], flag: str = "") -> list[str]:
+    return [_quoted(context.command + flag) for context in contexts if context.takes_inputs]
+
+
 def _bash(contexts: list[CompletionContext]) -> str:
     lines = [
         "_lh() {",
@@ -111,6 +120,15 @@ def _bash(contexts: list[CompletionContext]) -> str:
         f'            {"|".join(_quoted(command) for command in _commands(contexts))}) place="$place $word" ;;',
         "        esac",
         "    done",
+        '    local line="${COMP_LINE:0:COMP_POINT}"',
+        "    case $place in",
+        f"        {'|'.join(_with_inputs(contexts))}) if [[ $line =~ --var[\\ =][^\\ ]*$ ]]; then",
+        f'            COMPREPLY=($(lh {NAMES_COMMAND} INPUT "$line" 2>/dev/null))',
+        "            if [[ ${COMPREPLY[0]} == *= ]]; then compopt -o nospace 2>/dev/null",
+        '            else COMPREPLY=("${COMPREPLY[@]#*=}"); fi',
+        "            return",
+        "        fi ;;",
+        "    esac",
         '    case "$place $previous" in',
     ]
     for values, flags in _values(contexts).items():
@@ -139,6 +157,10 @@ def _zsh(contexts: list[CompletionContext]) -> str:
         "        esac",
         "    done",
         '    case "$place $previous" in',
+        f"        ({'|'.join(_with_inputs(contexts, ' --var'))})",
+        f'            found=($(lh {NAMES_COMMAND} INPUT "${{words[1,CURRENT]}}" 2>/dev/null))',
+        """            if [[ ${found[1]} == *= ]]; then compadd -S '' -- $found; else compadd -- $found; fi""",
+        "            return ;;",
     ]
     for values, flags_of_values in _values(contexts).items():
         action = "_files" if values is None else f"compadd -- {' '.join(map(_quoted, values))}"
@@ -187,6 +209,8 @@ def _fish(contexts: list[CompletionContext]) -> str:
             takes = (
                 " -r -F" if values is None else f" -x -a {_quoted(' '.join(values))}" if flag in context.values else ""
             )
+            if flag == "--var" and context.takes_inputs:
+                takes = f" -x -a '(lh {NAMES_COMMAND} INPUT (commandline -cp) 2>/dev/null)'"
             lines.append(f"{condition} {form}{takes} -d {_quoted(text)}")
     return "\n".join(lines)
 

@@ -34,7 +34,9 @@ from littlehorse.model import (
 )
 from littlehorse.runs.display.spelling import status_word
 from littlehorse.runs.fallback.refusals import refusal_reason
+from littlehorse.runs.story.event_schema import fetch_event_schema
 from littlehorse.text.run_ids import run_name
+from littlehorse.text.typed_text import quoted
 
 
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
@@ -140,6 +142,8 @@ def _content(connection: Connection, arguments: argparse.Namespace) -> VariableV
         return VariableValue()
     definition: ExternalEventDef = connection.call("GetExternalEventDef", ExternalEventDefId(name=arguments.event))
     declared = TypeDefinition()
+    if not (definition.HasField("type_information") or arguments.type) and (value := _by_schema(connection, arguments)):
+        return value
     if definition.HasField("type_information"):
         if not definition.type_information.HasField("return_type"):
             raise CliError(f"Event {arguments.event} is declared without content: leave out VALUE.")
@@ -152,3 +156,17 @@ def _content(connection: Connection, arguments: argparse.Namespace) -> VariableV
             raise CliError(f"Event {arguments.event} declares {expected}, not {arguments.type}.")
         declared = TypeDefinition(primitive_type=arguments.type)
     return parse_value(arguments.value, declared, arguments.event, role="event", struct_defs=connection.struct_def)
+
+
+def _by_schema(connection: Connection, arguments: argparse.Namespace) -> VariableValue | None:
+    """Returns VALUE as the run expects it; None if there is no run whose version says that."""
+    run = getattr(arguments, "wf_run", None)
+    schema = run and fetch_event_schema(connection.call, parse_wf_run_id(run), arguments.event)
+    if not schema:
+        return None
+    from littlehorse.values.readers.schema_values import sent_value, typed_content  # slow to import
+
+    try:
+        return sent_value(typed_content(arguments.value, schema, schema), schema, schema)
+    except ValueError as error:
+        raise CliError(f"{quoted(arguments.value)} is not a value for event {arguments.event!r}: {error}.") from error

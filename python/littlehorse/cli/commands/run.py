@@ -228,15 +228,20 @@ def read_inputs(connection: Connection, arguments: argparse.Namespace, wf_spec: 
         parameters.check_names([*from_file, *assigned])
     inputs = {}
     for name, content in from_file.items():
-        declared = find_variable(wf_spec, name).var_def.type_def
+        source = json_file.title(arguments.input)
+        if parameters is not None and parameters.is_described(name):
+            inputs[name] = parameters.read_content(name, content, source)
+            continue
         try:
-            inputs[name] = json_value(content, declared, connection.struct_def)
+            inputs[name] = json_value(content, find_variable(wf_spec, name).var_def.type_def, connection.struct_def)
         except ValueError as error:
-            source = json_file.title(arguments.input)
             raise CliError(f"{source} has a wrong value for variable {name!r}: {error}.") from error
-    inputs |= dict(parse_assignment(text, wf_spec, connection.struct_def) for text in arguments.var)
-    if parameters is not None:
-        parameters.check_values(inputs)
+    for text in arguments.var:
+        name, mark, value = text.partition("=")
+        if parameters is not None and mark:
+            inputs[trimmed(name)] = parameters.read_text(trimmed(name), value)
+        else:
+            inputs.update([parse_assignment(text, wf_spec, connection.struct_def)])
     return inputs
 
 

@@ -1,91 +1,96 @@
-"""Checks the inputs of a Python workflow against its parameters.
+"""Reads the inputs of a Python workflow by the schema of its parameters.
 
-The contract accepts null for every type, and a value for every variable of the entrypoint thread, even a local one.
+The contract has only JSON_OBJ for a record or a union, and accepts a value for every variable, even a local one.
 """
 
 from __future__ import annotations
 
-import json
-import re
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
-from typing import Any
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.errors import CliError
-from littlehorse.model import VariableValue, WfSpec
+from littlehorse.cli.input.values import parse_value
+from littlehorse.definitions.spec_schemas import schemas_of
+from littlehorse.model import TypeDefinition, VariableType, VariableValue, WfSpec
 from littlehorse.runs.fallback.names import is_python
 from littlehorse.runs.story.run_data import fetch_source
+from littlehorse.text.typed_text import quoted
 
-_TIME_WITHOUT_ZONE = re.compile(r'("[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.]{8,18})"')
+if TYPE_CHECKING:
+    from littlehorse.client.catalog.workflow import Workflow
+
+_JSON_TYPES = (VariableType.JSON_OBJ, VariableType.JSON_ARR)
 
 
-@dataclass(frozen=True, slots=True)
 class Parameters:
-    """The parameters of a workflow, from the signature that `durable/values/signature.py` describes."""
+    """The parameters of a version. The server checks their values, except for a version of an earlier release."""
 
-    workflow: str
-    schemas: Mapping[str, Mapping[str, Any]]
-    definitions: Mapping[str, Any]
-    wrapped: frozenset[str]
+    def __init__(self, connection: Connection, wf_spec: WfSpec, signature: str = "") -> None:
+        self._connection, self._wf_spec, self._signature = connection, wf_spec, signature
+        self.schema: dict[str, Any] = self._workflow().schema if signature else schemas_of(wf_spec)["inputs"]
+
+    def _workflow(self) -> Workflow:
+        from littlehorse.client.catalog.workflow import Workflow  # slow to import
+
+        return Workflow(self._wf_spec, signature=self._signature)
 
     def check_names(self, names: Iterable[str]) -> None:
         """Raises CliError for a name that is not a parameter."""
         for name in names:
-            if name not in self.schemas:
-                known = ", ".join(self.schemas) or "none"
-                raise CliError(f"Workflow {self.workflow} has no input {name!r}; it has: {known}.")
+            if name not in self.schema["properties"]:
+                known = ", ".join(self.schema["properties"]) or "none"
+                raise CliError(f"Workflow {self._wf_spec.id.name} has no input {name!r}; it has: {known}.")
 
-    def check_values(self, inputs: Mapping[str, VariableValue]) -> None:
-        """Raises CliError for an input that does not fit its annotation."""
-        for name, value in inputs.items():
-            subject = f"Input {name!r} of workflow {self.workflow}"
-            if not _has_only_allowed_nulls(value, self.schemas[name]):
-                verb = "contain" if value.HasField("array") else "be"
-                raise CliError(f"{subject} cannot {verb} null: its annotation excludes None.")
-            if mismatch := self._mismatch(name, value):
-                raise CliError(f"{subject} is wrong: {mismatch}.")
+    def is_described(self, name: str) -> bool:
+        """Returns whether the schema knows the type. It does not for `Any`."""
+        return bool(self.schema["properties"][name].keys() - {"default"})
 
-    def _mismatch(self, name: str, value: VariableValue) -> str:
-        """Returns why the HTTP API would refuse a value, or an empty text. Unlike there, a time needs no zone."""
-        schema = self.schemas[name]
-        if value.WhichOneof("value") is None or schema.keys() == {"type"} or schema.get("type") == "integer":
-            return ""  # the type of the variable says everything
-        from littlehorse.client.catalog.schemas import to_json  # these are slow to import
+    def read_text(self, name: str, text: str) -> VariableValue:
+        """Parses the value of `--var`. Raises CliError."""
+        declared = self._type(name)
+        is_scalar = declared.HasField("primitive_type") and declared.primitive_type not in _JSON_TYPES
+        if is_scalar or not self.is_described(name):
+            value = parse_value(text, declared, name, struct_defs=self._connection.struct_def)
+            if self._signature and self.is_described(name):
+                with self._refusals(name, ""):
+                    self._workflow().check_signature(name, value)
+            return value
+        from littlehorse.values.readers.schema_values import typed_content  # slow to import
+
+        with self._refusals(name, f"{quoted(text)} is not a value for variable {name!r}"):
+            return self._read(name, typed_content(text, self.schema["properties"][name], self.schema))
+
+    def read_content(self, name: str, content: Any, source: str) -> VariableValue:
+        """Converts a value of `--input` that `is_described`. Raises CliError."""
+        with self._refusals(name, f"{source} has a wrong value for variable {name!r}"):
+            return self._read(name, content)
+
+    def _read(self, name: str, content: Any) -> VariableValue:
+        workflow = self._workflow()
+        return workflow.read_input(name, workflow.unwrapped(name, content))
+
+    def _type(self, name: str) -> TypeDefinition:
+        declared = self._wf_spec.thread_specs[self._wf_spec.entrypoint_thread_name].variable_defs
+        return next(each.var_def.type_def for each in declared if each.var_def.name == name)
+
+    @contextmanager
+    def _refusals(self, name: str, subject: str) -> Iterator[None]:
+        """Words a mismatch as the server does."""
         from littlehorse.values.converter import ValueMismatch
-        from littlehorse.values.converter.unions import WRAPPER
-        from littlehorse.web.api.readers import reader_of
 
-        content = to_json(value)
-        if name in self.wrapped:
-            if not isinstance(content, dict) or content.keys() != {WRAPPER}:
-                return f'it must have the form {{"{WRAPPER}": ...}}'
-            content = content[WRAPPER]
-        read, reason = reader_of({**schema, "$defs": self.definitions}), ""
-        for form in (content, json.loads(_TIME_WITHOUT_ZONE.sub(r'\1Z"', json.dumps(content)))):
-            try:
-                read(form)
-                return ""
-            except ValueMismatch as mismatch:
-                reason = f"{'.'.join([name, *mismatch.path]) if mismatch.path else 'it'} {mismatch.reason}"
-        return reason
+        try:
+            yield
+        except ValueMismatch as mismatch:
+            raise CliError(f"Invalid value of {'.'.join((name, *mismatch.path))}: it {mismatch.reason}.") from None
+        except ValueError as error:
+            raise CliError(f"{subject}: {error}.") from error
 
 
 def fetch_parameters(connection: Connection, wf_spec: WfSpec) -> Parameters | None:
-    """Fetches the parameters; None for the builder, for a version without a signature, or without the right to read."""
+    """Returns None for the builder, and for a version of an earlier release without a readable signature."""
+    if schemas_of(wf_spec):
+        return Parameters(connection, wf_spec)
     source = fetch_source(connection.call, wf_spec.id) if is_python(wf_spec) else None
-    if source is None or not source.signature:
-        return None
-    signature = json.loads(source.signature)
-    inputs, wrapped = signature["inputs"], frozenset(signature.get("wrapped", ()))
-    return Parameters(wf_spec.id.name, inputs["properties"], inputs.get("$defs", {}), wrapped)
-
-
-def _has_only_allowed_nulls(value: VariableValue, schema: Mapping[str, Any]) -> bool:
-    is_null = value.WhichOneof("value") is None
-    if "anyOf" in schema:
-        members = [it for it in schema["anyOf"] if is_null or it.get("type") != "null"]
-        return any(_has_only_allowed_nulls(value, it) for it in members)
-    if is_null:
-        return schema.get("type", "null") == "null" and None in schema.get("enum", [None]) and "$ref" not in schema
-    return all(_has_only_allowed_nulls(item, schema.get("items", {})) for item in value.array.items)
+    return Parameters(connection, wf_spec, source.signature) if source and source.signature else None

@@ -51,10 +51,10 @@ def raise_if_inputs_are_missing(
 
 
 def _placeholder(variable: VariableDef, parameters: Parameters | None) -> str:
-    if parameters is None or not parameters.schemas.get(variable.name):
+    if parameters is None or not parameters.is_described(variable.name):
         return type_text(variable.type_def)
-    text = _shape(parameters.schemas[variable.name], parameters.definitions, 0)
-    return f'{{"value": {text}}}' if variable.name in parameters.wrapped else text.removeprefix('"').removesuffix('"')
+    text = _shape(parameters.schema["properties"][variable.name], parameters.schema.get("$defs", {}), 0)
+    return text.removeprefix('"').removesuffix('"')
 
 
 def _shape(schema: Mapping[str, Any], definitions: Mapping[str, Any], depth: int) -> str:

@@ -3,12 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, cast
 
-from littlehorse.client.connection import AsyncConnection
+from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
 from littlehorse.client.errors import Conflict, NotFound
-from littlehorse.client.forms import OPEN, Field, UserTaskStatus, answers_for, field_of, has_answers
+from littlehorse.client.forms import (
+    OPEN,
+    Field,
+    UserTaskStatus,
+    answers_by_schema,
+    answers_for,
+    field_of,
+    has_answers,
+    needs_schema,
+)
 from littlehorse.client.values import moment, read
 from littlehorse.model import (
     AssignUserTaskRunRequest,
@@ -21,11 +29,14 @@ from littlehorse.model import (
     UserTaskRun,
     UserTaskRunId,
     UserTaskRunStatus,
+    VariableValue,
 )
 from littlehorse.text.run_ids import run_name
+from littlehorse.values.converter.json_values import to_json_step
 
 if TYPE_CHECKING:
     from _typeshed import DataclassInstance
+    from pydantic import BaseModel
 
 
 class AsyncUserTask:
@@ -92,6 +103,12 @@ class AsyncUserTask:
         await self._connection.call(self._connection.rpcs.AssignUserTaskRun, request)
         await self.refresh()
 
+    async def _results(self, answers: Mapping[str, Any]) -> dict[str, VariableValue]:
+        if needs_schema(self.fields, answers):
+            task = await self._connection.call_admin("GetInboxTask", self._id, CALL_SECONDS, "default")
+            answers = answers_by_schema(task, answers)
+        return answers_for(self.fields, answers)
+
     async def save(self, user: str, answers: Mapping[str, Any]) -> None:
         """Saves incomplete answers, which replace those that were saved before.
 
@@ -102,11 +119,11 @@ class AsyncUserTask:
             answers: Values by the names of the fields; omitted fields are empty.
         """
         request = SaveUserTaskRunProgressRequest(
-            user_task_run_id=self._id, user_id=user, results=answers_for(self.fields, answers)
+            user_task_run_id=self._id, user_id=user, results=await self._results(answers)
         )
         self._update(await self._connection.call(self._connection.rpcs.SaveUserTaskRunProgress, request))
 
-    async def complete(self, user: str, answers: Mapping[str, Any] | DataclassInstance) -> None:
+    async def complete(self, user: str, answers: Mapping[str, Any] | DataclassInstance | BaseModel) -> None:
         """Submits the form, and the run continues. Calling it twice with the same answers is safe.
 
         Raises InvalidRequest if a required field is missing or a value does not have the type of its field, and
@@ -114,9 +131,9 @@ class AsyncUserTask:
 
         Args:
             user: Id of the user that filled in the form.
-            answers: Values by the names of the fields; optional fields may be omitted. Or the form's dataclass.
+            answers: Values by the names of the fields; optional fields may be omitted. Or an instance of the form.
         """
-        results = answers_for(self.fields, answers if isinstance(answers, Mapping) else asdict(answers))
+        results = await self._results(answers if isinstance(answers, Mapping) else to_json_step(answers))
         request = CompleteUserTaskRunRequest(user_task_run_id=self._id, user_id=user, results=results)
         await self._connection.call(self._connection.rpcs.CompleteUserTaskRun, request)
         # CompleteUserTaskRun returns OK even if the server drops answers that arrive too late (06/U-29).

@@ -1,9 +1,12 @@
-"""Describes workflows, runs and user tasks as JSON, for assistants (`mcp_server`) and the HTTP API (`http_api`).
+"""Describes workflows, runs and user tasks as JSON, for assistants, the HTTP API, the dashboard's forms and `lh`.
 
 | File | Job |
 |---|---|
 | `schemas.py` | types of the contract as JSON Schema, and their values as JSON |
+| `readers.py` | checks JSON against a schema that the server does not know |
+| `plain_schemas.py` | simplifies schemas for assistants |
 | `workflow.py` | the inputs of one version of a workflow |
+| `answers.py` | the form of a user task |
 | `catalog.py` | finds workflows on the server |
 | `descriptions.py` | runs and user tasks as JSON |
 """

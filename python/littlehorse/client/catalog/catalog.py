@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import Iterable
 
 from littlehorse.client.catalog.schemas import StructDefs, struct_ids
-from littlehorse.client.catalog.workflow import Workflow, is_function
+from littlehorse.client.catalog.workflow import Workflow, is_function, needs_source
 from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
 from littlehorse.client.errors import NotAllowed, NotFound
 from littlehorse.connection.admin.admin_pb2 import GetWfSpecSourceRequest, WfSpecSource
@@ -39,12 +39,12 @@ class Catalog:
         """Returns the workflows of these versions that can be started on their own, sorted by name."""
         found = await asyncio.gather(*(self._wf_spec(versions[name]) for name in sorted(versions)))
         own = [wf_spec for wf_spec in found if wf_spec is not None and not wf_spec.HasField("parent_wf_spec")]
-        return list(await asyncio.gather(*map(self._with_struct_defs, own)))
+        return list(await asyncio.gather(*map(self.describe, own)))
 
     async def latest(self, name: str) -> Workflow:
         """Returns the latest version of a workflow. Raises NotFound, and NotAllowed."""
         request = GetLatestWfSpecRequest(name=name)
-        return await self._with_struct_defs(await self._connection.call(self._connection.rpcs.GetLatestWfSpec, request))
+        return await self.describe(await self._connection.call(self._connection.rpcs.GetLatestWfSpec, request))
 
     async def matching(self, name: str) -> Versions:
         """Returns the latest version of a workflow, or of all that begin with `NAME*`. Raises NotAllowed."""
@@ -84,9 +84,11 @@ class Catalog:
         """Returns the docstring of the function of a workflow; empty if there is none, or it cannot be read."""
         return docstring_in(await self.source_of(workflow.wf_spec.id)) if is_function(workflow.wf_spec) else ""
 
-    async def _with_struct_defs(self, wf_spec: WfSpec) -> Workflow:
+    async def describe(self, wf_spec: WfSpec) -> Workflow:
+        """Returns a version with everything that describes its inputs."""
         types = [declared.var_def.type_def for declared in self._kind(wf_spec).variables.values()]
-        return self._kind(wf_spec, await self.struct_defs_of(types))
+        signature = (await self.source_of(wf_spec.id)).signature if needs_source(wf_spec) else ""
+        return self._kind(wf_spec, await self.struct_defs_of(types), signature)
 
     async def struct_defs_of(self, types: Iterable[TypeDefinition]) -> StructDefs:
         """Fetches the StructDefs of these types, and those that these mention, as far as the caller may read them."""

@@ -7,22 +7,24 @@ from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.client import AsyncUserTask, Field
-from littlehorse.client.catalog.schemas import jsonable, schema_of, to_json
+from littlehorse.client.catalog.answers import Answers
+from littlehorse.client.catalog.plain_schemas import plain_schema
+from littlehorse.client.catalog.schemas import to_json
 from littlehorse.client.catalog.workflow import is_function, own_variables
-from littlehorse.client.connection import AsyncConnection
+from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
+from littlehorse.client.errors import NotAllowed
 from littlehorse.client.values import moment
+from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.model import (
     LHStatus,
     ListVariablesRequest,
-    TypeDefinition,
+    UserTaskRunId,
+    UserTaskRunStatus,
     VariableValue,
     WfRun,
     WfSpec,
 )
 from littlehorse.text.run_ids import run_name
-from littlehorse.utils import TYPE_TO_VARIABLE_TYPE_MAP
-from littlehorse.values.converter.json_schema import Schema
 
 
 def summary(run: WfRun) -> dict[str, Any]:
@@ -36,29 +38,34 @@ def summary(run: WfRun) -> dict[str, Any]:
     return {**state, "ended": time_text(run.end_time)} if run.HasField("end_time") else state
 
 
-def describe_user_task(task: AsyncUserTask) -> dict[str, Any]:
+async def fetch_user_task(connection: AsyncConnection, id: UserTaskRunId) -> InboxTask:
+    """Returns a user task with its form; without its schema for a caller with rights for certain names only."""
+    try:
+        found: InboxTask = await connection.call_admin("GetInboxTask", id, CALL_SECONDS, "default")
+    except NotAllowed:
+        task = await connection.call(connection.rpcs.GetUserTaskRun, id)
+        return InboxTask(task=task, form=await connection.call(connection.rpcs.GetUserTaskDef, task.user_task_def_id))
+    return found
+
+
+def describe_user_task(found: InboxTask) -> dict[str, Any]:
     """Returns a user task with the JSON Schema of its answers."""
-    properties: dict[str, Schema] = {}
-    for field in task.fields:
-        text = ": ".join(filter(None, [field.label, field.description]))
-        properties[field.name] = {**schema_of(field_type(field), {}), "description": text}
-    required = [field.name for field in task.fields if field.required]
+    task, answers = found.task, Answers(found)
+    schema = plain_schema(answers.schema)
+    for name, each in schema["properties"].items():
+        label = each.pop("title", name)
+        each["description"] = ": ".join(filter(None, [label, each.get("description")]))
     return {
-        "user_task": task.id,
-        "form": task.form,
-        "status": task.status,
-        "user": task.user,
-        "group": task.group,
+        "user_task": f"{run_name(task.id.wf_run_id)}/{task.id.user_task_guid}",
+        "form": task.user_task_def_id.name,
+        "status": UserTaskRunStatus.Name(task.status),
+        "user": task.user_id,
+        "group": task.user_group,
         "notes": task.notes,
-        "since": task.since.isoformat(),
-        "answers_schema": {"type": "object", "properties": properties, "required": required},
-        "saved_answers": jsonable(task.answers),
+        "since": moment(task.scheduled_time).isoformat(),
+        "answers_schema": {"type": "object", "properties": schema["properties"], "required": schema["required"]},
+        "saved_answers": answers.contents(task.results),
     }
-
-
-def field_type(field: Field) -> TypeDefinition:
-    """Returns the type of a field of a form."""
-    return TypeDefinition(primitive_type=TYPE_TO_VARIABLE_TYPE_MAP[field.type])
 
 
 async def outcome(connection: AsyncConnection, run: WfRun) -> dict[str, Any]:

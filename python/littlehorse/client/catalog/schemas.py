@@ -17,14 +17,17 @@ from littlehorse.model import (
     StructDefId,
     StructFieldDef,
     TypeDefinition,
+    VariableDef,
     VariableType,
     VariableValue,
     WfRunId,
 )
 from littlehorse.text.run_ids import run_name
+from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import INTEGER, Schema, key_schema, or_null, record_schema, text_schema
-from littlehorse.values.converter.json_values import dump_json, require_supported
+from littlehorse.values.converter.json_values import require_supported
 from littlehorse.values.readers.composites import typed_value
+from littlehorse.values.readers.json_text import read_json, write_json
 from littlehorse.values.readers.variables import read_value
 
 StructDefs = Mapping[tuple[str, int], StructDef]
@@ -32,57 +35,49 @@ StructDefs = Mapping[tuple[str, int], StructDef]
 
 _PRIMITIVES: dict[VariableType, Schema] = {
     VariableType.STR: {"type": "string"},
-    VariableType.INT: {"type": "integer"},
+    VariableType.INT: INTEGER,
     VariableType.DOUBLE: {"type": "number"},
     VariableType.BOOL: {"type": "boolean"},
-    VariableType.BYTES: {"type": "string", "contentEncoding": "base64"},
+    VariableType.BYTES: text_schema("byte"),
     VariableType.JSON_OBJ: {"type": "object"},
     VariableType.JSON_ARR: {"type": "array", "items": {}},
-    VariableType.TIMESTAMP: {"type": "string", "format": "date-time"},
-    VariableType.WF_RUN_ID: {"type": "string", "description": "id of a run"},
-}
-
-
-_EXACT_PRIMITIVES: dict[VariableType, Schema] = _PRIMITIVES | {
-    VariableType.INT: INTEGER,
-    VariableType.BYTES: text_schema("byte"),
+    VariableType.TIMESTAMP: text_schema("date-time"),
     VariableType.WF_RUN_ID: text_schema("run-id"),
 }
 
 
-def schema_of(
-    declared: TypeDefinition, struct_defs: StructDefs, is_exact: bool = False, outer: tuple[str, ...] = ()
-) -> Schema:
-    """Returns the JSON Schema of a type. `outer` has the names of the structs that contain it.
+def declared_type(variable: VariableDef) -> TypeDefinition:
+    """Returns the type of a variable. Old versions of workflows declare it in another field."""
+    found: TypeDefinition = variable.type_def
+    return found if variable.HasField("type_def") else TypeDefinition(primitive_type=variable.type)
 
-    With `is_exact`, it also has ranges, patterns and null, which some providers of models refuse.
-    """
+
+def schema_of(declared: TypeDefinition, struct_defs: StructDefs, outer: tuple[str, ...] = ()) -> Schema:
+    """Returns the JSON Schema of a type, for definitions that store none. `outer` has the structs that contain it."""
     kind = declared.WhichOneof("defined_type")
     if kind == "inline_array_def":
-        return {"type": "array", "items": schema_of(declared.inline_array_def.array_type, struct_defs, is_exact, outer)}
+        return {"type": "array", "items": schema_of(declared.inline_array_def.array_type, struct_defs, outer)}
     if kind == "inline_map_def":
         keys, values = declared.inline_map_def.key_type, declared.inline_map_def.value_type
-        schema = {"type": "object", "additionalProperties": schema_of(values, struct_defs, is_exact, outer)}
-        return {**schema, "propertyNames": key_schema(schema_of(keys, {}, is_exact))} if is_exact else schema
+        schema = {"type": "object", "additionalProperties": schema_of(values, struct_defs, outer)}
+        return {**schema, "propertyNames": key_schema(schema_of(keys, {}))}
     if kind == "inline_struct_def":
-        return _struct_schema(declared.inline_struct_def.fields, struct_defs, is_exact, outer)
+        return _struct_schema(declared.inline_struct_def.fields, struct_defs, outer)
     if kind == "struct_def_id":
         id = declared.struct_def_id
         found = struct_defs.get((id.name, id.version))
         if found is None or id.name in outer:  # not readable for this caller, or recursive
             return {"type": "object", "description": f"a {id.name}"}
-        schema = _struct_schema(found.struct_def.fields, struct_defs, is_exact, (*outer, id.name))
+        schema = _struct_schema(found.struct_def.fields, struct_defs, (*outer, id.name))
         return {**schema, "description": found.description} if found.description else schema
-    return dict((_EXACT_PRIMITIVES if is_exact else _PRIMITIVES)[declared.primitive_type])
+    return dict(_PRIMITIVES[declared.primitive_type])
 
 
-def _struct_schema(
-    fields: Mapping[str, StructFieldDef], struct_defs: StructDefs, is_exact: bool, outer: tuple[str, ...]
-) -> Schema:
+def _struct_schema(fields: Mapping[str, StructFieldDef], struct_defs: StructDefs, outer: tuple[str, ...]) -> Schema:
     properties = {}
     for name, field in sorted(fields.items()):
-        schema = schema_of(field.field_type, struct_defs, is_exact, outer)
-        properties[name] = or_null(schema) if is_exact and field.is_nullable else schema
+        schema = schema_of(field.field_type, struct_defs, outer)
+        properties[name] = or_null(schema) if field.is_nullable else schema
         if field.description:
             properties[name]["description"] = field.description
     required = [
@@ -105,6 +100,21 @@ def struct_ids(declared: TypeDefinition) -> list[StructDefId]:
 
 def from_json(content: Any, declared: TypeDefinition, name: str, struct_defs: StructDefs) -> VariableValue:
     """Converts JSON to a value of the declared type. Raises InvalidRequest that contains `name` and the reason."""
+    try:
+        return converted(content, declared, struct_defs)
+    except ValueError as error:  # a UnicodeEncodeError is a ValueError
+        raise invalid_value(name, error) from error
+
+
+def invalid_value(name: str, error: ValueError) -> InvalidRequest:
+    """Returns the error for a value that cannot be converted."""
+    if isinstance(error, ValueMismatch):
+        return InvalidRequest(f"{'.'.join((name, *error.path))} {error.reason}")
+    return InvalidRequest(f"{name} is invalid, where $ is its whole value: {str(error).rstrip('.')}")
+
+
+def converted(content: Any, declared: TypeDefinition, struct_defs: StructDefs) -> VariableValue:
+    """Converts JSON to a value of the declared type. Raises ValueError that contains only the reason."""
 
     def struct_def(id: StructDefId) -> StructDef:
         found = struct_defs.get((id.name, id.version))
@@ -112,10 +122,7 @@ def from_json(content: Any, declared: TypeDefinition, name: str, struct_defs: St
             raise ValueError(f"the StructDef {id.name} does not exist, or you may not read it")
         return found
 
-    try:
-        return _plain_value(content, declared) or typed_value(content, declared, _primitive, struct_def)
-    except ValueError as error:  # a UnicodeEncodeError is a ValueError
-        raise InvalidRequest(f"{name} is invalid, where $ is its whole value: {str(error).rstrip('.')}") from error
+    return _plain_value(content, declared) or typed_value(content, declared, _primitive, struct_def)
 
 
 def _plain_value(content: Any, declared: TypeDefinition) -> VariableValue | None:
@@ -128,7 +135,7 @@ def _plain_value(content: Any, declared: TypeDefinition) -> VariableValue | None
     if cls is float and kind == VariableType.DOUBLE and math.isfinite(content):
         return VariableValue(double=content)
     if cls is dict and kind == VariableType.JSON_OBJ and declared.HasField("primitive_type"):
-        require_supported(text := dump_json(content))
+        require_supported(text := write_json(content))
         return VariableValue(json_obj=text)
     return None
 
@@ -148,6 +155,17 @@ def _primitive(text: str, kind: VariableType) -> VariableValue:
 def to_json(value: VariableValue) -> Any:
     """Converts a value to JSON. Times are in UTC, bytes in base64."""
     return jsonable(read(value))
+
+
+def to_exact_json(value: VariableValue) -> Any:
+    """Does the same, but numbers in JSON keep their digits, and times theirs. JSON that is invalid stays text."""
+    if value.HasField("utc_timestamp"):
+        return value.utc_timestamp.ToJsonString()
+    text = value.json_obj or value.json_arr
+    try:
+        return read_json(text) if text else to_json(value)
+    except ValueError:  # the server does not validate it
+        return text
 
 
 def jsonable(content: Any) -> Any:

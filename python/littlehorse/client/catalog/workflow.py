@@ -2,21 +2,39 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+import json
+import re
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-from littlehorse.client.catalog.schemas import StructDefs, from_json, schema_of, to_json
+from littlehorse.client.catalog.plain_schemas import plain_schema
+from littlehorse.client.catalog.readers import reader_of
+from littlehorse.client.catalog.schemas import (
+    StructDefs,
+    converted,
+    declared_type,
+    invalid_value,
+    schema_of,
+    to_exact_json,
+    to_json,
+)
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.definitions.spec_extensions import PYTHON_RULES
+from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import (
     ThreadVarDef,
     VariableValue,
     WfRunVariableAccessLevel,
     WfSpec,
 )
-from littlehorse.values.converter.json_schema import Schema
+from littlehorse.values.converter import ValueMismatch
+from littlehorse.values.converter.json_schema import WRAPPED, Schema, record_schema
+from littlehorse.values.converter.unions import WRAPPER
+from littlehorse.values.readers.schema_values import json_types, screened, sent_value, unwrapped
+
+_TIME_WITHOUT_ZONE = re.compile(r'("[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.]{8,18})"')
 
 _EARLIER_AGENT_VARIABLES = {"answer", "open-calls", "next-calls", "finished-calls"}
 """The inner variables of a durable agent that an earlier release has registered."""
@@ -51,6 +69,19 @@ def is_function(wf_spec: WfSpec) -> bool:
     return PYTHON_RULES in wf_spec.thread_specs
 
 
+def needs_source(wf_spec: WfSpec) -> bool:
+    """Returns whether an earlier release has compiled a workflow, so that only its source may have a signature."""
+    return is_function(wf_spec) and not schemas_of(wf_spec)
+
+
+def _schemas_in(signature: str) -> dict[str, Any]:
+    """Returns the `inputs` and the `result` in the signature of an earlier release, as they are stored today."""
+    found: dict[str, Any] = json.loads(signature or "{}")
+    for name in found.pop("wrapped", ()):
+        (found["result"] if name == "return" else found["inputs"]["properties"][name])[WRAPPED] = True
+    return found
+
+
 def _is_parameter(declared: ThreadVarDef) -> bool:
     return declared.required or declared.var_def.HasField("default_value")
 
@@ -68,10 +99,26 @@ def changed_variables(wf_spec: WfSpec) -> set[str]:
 
 @dataclass(frozen=True)
 class Workflow:
-    """A version of a workflow, with the StructDefs that its inputs use."""
+    """A version of a workflow, with the StructDefs that its inputs use, and the signature if it `needs_source`."""
 
     wf_spec: WfSpec
     struct_defs: StructDefs = field(default_factory=dict)
+    signature: str = ""
+
+    @cached_property
+    def _described(self) -> dict[str, Any]:
+        return schemas_of(self.wf_spec) or _schemas_in(self.signature)
+
+    @cached_property
+    def is_checked(self) -> bool:
+        """Whether the version stores its schemas, so that the server checks and converts the inputs."""
+        return bool(self._described) and not self.signature
+
+    @property
+    def result_schema(self) -> Schema:
+        """The schema of the result."""
+        schema: Schema = self._described.get("result", {})
+        return schema
 
     @property
     def name(self) -> str:
@@ -90,6 +137,10 @@ class Workflow:
     @cached_property
     def inputs(self) -> dict[str, ThreadVarDef]:
         """The variables that a caller can set, by name: of a function, only its parameters."""
+        if self._described:
+            declared = self.wf_spec.thread_specs[self.wf_spec.entrypoint_thread_name].variable_defs
+            names = self._described["inputs"]["properties"]
+            return {each.var_def.name: each for each in declared if each.var_def.name in names}
         return {
             name: each for name, each in self.variables.items() if _is_parameter(each) or not is_function(self.wf_spec)
         }
@@ -99,36 +150,112 @@ class Workflow:
         """The names of the arguments by those of the variables."""
         return {name: name for name in self.variables}
 
-    def input_schema(self, is_exact: bool = False) -> Schema:
-        """Returns the JSON Schema of the inputs; `is_exact` is as for `schema_of`."""
-        changed = changed_variables(self.wf_spec)
+    @cached_property
+    def schema(self) -> Schema:
+        """The schema of the inputs by variable: the stored one, or else one that is derived from their types."""
+        described, changed = self._described.get("inputs", {}), changed_variables(self.wf_spec)
         properties = {}
         for name, declared in self.inputs.items():
             definition = declared.var_def
-            schema = schema_of(definition.type_def, self.struct_defs, is_exact)
-            is_masked = definition.masked_value or definition.type_def.masked
-            if definition.default_value.WhichOneof("value") is not None and not is_masked:
-                schema["default"] = to_json(definition.default_value)
+            schema = dict(described["properties"][name]) if described else self.derived_schema(name)
+            if definition.masked_value or definition.type_def.masked:
+                schema.pop("default", None)
+            elif definition.default_value.WhichOneof("value") is not None:
+                default = to_json(definition.default_value)
+                schema.setdefault("default", unwrapped(default) if schema.get(WRAPPED) else default)
             elif name in changed and not declared.required and not is_function(self.wf_spec):
                 schema["description"] = "The workflow sets this variable itself. Usually omitted."
-            properties[self.keys[name]] = schema if self.keys[name] == name else {"title": name, **schema}
-        required = [self.keys[name] for name, declared in self.inputs.items() if declared.required]
-        return {"type": "object", "properties": properties, "required": required, "additionalProperties": False}
+            properties[name] = schema
+        required = [name for name, each in self.inputs.items() if each.required and "default" not in properties[name]]
+        return record_schema(properties, required) | {"$defs": described.get("$defs", {})}
+
+    def derived_schema(self, name: str) -> Schema:
+        """Returns the schema of the declared type of a variable."""
+        return schema_of(declared_type(self.variables[name].var_def), self.struct_defs)
+
+    def input_schema(self) -> Schema:
+        """Returns the schema of the arguments for an assistant."""
+        schema = plain_schema(self.schema)
+        properties = {
+            self.keys[name]: each if self.keys[name] == name else {**each, "title": name}
+            for name, each in schema["properties"].items()
+        }
+        return record_schema(properties, (self.keys[name] for name in schema["required"]))
+
+    def content_of(self, name: str, value: VariableValue) -> Any:
+        """Returns the JSON of an input."""
+        return self.unwrapped(name, to_exact_json(value))
+
+    def declared_value(self, name: str, content: Any) -> VariableValue:
+        """Converts JSON to the declared type of a variable. Raises ValueError that contains only the reason."""
+        if content is not None and self.schema["properties"].get(name, {}).get(WRAPPED):
+            content = {WRAPPER: content}
+        return converted(content, declared_type(self.variables[name].var_def), self.struct_defs)
+
+    def read_input(self, name: str, content: Any) -> VariableValue:
+        """Converts an input that a person or an assistant has written. Raises ValueError with the reason.
+
+        Text for a number or a time is read as by `lh`. What does not have the declared type is left to the server.
+        """
+        schema = self.schema["properties"][name]
+        if self._described:
+            content = screened(content, [schema], self.schema)
+        try:
+            value = self.declared_value(name, content)
+        except ValueError:
+            if not self.is_checked:
+                raise
+            return sent_value(content, schema, self.schema)
+        self.check_signature(name, value)
+        return value
+
+    def check_signature(self, name: str, value: VariableValue) -> None:
+        """Raises ValueMismatch if an input does not fit the signature. Unlike in the HTTP API, a time needs no zone."""
+        if self.signature:
+            read = reader_of({**self.schema["properties"][name], "$defs": self.schema["$defs"]})
+            content = self.content_of(name, value)
+            try:
+                read(content)
+            except ValueMismatch:
+                read(json.loads(_TIME_WITHOUT_ZONE.sub(r'\1Z"', json.dumps(content))))
+
+    def completed(self, values: Mapping[str, VariableValue]) -> dict[str, VariableValue]:
+        """Adds the inputs that the contract requires although they have a default or may be null."""
+        omitted = {
+            name: self.declared_value(name, schema.get("default"))
+            for name, schema in self.schema["properties"].items()
+            if name not in values
+            and self.inputs[name].required
+            and ("default" in schema or "null" in json_types(schema, self.schema))
+        }
+        return {**values, **omitted}
 
     def read_inputs(self, arguments: dict[str, Any]) -> dict[str, VariableValue]:
-        """Converts inputs like `read_values`. Raises InvalidRequest also if a required input is missing."""
-        given = self._by_variable(arguments, self.inputs)
-        missing = [self.keys[name] for name, each in self.inputs.items() if each.required and given.get(name) is None]
-        if missing:
+        """Converts the arguments of an assistant, by variable. Raises InvalidRequest."""
+        given, values = self._by_variable(arguments, self.inputs), {}
+        required = plain_schema(self.schema)["required"]
+        if missing := [self.keys[name] for name in required if given.get(name) is None]:
             raise InvalidRequest(f"The workflow {self.name} requires a value for {', '.join(missing)}")
-        return self.read_values(given)
+        for name, content in given.items():
+            try:
+                values[name] = self.read_input(name, self.unwrapped(name, content))
+            except ValueError as error:
+                raise invalid_value(self.keys[name], error) from error
+        return self.completed(values)
+
+    def unwrapped(self, name: str, content: Any) -> Any:
+        """Returns the value of an input that may be written in its stored form, `{"value": ...}`."""
+        return unwrapped(content) if self.schema["properties"].get(name, {}).get(WRAPPED) else content
 
     def read_values(self, arguments: dict[str, Any]) -> dict[str, VariableValue]:
-        """Converts JSON to values of the declared types, by variable. Raises InvalidRequest for unknown names."""
-        return {
-            name: from_json(content, self.variables[name].var_def.type_def, self.keys[name], self.struct_defs)
-            for name, content in self._by_variable(arguments, self.variables).items()
-        }
+        """Converts JSON to values of the declared types, by variable. Raises InvalidRequest."""
+        values = {}
+        for name, content in self._by_variable(arguments, self.variables).items():
+            try:
+                values[name] = self.declared_value(name, self.unwrapped(name, content))
+            except ValueError as error:
+                raise invalid_value(self.keys[name], error) from error
+        return values
 
     def _by_variable(self, arguments: dict[str, Any], allowed: Collection[str]) -> dict[str, Any]:
         """An argument has its key, or the name of its variable."""

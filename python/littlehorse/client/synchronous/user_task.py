@@ -6,12 +6,20 @@ Made of `asynchronous/user_task.py` by `python -m tests.client.make_twin`: chang
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, cast
 
-from littlehorse.client.connection import Connection
+from littlehorse.client.connection import CALL_SECONDS, Connection
 from littlehorse.client.errors import Conflict, NotFound
-from littlehorse.client.forms import OPEN, Field, UserTaskStatus, answers_for, field_of, has_answers
+from littlehorse.client.forms import (
+    OPEN,
+    Field,
+    UserTaskStatus,
+    answers_by_schema,
+    answers_for,
+    field_of,
+    has_answers,
+    needs_schema,
+)
 from littlehorse.client.values import moment, read
 from littlehorse.model import (
     AssignUserTaskRunRequest,
@@ -24,11 +32,14 @@ from littlehorse.model import (
     UserTaskRun,
     UserTaskRunId,
     UserTaskRunStatus,
+    VariableValue,
 )
 from littlehorse.text.run_ids import run_name
+from littlehorse.values.converter.json_values import to_json_step
 
 if TYPE_CHECKING:
     from _typeshed import DataclassInstance
+    from pydantic import BaseModel
 
 
 class UserTask:
@@ -95,6 +106,12 @@ class UserTask:
         self._connection.call(self._connection.rpcs.AssignUserTaskRun, request)
         self.refresh()
 
+    def _results(self, answers: Mapping[str, Any]) -> dict[str, VariableValue]:
+        if needs_schema(self.fields, answers):
+            task = self._connection.call_admin("GetInboxTask", self._id, CALL_SECONDS, "default")
+            answers = answers_by_schema(task, answers)
+        return answers_for(self.fields, answers)
+
     def save(self, user: str, answers: Mapping[str, Any]) -> None:
         """Saves incomplete answers, which replace those that were saved before.
 
@@ -105,11 +122,11 @@ class UserTask:
             answers: Values by the names of the fields; omitted fields are empty.
         """
         request = SaveUserTaskRunProgressRequest(
-            user_task_run_id=self._id, user_id=user, results=answers_for(self.fields, answers)
+            user_task_run_id=self._id, user_id=user, results=self._results(answers)
         )
         self._update(self._connection.call(self._connection.rpcs.SaveUserTaskRunProgress, request))
 
-    def complete(self, user: str, answers: Mapping[str, Any] | DataclassInstance) -> None:
+    def complete(self, user: str, answers: Mapping[str, Any] | DataclassInstance | BaseModel) -> None:
         """Submits the form, and the run continues. Calling it twice with the same answers is safe.
 
         Raises InvalidRequest if a required field is missing or a value does not have the type of its field, and
@@ -117,9 +134,9 @@ class UserTask:
 
         Args:
             user: Id of the user that filled in the form.
-            answers: Values by the names of the fields; optional fields may be omitted. Or the form's dataclass.
+            answers: Values by the names of the fields; optional fields may be omitted. Or an instance of the form.
         """
-        results = answers_for(self.fields, answers if isinstance(answers, Mapping) else asdict(answers))
+        results = self._results(answers if isinstance(answers, Mapping) else to_json_step(answers))
         request = CompleteUserTaskRunRequest(user_task_run_id=self._id, user_id=user, results=results)
         self._connection.call(self._connection.rpcs.CompleteUserTaskRun, request)
         # CompleteUserTaskRun returns OK even if the server drops answers that arrive too late (06/U-29).

@@ -12,6 +12,7 @@ from datetime import UTC, datetime
 from types import CodeType, NoneType, TracebackType
 from typing import Any, NamedTuple
 
+from littlehorse.connection.admin.workflow_activation_pb2 import UserTaskPrefill
 from littlehorse.definitions.spec_extensions import REPLY_PREFIX
 from littlehorse.durable.activation.masks import MASK, Masks
 from littlehorse.durable.activation.program import Program
@@ -36,6 +37,7 @@ from littlehorse.durable.state import tracebacks
 from littlehorse.durable.values.assignments import argument, literal
 from littlehorse.durable.values.assignments import call as server_call
 from littlehorse.durable.values.failures import failure_of, failure_of_class
+from littlehorse.durable.values.prefill import prefilled_results
 from littlehorse.exceptions import SerdeException
 from littlehorse.lh_struct import is_lh_struct
 from littlehorse.model import TypeDefinition, UTActionTrigger, VariableAssignment, VariableValue
@@ -227,7 +229,8 @@ class Borders:
                     VariableValue(str=text, wf_run_id=None if id is None else run_id_of(id)), content
                 )
         else:
-            arguments = self._user_task(node, *given)
+            prefill = UserTaskPrefill(results=prefilled_results(target, given[5])).SerializeToString()
+            return Request(node, self._user_task(node, *given[:5]).SerializeToString() + prefill)
         return Request(node, arguments.SerializeToString())
 
     def _inputs(self, call: Call, node: str) -> dict[str, Any]:

@@ -54,7 +54,6 @@ from littlehorse.durable.compiler.shortcuts.expansion import Expansion
 from littlehorse.durable.compiler.source_map import source_map
 from littlehorse.durable.compiler.sources import Project
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
-from littlehorse.durable.values.signature import signature_text
 from littlehorse.model.service_pb2 import PutWfSpecRequest
 from littlehorse.values.passing.unset_fields import unset_fields_refusal
 from littlehorse.worker.task_definition import input_name
@@ -130,8 +129,6 @@ def _compile(definition: WorkflowDefinition[..., Any], location: Location, may_e
     typed = {name: stated[name] for name in named if name in stated and name not in given}
     set_schemas(graph.request, interfaces.schemas(definition, typed))
     source = source_map(main, graph, places.all, named)
-    inputs = {input_name(each): each.annotation for each in definition.signature.parameters.values()}
-    source.signature = signature_text(inputs, definition.signature.return_annotation)
     mark_returns(main.tree)
     facts["external"] = sorted(it.name for it in freezer.definitions.values() if getattr(it, "is_external", False))
     classes = (it.value for it in freezer.units if isinstance(it.value, type) and not it.is_library)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ast
 import dataclasses
 import inspect
-from typing import Any, cast
+from typing import Any
 
 from littlehorse.durable.compiler.freezing import Freezer, Unit
 from littlehorse.durable.compiler.names import UNKNOWN, static_value
@@ -24,11 +24,13 @@ from littlehorse.model import (
     WfRunVariableAccessLevel,
 )
 from littlehorse.values.converter import UnsupportedAnnotation
+from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.converter.type_hints import type_definition, value_writer
 from littlehorse.values.passing.annotations import fields_of, type_of
 from littlehorse.values.passing.contents import form_name
 from littlehorse.values.passing.losses import Unstorable
 from littlehorse.values.passing.types import Kind, Type
+from littlehorse.values.readers.schema_values import field_type, json_types
 from littlehorse.values.schemas import any_schema, function_schemas, record_schema_of, schema_of
 from littlehorse.worker.task_definition import input_name
 
@@ -122,24 +124,22 @@ class Interfaces:
         """Defines the user task of an `ask`, and returns its name."""
         request = PutUserTaskDefRequest(name=form_name(form))
         self.forms[request.name] = form
-        if not dataclasses.is_dataclass(form):
-            self._refuse("the form must be a dataclass: write its name", place)
+        if not (dataclasses.is_dataclass(form) or is_pydantic_model(form)):
+            self._refuse("the form must be a dataclass or a Pydantic model: write its name", place)
             return request.name
-        for each in dataclasses.fields(form):
-            declared = fields_of(cast(Any, form))[each.name]
-            has_default = each.default is not dataclasses.MISSING or each.default_factory is not dataclasses.MISSING
-            if declared.kind not in _SCALARS or (declared.is_optional and not has_default):
-                advice = "use str, int, float or bool, and a default if it is optional"
-                self._refuse(
-                    f"{getattr(form, '__name__', '')}.{each.name} cannot be a field of a form: {advice}", place
-                )
-                continue
+        try:
+            type_of(form), fields_of(form)
+        except (UnsupportedAnnotation, Unstorable) as error:
+            self._refuse(f"{form.__name__} cannot be a form: {error}", place)
+            return request.name
+        schema = record_schema_of(form)
+        for name, each in schema["properties"].items():
             request.fields.add(
-                name=each.name,
-                type=getattr(VariableType, _SCALARS[declared.kind]),
-                display_name=each.metadata.get("label", each.name.replace("_", " ").capitalize()),
-                description=each.metadata.get("description"),
-                required=not has_default,
+                name=name,
+                type=field_type(each, schema),
+                display_name=each.get("title", name.replace("_", " ").capitalize()),
+                description=each.get("description"),
+                required=name in schema["required"] and not json_types(each, schema) & {"null", "any"},
             )
         if any(type(it) is type(request) and it.name == request.name and it != request for it in self.requests):
             self._refuse(f"two different forms are named {request.name}: rename one of the classes", place)

@@ -106,7 +106,9 @@ class Places:
         if kind in (RECEIVE, HANDLE, EMIT, ASK, SEND):
             targets = list(dict.fromkeys(self._constants(call.args[0] if call.args else None, function, 0)))
             if kind == ASK and not all(isinstance(each, type) for each in targets or [None]):
-                self._freezer.refuse("the form must be a dataclass: write its name", unit, call.lineno)
+                self._freezer.refuse(
+                    "the form must be a dataclass or a Pydantic model: write its name", unit, call.lineno
+                )
                 return
             if kind != ASK and not all(isinstance(it, str) and _EVENT_NAME.fullmatch(it) for it in targets or [None]):
                 reason = "an event needs a constant name of letters, digits and hyphens: put the rest in its key"

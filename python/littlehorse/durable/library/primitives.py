@@ -9,7 +9,8 @@ from typing import Any
 
 from littlehorse.durable.direct import CANCELLED_HANDLER, RunIdentity
 from littlehorse.durable.library.timeouts import TaskGroup
-from littlehorse.durable.machine.runtime import Call, Operation, Task, placed, scope
+from littlehorse.durable.machine.runtime import Call, Operation, Task, due_time, pause, placed, scope
+from littlehorse.exceptions import SerdeException
 
 
 def _call(kind: str, target: Any, arguments: tuple[Any, ...], place: Any) -> Any:
@@ -96,6 +97,28 @@ async def until(condition: Any, /) -> None:
         await scope.loop.wait_until(condition)
 
 
+def reminder_delays(remind: Any, remind_after: Any) -> list[float]:
+    """Returns the seconds after which to remind, in ascending order. Raises ValueError."""
+    if remind is None and remind_after is None:
+        return []
+    if not callable(remind) or remind_after is None:
+        raise ValueError("A reminder needs remind_after, and a function as remind: remind=lambda: send_mail(...)")
+    delays = list(remind_after) if isinstance(remind_after, abc.Iterable) else [remind_after]
+    if not all(isinstance(each, (int, float)) and 0 < each < float("inf") for each in delays):
+        raise ValueError("remind_after is a positive number of seconds, or a list of them")
+    return sorted(delays)
+
+
+async def _remind(remind: Any, times: list[float]) -> None:
+    for due in times:
+        await pause(due - due_time(0), None)
+        try:
+            if isinstance(result := remind(), abc.Awaitable):
+                await result
+        except Exception:  # the user can answer without it
+            logging.getLogger("littlehorse.workflow").exception("A reminder of a user task failed")
+
+
 async def ask(
     form: Any,
     /,
@@ -105,12 +128,26 @@ async def ask(
     notes: str | None = None,
     reassign_after: int | None = None,
     reassign_to: str | None = None,
+    prefill: Any = None,
+    remind: Any = None,
+    remind_after: Any = None,
     _place_: Any = None,
 ) -> Any:
     if user is None and group is None:
         raise ValueError("ask() needs a user or a group")
-    answers = await _call("ask", form, (user, group, notes, reassign_after, reassign_to), _place_)
-    return scope.host.read_content(answers, form, f"The form {form.__name__}")
+    delays = reminder_delays(remind, remind_after)
+    reminding = Task(_remind(remind, [due_time(each) for each in delays])) if delays else None
+    shown = notes
+    try:
+        while True:
+            prefill = await _call("ask", form, (user, group, shown, reassign_after, reassign_to, prefill), _place_)
+            try:
+                return scope.host.read_content(prefill, form, "The previous answer")
+            except SerdeException as error:  # only the form's own code knows all of its rules
+                shown = f"{notes}\n\n{error}" if notes else str(error)
+    finally:
+        if reminding is not None:
+            reminding.cancel()
 
 
 async def emit(name: str, content: object = None, /, *, _place_: Any = None) -> None:

@@ -2,7 +2,7 @@
 
 | File | Contents |
 |---|---|
-| `signature.py` | describes the parameters of a workflow for clients |
+| `prefill.py` | converts the values with which a user task begins |
 | `assignments.py` | builds the contract's assignments |
 | `failures.py` | names the failure of an exception |
 """

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -20,7 +19,7 @@ from littlehorse.model import (
     VariableValue,
 )
 from littlehorse.text.typed_text import quoted
-from littlehorse.values.readers.json_text import WrittenFloat
+from littlehorse.values.readers.json_text import WrittenFloat, write_json
 
 StructDefs = Callable[[StructDefId], StructDef]
 """Returns a StructDef by its id."""
@@ -133,7 +132,7 @@ class _Reader:
             content = int(content.exact)
         elif kind == VariableType.INT and type(content) is float and content.is_integer() and abs(content) < 2**53:
             content = int(content)  # parsed by another library, which may have rounded a larger one
-        text = str(content.exact) if isinstance(content, WrittenFloat) else json.dumps(content, ensure_ascii=False)
+        text = write_json(content)
         if type(content) not in _JSON_TYPES.get(kind, ()):
             raise ValueError(f"{_subject(path)} is {quoted(text)}, not a value of type {VariableType.Name(kind)}")
         return self._read(text, kind, path)

@@ -18,11 +18,19 @@ _SECONDS = {"s": 1, "m": 60, "h": 3600, "d": 86400, "w": 604800}
 
 def parse_duration(text: str) -> int:
     """Parses a duration such as 30s, 10m, 2h or '1h 30min', as seconds. Raises ArgumentTypeError."""
+    try:
+        return read_seconds(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(f"{quoted(text)} is not a duration: {error}") from error
+
+
+def read_seconds(text: str) -> int:
+    """Does the same, but raises ValueError that contains only the reason."""
     written = re.sub(r"(?<=[a-z])(?=\d)", " ", plain(text))
     parts = _PART.findall(written)
     # A number without a unit is ambiguous, and a capital M may mean months.
     if not parts or _PART.sub("", written):
-        raise argparse.ArgumentTypeError(f"{quoted(text)} is not a duration: write a unit, e.g. 30s, 10m, 2h or 1d")
+        raise ValueError("write a unit, e.g. 30s, 10m, 2h or 1d")
     return sum(int(number) * _SECONDS[unit[0]] for number, unit in parts)
 
 

@@ -36,6 +36,18 @@ def read_json(text: str, *, is_file: bool = False) -> Any:
         raise ValueError("its brackets are nested too deeply") from error
 
 
+def write_json(content: Any) -> str:
+    """Returns the JSON text of what `read_json` has returned. Numbers keep all their digits."""
+    if isinstance(content, dict):
+        return "{" + ", ".join(f"{write_json(str(name))}: {write_json(it)}" for name, it in content.items()) + "}"
+    if isinstance(content, list):
+        return "[" + ", ".join(map(write_json, content)) + "]"
+    if isinstance(content, WrittenFloat) and not str(content.exact).lstrip("-").isdigit():
+        return str(content.exact)
+    # Only a lone surrogate is escaped, because UTF-8 cannot encode it.
+    return _ENCODER.encode(content).encode(errors="backslashreplace").decode()
+
+
 def json_of(text: str, expected: type) -> str:
     """Returns the trimmed JSON text if it contains an object (dict) or an array (list); else raises ValueError."""
     from littlehorse.values.converter.json_values import require_supported  # slow to import
@@ -74,6 +86,7 @@ def _no_number(name: str) -> Any:
     raise ValueError(f"JSON has no {name}")
 
 
+_ENCODER = json.JSONEncoder(ensure_ascii=False)
 _DECODER = json.JSONDecoder(object_pairs_hook=_object, parse_float=_float, parse_constant=_no_number)
 
 

@@ -21,7 +21,7 @@ _NON_FINITE = re.compile(r"[+-]?(?:nan|inf|infinity)", re.IGNORECASE)
 
 def read_int(text: str) -> int:
     """Parses a whole number of 64 bits. Raises ValueError that explains the expected format."""
-    number = _decimal(text, is_whole=True, expected="write digits only, e.g. 1500")
+    number = _decimal(text, mark="", expected="write digits only, e.g. 1500")
     if number != number.to_integral_value():
         raise ValueError("it has a fraction")
     if not -INT_MAX - 1 <= number <= INT_MAX:
@@ -29,11 +29,20 @@ def read_int(text: str) -> int:
     return int(number)
 
 
-def read_double(text: str) -> float:
-    """Parses a number that may have a fraction. Raises ValueError that explains the expected format."""
+def read_decimal(text: str, mark: str = ".") -> Decimal:
+    """Parses a number that may have a fraction. Raises ValueError that explains the expected format.
+
+    `mark` is the decimal mark of the writer's language. The other one also counts, unless it may group digits.
+    """
+    name = "point" if mark == "." else "comma"
+    return _decimal(text, mark, expected=f"write it with a decimal {name}, e.g. 1234{mark}5")
+
+
+def read_double(text: str, mark: str = ".") -> float:
+    """Parses such a number as a float."""
     if _NON_FINITE.fullmatch(plain(text)):
         return float(plain(text))
-    exact = _decimal(text, is_whole=False, expected="write it with a decimal point, e.g. 1234.5")
+    exact = read_decimal(text, mark)
     number = float(exact)
     if number == 0 and exact != 0:
         raise ValueError("it is too small")
@@ -42,30 +51,31 @@ def read_double(text: str) -> float:
     return number
 
 
-def _decimal(text: str, is_whole: bool, expected: str) -> Decimal:
+def _decimal(text: str, mark: str, expected: str) -> Decimal:
+    """A whole number has no `mark`."""
     found = _NUMBER.fullmatch(plain(text).replace("’", "'"))
     if found is None:
         raise ValueError(expected)
-    if found["exponent"] and is_whole:
+    if found["exponent"] and not mark:
         raise ValueError("a spreadsheet may have shortened it: write all digits")
     digits = found["digits"]
     if not digits.isdecimal():
-        digits = _without_marks(digits, is_whole, expected)
+        digits = _without_marks(digits, mark, expected)
     try:
         return Decimal(f"{found['sign']}{digits}{found['exponent'] or ''}")
     except InvalidOperation as error:  # the exponent is out of range
         raise ValueError("it is too large or too small") from error
 
 
-def _without_marks(digits: str, is_whole: bool, expected: str) -> str:
+def _without_marks(digits: str, mark: str, expected: str) -> str:
     """Removes separators except the decimal point. Raises ValueError if a separator may be either."""
     groups = _GROUPS.fullmatch(digits)
     fraction = _FRACTION.fullmatch(digits)
-    if fraction is not None and fraction[2] == "." and not is_whole:
-        return digits  # the usual notation with a decimal point
+    if fraction is not None and fraction[2] == mark:
+        return digits.replace(mark, ".")
     if groups is not None and fraction is not None and not digits.startswith("0"):
         whole = fraction[1] + fraction[3]
-        other = fraction[1] if is_whole and not fraction[3].strip("0") else f"{fraction[1]}.{fraction[3]}"
+        other = fraction[1] if not (mark or fraction[3].strip("0")) else f"{fraction[1]}{mark or '.'}{fraction[3]}"
         raise ValueError(f"it can mean {other} or {whole}: write it without separators")
     if fraction is not None:
         return f"{fraction[1] or 0}.{fraction[3] or 0}"

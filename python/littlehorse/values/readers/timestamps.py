@@ -91,6 +91,16 @@ def parse_time(text: str) -> Timestamp:
     return _timestamp(parse_span(text).first_ns)
 
 
+def parse_date(text: str) -> date:
+    """Returns the day that the text names. Raises ValueError with an explanation."""
+    try:
+        return _date(plain(text))
+    except _AmbiguousTime as error:
+        raise ValueError(f"it {error}") from error
+    except ValueError as error:
+        raise ValueError("it is not a date: write e.g. 2026-12-20") from error
+
+
 def earliest(text: str) -> Timestamp:
     """Parses the value of `--earliest`: the beginning of a period, or an age. Raises ArgumentTypeError."""
     return _timestamp(_parse_bound(text).first_ns)

@@ -12,6 +12,7 @@ from littlehorse.client.catalog.schemas import to_json
 from littlehorse.client.errors import Conflict, InvalidRequest, NotAllowed
 from littlehorse.client.events import SentEvent
 from littlehorse.connection.event_ids import event_metadata
+from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import (
     CorrelatedEventId,
     ExternalEventDefId,
@@ -20,6 +21,7 @@ from littlehorse.model import (
     PutCorrelatedEventRequest,
     PutExternalEventRequest,
     VariableValue,
+    WfSpec,
 )
 from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.values.converter.json_schema import record_schema
@@ -28,8 +30,8 @@ from littlehorse.web.api.bodies import process
 from littlehorse.web.api.connection import CallerConnection
 from littlehorse.web.api.interfaces import EventInterface
 from littlehorse.web.api.operation import KEY_HEADER, Call, Operation
-from littlehorse.web.api.repetitions import differs
-from littlehorse.web.api.responses import Problem, json_response
+from littlehorse.web.api.repetitions import differs, differs_by_schema
+from littlehorse.web.api.responses import Problem, json_response, refusals_at
 
 
 async def send_to_key(
@@ -49,7 +51,8 @@ async def send_to_key(
     request = PutCorrelatedEventRequest(key=key, external_event_def_id=definition, content=content)
     put = connection.with_metadata(event_metadata(event_id)).rpcs.PutCorrelatedEvent
     try:
-        return SentEvent.to_key(await connection.call(put, request), is_new=True), False
+        with refusals_at():
+            return SentEvent.to_key(await connection.call(put, request), is_new=True), False
     except (Conflict, InvalidRequest) as conflict:
         reason = refusal_reason(conflict.__cause__).code
         if by_id and reason == "OTHER_CONTENT":
@@ -93,15 +96,28 @@ async def _post_to_run(call: Call) -> Response:
         content = await _content(call, event, fields)
         request = PutExternalEventRequest(wf_run_id=run, external_event_def_id=definition, guid=guid, content=content)
         try:
-            return SentEvent.to_run(await connection.call(rpcs.PutExternalEvent, request), is_new=True)
+            with refusals_at():
+                return SentEvent.to_run(await connection.call(rpcs.PutExternalEvent, request), is_new=True)
         except Conflict:  # only a duplicate guid has this status (05/E-13)
             id = ExternalEventId(wf_run_id=run, external_event_def_id=definition, guid=guid)
             earlier = await connection.read(rpcs.GetExternalEvent, id)
-        if earlier is not None and differs(content, earlier.content):
+        if earlier is not None and await _differs_for_run(connection, id, content, earlier.content):
             raise Problem(422, f"This {KEY_HEADER} has already sent an event with other content")
         return SentEvent.to_run(earlier, is_new=False)
 
     return _response(await call.services.events.use(connection, definition.name, send))
+
+
+async def _differs_for_run(
+    connection: CallerConnection, id: ExternalEventId, sent: VariableValue, stored: VariableValue
+) -> bool:
+    """The server has converted the content by the schema of the run, if that has one."""
+    if not differs(sent, stored):
+        return False
+    run = await connection.read(connection.rpcs.GetWfRun, id.wf_run_id)
+    wf_spec = None if run is None else await connection.read(connection.rpcs.GetWfSpec, run.wf_spec_id)
+    schema = schemas_of(wf_spec or WfSpec()).get("events", {}).get(id.external_event_def_id.name)
+    return not schema or differs_by_schema(sent, stored, schema)
 
 
 async def _list_thrown(call: Call) -> Response:

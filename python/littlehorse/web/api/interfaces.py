@@ -3,25 +3,22 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import time
 from collections.abc import Awaitable, Callable
-from copy import deepcopy
 from functools import cached_property
 from typing import Any, Generic, TypeVar
 
 from littlehorse.client.catalog.catalog import Catalog
-from littlehorse.client.catalog.schemas import StructDefs, from_json, schema_of
-from littlehorse.client.catalog.workflow import Workflow, changed_variables, is_function
+from littlehorse.client.catalog.readers import Reader, reader_of
+from littlehorse.client.catalog.schemas import StructDefs, from_json, invalid_value, schema_of
+from littlehorse.client.catalog.workflow import Workflow, changed_variables
 from littlehorse.client.errors import InvalidRequest, NotAllowed
-from littlehorse.client.values import to_request_value
-from littlehorse.connection.admin.admin_pb2 import WfSpecSource
 from littlehorse.model import ExternalEventDef, ExternalEventDefId, VariableValue, WfRunVariableAccessLevel
 from littlehorse.values.converter import ValueMismatch
-from littlehorse.values.converter.json_schema import Schema, or_null, record_schema
-from littlehorse.values.converter.unions import WRAPPER
+from littlehorse.values.converter.json_schema import Schema, or_null
+from littlehorse.values.readers.schema_values import screened, sent_value
 from littlehorse.web.api.connection import CallerConnection, Metadata
-from littlehorse.web.api.readers import Reader, reader_of
+from littlehorse.web.api.repetitions import differs, differs_by_schema
 
 CACHE_SECONDS = 1.0
 """How long a description is used. Its caller may lose the right to read it, and a deployment may make it stricter."""
@@ -29,24 +26,19 @@ CACHE_SECONDS = 1.0
 CACHED_MAX = 1000
 """Maximum number of cached descriptions, over all callers."""
 
+_NOTES = ("default", "description")
+
 T = TypeVar("T")
 R = TypeVar("R")
-
-
-def signature_in(source: WfSpecSource) -> dict[str, Any]:
-    """Returns the signature of `durable/values/signature.py`; an empty one for the builder and earlier releases."""
-    signature: dict[str, Any] = json.loads(source.signature or "{}")
-    return signature
 
 
 class WorkflowInterface:
     """The inputs and the result of a version of a workflow."""
 
-    def __init__(self, workflow: Workflow, source: WfSpecSource) -> None:
-        signature = signature_in(source)
-        inputs = signature.get("inputs", {})
-        self.id = deepcopy(workflow.wf_spec.id)  # a part would keep the whole message in memory
-        self.result_schema: Schema = signature.get("result", {})
+    def __init__(self, workflow: Workflow) -> None:
+        self._workflow = workflow
+        self.id = workflow.wf_spec.id
+        self.result_schema = workflow.result_schema
         retention = workflow.wf_spec.retention_policy
         self.retention_seconds = retention.seconds_after_wf_termination if retention.ListFields() else None
         """How long a run is stored after its end; None for ever."""
@@ -57,78 +49,93 @@ class WorkflowInterface:
             if name not in changed and each.access_level != WfRunVariableAccessLevel.PUBLIC_VAR
         }
         """The inputs that neither the workflow nor a child can change."""
-        self._wrapped = frozenset(signature.get("wrapped", ()))
-        self._struct_defs = workflow.struct_defs
-        self._types = {name: deepcopy(each.var_def.type_def) for name, each in workflow.variables.items()}
-        schemas: dict[str, Schema] = {
-            name: inputs.get("properties", {}).get(name) or schema_of(declared, self._struct_defs, is_exact=True)
-            for name, declared in self._types.items()
-        }
+        schemas = workflow.schema["properties"]
         self.filters = {
             name: single
             for name, each in workflow.variables.items()
-            if each.searchable and (single := _single_value(schemas[name]))
+            if each.searchable and (single := _single_value(schemas.get(name) or workflow.derived_schema(name)))
         }
         """The schemas of the variables that a search can name."""
-        declared = workflow.input_schema(is_exact=True)
-        properties = {
-            name: schema if name in declared["required"] or signature else or_null(schema)
-            for name, schema in schemas.items()
-            if name in workflow.inputs
-        }
-        # Without the defaults of the inputs, which the server applies.
-        self._checked = {**record_schema(properties, declared["required"]), "$defs": inputs.get("$defs", {})}
-        self._read = reader_of(self._checked)
-        self._notes = {name: self._notes_of(name, schema) for name, schema in declared["properties"].items()}
-
-    def _notes_of(self, name: str, declared: Schema) -> Schema:
-        notes: Schema = {key: declared[key] for key in ("default", "description") if key in declared}
-        return (
-            {**notes, "default": unwrapped(notes["default"])} if name in self._wrapped and "default" in notes else notes
-        )
-
-    @property
-    def input_schema(self) -> Schema:
+        is_derived = not (workflow.is_checked or workflow.signature)
+        optional = schemas.keys() - set(workflow.schema["required"]) if is_derived else set()
+        properties = {name: _or_null(each) if name in optional else each for name, each in schemas.items()}
+        self.input_schema: Schema = _closed(workflow.schema | {"properties": properties})
         """The schema of the body of a start."""
-        properties = {name: schema | self._notes[name] for name, schema in self._checked["properties"].items()}
-        return {**self._checked, "properties": properties}
 
     def read_inputs(self, data: Any) -> dict[str, VariableValue]:
         """Converts the body of a start. Raises ValueMismatch and InvalidRequest."""
-        return {name: self.value_of(name, content) for name, content in self._read(data).items()}
+        return self._values(data, drops_unknown=False)
 
     def read_payload(self, data: dict[str, Any]) -> dict[str, VariableValue]:
         """Does the same for parts of a webhook's payload, whose sender may add fields to objects at any time."""
-        if unknown := sorted(data.keys() - self._checked["properties"].keys()):
+        if unknown := sorted(data.keys() - self.input_schema["properties"].keys()):
             raise ValueMismatch(f"{self.id.name} has no input {', '.join(unknown)}")
-        return {name: self.value_of(name, content) for name, content in self._read_leniently(data).items()}
+        return self._values(data, drops_unknown=True)
+
+    def _values(self, data: Any, drops_unknown: bool) -> dict[str, VariableValue]:
+        if not self._workflow.is_checked:
+            read = self._read_leniently if drops_unknown else self._read
+            return self._workflow.completed({name: self.value_of(name, it) for name, it in read(data).items()})
+        if type(data) is not dict:
+            raise ValueMismatch("must be an object")
+        values, schemas = {}, self.input_schema["properties"]
+        for name, content in screened(data, [self.input_schema], self.input_schema, drops_unknown).items():
+            try:
+                values[name] = sent_value(content, schemas.get(name, {}), self.input_schema)
+            except ValueMismatch as mismatch:
+                raise mismatch.inside(name) from None
+        values = self._workflow.completed(values)
+        if missing := [name for name in self.input_schema["required"] if name not in values]:
+            raise ValueMismatch(f"lacks {', '.join(missing)}")
+        return values
+
+    @cached_property
+    def _read(self) -> Reader:
+        return reader_of(_without_defaults(self.input_schema))
 
     @cached_property
     def _read_leniently(self) -> Reader:
-        return reader_of(self._checked, drops_unknown=True)
+        return reader_of(_without_defaults(self.input_schema), drops_unknown=True)
 
     def value_of(self, name: str, content: Any) -> VariableValue:
         """Converts what a reader has returned to the type of a variable. Raises InvalidRequest."""
-        if name in self._wrapped and content is not None:
-            content = {WRAPPER: content}
-        return from_json(content, self._types[name], name, self._struct_defs)
+        try:
+            return self._workflow.declared_value(name, content)
+        except ValueError as error:
+            raise invalid_value(name, error) from error
+
+    def differs(self, name: str, sent: VariableValue, stored: VariableValue) -> bool:
+        """Returns whether the server certainly did not make the value of a variable of this input."""
+        if not self._workflow.is_checked:
+            return differs(sent, stored)
+        schema = self.input_schema["properties"][name] | {"$defs": self.input_schema["$defs"]}
+        return differs_by_schema(sent, stored, schema)
+
+
+def _or_null(schema: Schema) -> Schema:
+    return or_null({key: it for key, it in schema.items() if key not in _NOTES}) | {
+        key: schema[key] for key in _NOTES if key in schema
+    }
+
+
+def _without_defaults(record: Schema) -> Schema:
+    """The server applies the defaults of inputs."""
+    properties = record["properties"].items()
+    return record | {"properties": {name: {k: it[k] for k in it.keys() - {"default"}} for name, it in properties}}
+
+
+def _closed(root: Schema) -> Schema:
+    """Returns a schema whose records say that this API refuses other fields."""
+    closed = {"additionalProperties": False}
+    return root | {"$defs": {name: it | closed if "properties" in it else it for name, it in root["$defs"].items()}}
 
 
 def _single_value(schema: Schema) -> Schema | None:
     """Returns a schema without null if it describes a text, a number or a boolean."""
     first, *others = [each for each in schema.get("anyOf", [schema]) if each.get("type") != "null"] or [{}]
+    first = {key: it for key, it in first.items() if key not in _NOTES and not key.startswith("x-")}
     is_single = "enum" in first or first.get("type") in ("string", "integer", "number", "boolean")
     return first if is_single and not others else None
-
-
-def unwrapped(content: Any) -> Any:
-    """Returns the value of a union without a common type."""
-    return content[WRAPPER] if is_wrapper(content) else content
-
-
-def is_wrapper(content: Any) -> bool:
-    """Returns whether JSON may be the stored form of such a union."""
-    return isinstance(content, dict) and content.keys() == {WRAPPER}
 
 
 class EventInterface:
@@ -141,10 +148,13 @@ class EventInterface:
     def read_content(self, data: Any, drops_unknown: bool = False) -> VariableValue:
         """Converts the content. Raises ValueMismatch and InvalidRequest."""
         if data is None or not self.definition.type_information.HasField("return_type"):
-            return to_request_value(data, "content")
+            try:
+                return sent_value(data, {}, {})
+            except ValueMismatch as mismatch:
+                raise mismatch.inside("content") from None
         declared = self.definition.type_information.return_type
         try:
-            content = reader_of(schema_of(declared, self._struct_defs, is_exact=True), drops_unknown)(data)
+            content = reader_of(schema_of(declared, self._struct_defs), drops_unknown)(data)
         except ValueMismatch as mismatch:
             raise mismatch.inside("content") from None
         return from_json(content, declared, "content", self._struct_defs)
@@ -152,10 +162,7 @@ class EventInterface:
 
 async def fetch_workflow(connection: CallerConnection, name: str) -> WorkflowInterface:
     """Describes the latest version of a workflow. Raises ClientError."""
-    catalog = Catalog(connection)
-    workflow = await catalog.latest(name)
-    source = await catalog.source_of(workflow.wf_spec.id) if is_function(workflow.wf_spec) else WfSpecSource()
-    return WorkflowInterface(workflow, source)
+    return WorkflowInterface(await Catalog(connection).latest(name))
 
 
 async def fetch_event(connection: CallerConnection, name: str) -> EventInterface:

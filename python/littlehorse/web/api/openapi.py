@@ -9,11 +9,9 @@ from typing import Any
 
 from starlette.responses import Response
 
-from littlehorse.client.catalog.catalog import Catalog, docstring_in
-from littlehorse.client.catalog.workflow import Workflow, is_function
+from littlehorse.client.catalog.catalog import Catalog
 from littlehorse.client.errors import NotAllowed
-from littlehorse.connection.admin.admin_pb2 import WfSpecSource
-from littlehorse.values.converter.json_schema import ALIASES, Schema, text_schema
+from littlehorse.values.converter.json_schema import Schema, text_schema
 from littlehorse.web.api import response_schemas as schemas
 from littlehorse.web.api.interfaces import WorkflowInterface
 from littlehorse.web.api.operation import (
@@ -48,6 +46,11 @@ PROBLEMS = {
     503: "The server is unavailable or busy; the change may still have been made",
     504: "The server did not answer in time; the change may still have been made",
 }
+_RESULT_TEXTS: dict[str, Schema] = {
+    "date-time": {"type": "string", "description": "ISO 8601, with an offset if the datetime has a time zone"},
+    "decimal": {"type": "string", "format": "decimal"},
+}
+"""A result may be a time without a zone, or NaN."""
 _NAME_IN_PATH = {**schemas.NAME, "pattern": "^[A-Za-z0-9-]+$"}
 _HEADERS = {
     TENANT_HEADER: {"type": "string", "pattern": f"^{TENANT_PATTERN}$"},
@@ -69,26 +72,22 @@ async def serve_document(call: Call, operations: Sequence[Operation]) -> Respons
         if problem_of(error).status == 401:
             raise
         workflows, description = [], f"{description} The routes of workflows are omitted: {error.message}"
-    sources = await asyncio.gather(*(_source_of(catalog, workflow) for workflow in workflows))
+    docstrings = await asyncio.gather(*map(catalog.docstring_of, workflows))
     document = _Document(description, call.url_of(""))
 
     def write() -> Response:
         for operation in operations:
             if operation.typed is None:
                 document.add(operation)
-        for workflow, source in zip(workflows, sources, strict=True):
-            interface = WorkflowInterface(workflow, source)
-            document.content["tags"].append({"name": workflow.name, "description": docstring_in(source)})
+        for workflow, docstring in zip(workflows, docstrings, strict=True):
+            interface = WorkflowInterface(workflow)
+            document.content["tags"].append({"name": workflow.name, "description": docstring})
             for operation in operations:
                 if operation.typed is not None:
                     document.add(operation.typed(operation, interface), workflow.name)
         return json_response(document.content)
 
     return await asyncio.to_thread(write)  # it takes a millisecond for each workflow
-
-
-async def _source_of(catalog: Catalog, workflow: Workflow) -> WfSpecSource:
-    return await catalog.source_of(workflow.wf_spec.id) if is_function(workflow.wf_spec) else WfSpecSource()
 
 
 class _Document:
@@ -142,6 +141,8 @@ class _Document:
     def _hoisted(self, schema: Schema, prefix: str) -> Schema:
         """Moves the `$defs` of a schema to the components, where generators of clients expect them."""
         hoisted: Schema = {}
+        if prefix.endswith(".result") and schema.get("format") in _RESULT_TEXTS:
+            schema = _RESULT_TEXTS[schema["format"]]
         for keyword, value in schema.items():
             if keyword == "$defs":
                 self._schemas |= {f"{prefix}.{name}": self._hoisted(each, prefix) for name, each in value.items()}
@@ -154,7 +155,7 @@ class _Document:
             elif keyword in ("items", "additionalProperties") and isinstance(value, dict):
                 hoisted[keyword] = self._hoisted(value, prefix)
             # Generators name a class by its title, which several workflows may share; its key is unique.
-            elif keyword not in ("title", ALIASES):
+            elif keyword != "title" and not keyword.startswith("x-"):
                 hoisted[keyword] = value
         return hoisted
 

@@ -14,6 +14,7 @@ from urllib.parse import unquote
 from starlette.requests import Request
 from starlette.responses import Response
 
+from littlehorse.client.catalog.readers import Reader, reader_of
 from littlehorse.client.keys import id_of_key
 from littlehorse.model import WfRunId
 from littlehorse.text.run_ids import run_id_of
@@ -28,7 +29,6 @@ from littlehorse.web.api.interfaces import (
     fetch_event_if_permitted,
     fetch_workflow,
 )
-from littlehorse.web.api.readers import Reader, reader_of
 from littlehorse.web.api.responses import JSON, Problem
 
 TENANT_HEADER = "Tenant-Id"

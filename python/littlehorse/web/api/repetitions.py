@@ -2,8 +2,14 @@
 
 from __future__ import annotations
 
+from datetime import datetime
+
+from littlehorse.client.catalog.readers import reader_of
 from littlehorse.client.catalog.schemas import to_json
 from littlehorse.model import VariableValue
+from littlehorse.values.converter import ValueMismatch
+from littlehorse.values.converter.json_schema import WRAPPED, Schema
+from littlehorse.values.readers.schema_values import unwrapped
 
 _MASK = VariableValue(str="*****")
 
@@ -29,6 +35,20 @@ def differs(sent: VariableValue, stored: VariableValue) -> bool:
         ours, theirs = _entries(sent), _entries(stored)
         return ours.keys() != theirs.keys() or any(differs(item, theirs[key]) for key, item in ours.items())
     return bool(to_json(sent) != to_json(stored))
+
+
+def differs_by_schema(sent: VariableValue, stored: VariableValue, schema: Schema) -> bool:
+    """Does the same for a value that the server has converted by a schema: its names, spellings and defaults."""
+    read = reader_of(schema, drops_unknown=True)
+    contents = (unwrapped(to_json(each)) if schema.get(WRAPPED) else to_json(each) for each in (sent, stored))
+    try:
+        ours, theirs = map(read, contents)
+    except ValueMismatch:  # only the server can read it
+        return False
+    is_time = stored.HasField("utc_timestamp")
+    return stored != _MASK and (
+        datetime.fromisoformat(ours) != datetime.fromisoformat(theirs) if is_time else ours != theirs
+    )
 
 
 def _entries(value: VariableValue) -> dict[object, VariableValue]:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import json
 import math
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from http import HTTPStatus
 from typing import Any
 
@@ -14,6 +15,8 @@ from starlette.responses import Response
 from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotFound
 from littlehorse.client_interceptors import retry_delay_seconds
 from littlehorse.connection.trouble import is_connection_failure
+from littlehorse.values.converter import ValueMismatch
+from littlehorse.values.schemas import refusal_in
 
 JSON = "application/json"
 PROBLEM = "application/problem+json"
@@ -60,6 +63,17 @@ class Problem(Exception):
         title = HTTPStatus(self.status).phrase
         content = {"type": "about:blank", "title": title, "status": self.status, "detail": self.detail}
         return json_response(content | self._members, self.status, self._headers, PROBLEM)
+
+
+@contextmanager
+def refusals_at(*place: str) -> Iterator[None]:
+    """Raises the server's refusal of a value as a ValueMismatch, inside this place of the body."""
+    try:
+        yield
+    except InvalidRequest as error:
+        if (mismatch := refusal_in(f"{error.message.rstrip('.')}.")) is None:
+            raise
+        raise ValueMismatch(mismatch.reason, (*place, *mismatch.path)) from error
 
 
 def problem_of(error: ClientError) -> Problem:

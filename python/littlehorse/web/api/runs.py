@@ -23,14 +23,14 @@ from littlehorse.client.failures import failure_of
 from littlehorse.client.run_events import ENDED_ID, STREAM_HEADERS, event_stream
 from littlehorse.client.waiting import ENDS, poll_delay
 from littlehorse.connection.admin.admin_pb2 import CancelWfRunRequest
-from littlehorse.durable.values.signature import RESULT
 from littlehorse.model import COMPLETED, SearchWfRunRequest, VariableMatch, WfRun, WfRunId
 from littlehorse.runs.story import describe_run, wait_reasons
 from littlehorse.runs.story.run_data import fetch_failed_steps
-from littlehorse.values.converter.json_schema import record_schema
+from littlehorse.values.converter.json_schema import WRAPPED, record_schema
+from littlehorse.values.readers.schema_values import is_wrapper, unwrapped
 from littlehorse.web.api import response_schemas as schemas
 from littlehorse.web.api.connection import CallerConnection
-from littlehorse.web.api.interfaces import WorkflowInterface, is_wrapper, signature_in, unwrapped
+from littlehorse.web.api.interfaces import WorkflowInterface
 from littlehorse.web.api.operation import Call, Operation, read_parameter
 from littlehorse.web.api.responses import Problem, json_response
 
@@ -87,9 +87,9 @@ async def _result_of(connection: CallerConnection, run: WfRun) -> dict[str, Any]
     # A result can also have this text.
     if result == MASK and (await connection.call_admin("GetWfRunHistory", run.id)).has_masked_output:
         return {"is_masked": True}
-    if is_wrapper(result):
-        source = await Catalog(connection).source_of(run.wf_spec_id)
-        result = unwrapped(result) if RESULT in signature_in(source).get("wrapped", ()) else result
+    if is_wrapper(result) and (wf_spec := await connection.read(connection.rpcs.GetWfSpec, run.wf_spec_id)):
+        workflow = await Catalog(connection).describe(wf_spec)
+        result = unwrapped(result) if workflow.result_schema.get(WRAPPED) else result
     return {"result": result, **found}
 
 

@@ -14,15 +14,15 @@ from littlehorse.web.api import response_schemas as schemas
 from littlehorse.web.api.connection import CallerConnection
 from littlehorse.web.api.interfaces import WorkflowInterface
 from littlehorse.web.api.operation import KEY_HEADER, Call, Operation
-from littlehorse.web.api.repetitions import differs
-from littlehorse.web.api.responses import Problem, json_response, problem_of
+from littlehorse.web.api.responses import Problem, json_response, problem_of, refusals_at
 from littlehorse.web.api.runs import state_of, wait_for_end
 
 
 async def start_once(connection: CallerConnection, request: RunWfRequest) -> WfRun | None:
     """Starts a run; returns None if one with its id exists. Raises ClientError."""
     try:
-        run: WfRun = await connection.call(connection.rpcs.RunWf, request)
+        with refusals_at():
+            run: WfRun = await connection.call(connection.rpcs.RunWf, request)
     except Conflict as error:
         if isinstance(error.__cause__, grpc.RpcError) and error.__cause__.code() is grpc.StatusCode.ALREADY_EXISTS:
             return None
@@ -66,7 +66,7 @@ async def _require_repetition(
     for name in workflow.constant_inputs.intersection(request.variables):
         id = VariableId(wf_run_id=run.id, thread_run_number=0, name=name)
         stored = await connection.read(connection.rpcs.GetVariable, id)
-        if stored is not None and differs(request.variables[name], stored.value):
+        if stored is not None and workflow.differs(name, request.variables[name], stored.value):
             different.add(name)
     if different:
         history = await connection.call_admin("GetWfRunHistory", run.id)

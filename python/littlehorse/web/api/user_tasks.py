@@ -2,25 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
 from starlette.responses import Response
 
-from littlehorse.client import AsyncUserTask
-from littlehorse.client.catalog.descriptions import describe_user_task, field_type, time_text
-from littlehorse.client.catalog.schemas import from_json, schema_of, to_json
+from littlehorse.client.catalog.answers import Answers
+from littlehorse.client.catalog.descriptions import describe_user_task, time_text
+from littlehorse.client.catalog.readers import reader_of
+from littlehorse.client.catalog.schemas import to_json
 from littlehorse.connection.admin.admin_pb2 import ChangeInboxTaskRequest, InboxTask, SearchInboxRequest
 from littlehorse.model import UserTaskRunId, VariableValue
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import Schema, or_null, record_schema
 from littlehorse.web.api import response_schemas as schemas
+from littlehorse.web.api.bodies import process
 from littlehorse.web.api.operation import Call, Operation
-from littlehorse.web.api.readers import reader_of
-from littlehorse.web.api.responses import json_response
+from littlehorse.web.api.responses import json_response, refusals_at
 
 _LISTS = {
     "open": SearchInboxRequest.OPEN,
@@ -31,9 +31,8 @@ _LISTS = {
 
 
 def _describe(call: Call, found: InboxTask) -> dict[str, Any]:
-    described = describe_user_task(AsyncUserTask(call.connection, found.task, found.form))
+    described = describe_user_task(found)
     described |= {
-        "form": found.task.user_task_def_id.name,  # the form may have been deleted
         "run": run_name(found.task.id.wf_run_id),
         "workflow": found.wf_spec_name,
         "title": {each.name: to_json(each.value) for each in found.title_values},
@@ -69,16 +68,14 @@ async def _get(call: Call) -> Response:
     return json_response(_describe(call, await call.connection.call_admin("GetInboxTask", _id(call))))
 
 
-async def _read_answers(call: Call, answers: Mapping[str, Any]) -> dict[str, VariableValue]:
+async def _read_answers(call: Call, answers: dict[str, Any]) -> dict[str, VariableValue]:
     """Converts answers to the types of their fields. The server checks that the required ones are present."""
-    found: InboxTask = await call.connection.call_admin("GetInboxTask", _id(call))
-    types = {field.name: field_type(field) for field in AsyncUserTask(call.connection, found.task, found.form).fields}
-    schema = record_schema({name: or_null(schema_of(each, {}, is_exact=True)) for name, each in types.items()})
+    form = Answers(await call.connection.call_admin("GetInboxTask", _id(call)))
+    optional = record_schema({name: or_null(each) for name, each in form.schema["properties"].items()})
     try:
-        checked = reader_of(schema)(answers)
+        return await process(call.body, lambda: form.read(answers if form.is_checked else reader_of(optional)(answers)))
     except ValueMismatch as mismatch:
         raise mismatch.inside("answers") from None
-    return {name: from_json(value, types[name], name, {}) for name, value in checked.items() if value is not None}
 
 
 async def _change(action: ChangeInboxTaskRequest.Action, call: Call) -> Response:
@@ -90,7 +87,8 @@ async def _change(action: ChangeInboxTaskRequest.Action, call: Call) -> Response
         results=await _read_answers(call, fields["answers"]) if "answers" in fields else None,
         comment=fields.get("comment", ""),
     )
-    await call.connection.call_admin("ChangeInboxTask", request)
+    with refusals_at("answers"):
+        await call.connection.call_admin("ChangeInboxTask", request)
     return Response(status_code=204)
 
 

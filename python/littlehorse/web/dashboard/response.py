@@ -28,10 +28,14 @@ _STATUS = {
 
 
 class RequestError(Exception):
-    """A request failed. `reason` is for programs, the message a sentence for people."""
+    """A request failed. `reason` is for programs, the message a sentence for people.
 
-    def __init__(self, status: int, reason: str, message: str) -> None:
+    `fields` has a sentence for each invalid field of a form, by its path.
+    """
+
+    def __init__(self, status: int, reason: str, message: str, fields: dict[str, str] | None = None) -> None:
         super().__init__(message)
+        self.fields = fields
         self.status = status
         self.reason = reason
 
@@ -51,9 +55,10 @@ def as_json(content: Any) -> bytes:
     return json.dumps(content, ensure_ascii=False, separators=(",", ":"), allow_nan=False).encode("utf-8", "replace")
 
 
-def error_response(status: int, reason: str, message: str) -> Response:
+def error_response(status: int, reason: str, message: str, fields: dict[str, str] | None = None) -> Response:
     """Returns the response for an error."""
-    return Response(status, "application/json", as_json({"error": reason, "message": message}))
+    content = {"error": reason, "message": message}
+    return Response(status, "application/json", as_json({**content, "fields": fields} if fields else content))
 
 
 def server_error_response(error: grpc.RpcError) -> Response:

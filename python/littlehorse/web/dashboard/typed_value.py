@@ -2,24 +2,17 @@
 
 from __future__ import annotations
 
-from littlehorse.model import TypeDefinition, VariableDef, VariableType, VariableValue
+from littlehorse.client.catalog.schemas import declared_type
+from littlehorse.model import VariableDef, VariableType, VariableValue
 from littlehorse.values.readers.variables import read_value
 from littlehorse.web.dashboard.response import RequestError
 
 _SEARCHABLE = (VariableType.STR, VariableType.INT, VariableType.DOUBLE, VariableType.BOOL)
 
 
-def type_of(declared: VariableDef) -> TypeDefinition:
-    """Returns the type of a variable. Old versions of workflows declare it in another field."""
-    if declared.HasField("type_def"):
-        found: TypeDefinition = declared.type_def
-        return found
-    return TypeDefinition(primitive_type=declared.type)
-
-
 def typed_value(text: str, declared: VariableDef, name: str) -> VariableValue:
     """Returns the value to search for. Raises RequestError for invalid text, and for types that cannot be searched."""
-    kind = type_of(declared)
+    kind = declared_type(declared)
     if kind.WhichOneof("defined_type") != "primitive_type" or kind.primitive_type not in _SEARCHABLE:
         raise RequestError(400, "no search", f"Runs cannot be searched by {name}, which is not a plain value.")
     try:

@@ -22,7 +22,8 @@ from littlehorse.durable.compiler.shortcuts.paths import Locals, Path, Point
 from littlehorse.durable.compiler.shortcuts.terms import Term, Unsupported, is_present, leaves, message, term, variable
 from littlehorse.durable.machine.operations import ASK, CHILD, EMIT, RECEIVE, SLEEP, TASK
 from littlehorse.model.wf_spec_pb2 import Node, ThreadSpec
-from littlehorse.values.passing.unions import field_annotations
+from littlehorse.values.passing.annotations import classes_in, type_of
+from littlehorse.values.passing.unions import field_annotations, has_validators
 from littlehorse.worker.task_definition import input_name
 
 _SECONDS_MAX = 1e10
@@ -42,7 +43,10 @@ def is_plain(step: Step) -> bool:
     if any(isinstance(each, ast.Starred) for each in call.args):
         return False
     if kind == ASK:
-        return len(call.args) == 1 and bool(keywords & {"user", "group"}) and keywords <= _OPTIONS_OF_ASK
+        # `ask` repeats a task whose answers the code of a class refuses.
+        has_code = any(map(has_validators, classes_in(type_of(step.target))))
+        is_assigned = len(call.args) == 1 and bool(keywords & {"user", "group"})
+        return is_assigned and keywords <= _OPTIONS_OF_ASK and not has_code
     if kind in (SLEEP, EMIT):
         return len(call.args) in (1, 2 if kind == EMIT else 1) and not keywords
     return keywords <= {"key"} and result_of(step) in terms.SCALARS

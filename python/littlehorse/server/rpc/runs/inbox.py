@@ -89,7 +89,7 @@ def get(services: Services, call: Call, id: UserTaskRunId) -> InboxTask:
         with open_stores(services, is_exact=True, without=others) as views:
             reader = TaskReader(services, call.tenant, views)
             stored = views[shard].get(reader.run_key(id)) if shard in views else None
-            row = None if stored is None else reader.read(shard, id, stored)
+            row = None if stored is None else reader.read(shard, id, stored, with_schema=True)
         if row is not None:
             return _for_caller(row, reader, call.profile)
     raise not_found(f"Couldn't find UserTaskRun {id.user_task_guid}.")

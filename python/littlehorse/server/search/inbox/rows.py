@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Collection, Iterator, Mapping
 
 from littlehorse.connection.admin.admin_pb2 import InboxDeadline, InboxTask, TitleValue
+from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import (
     ASSIGNED,
     UNASSIGNED,
@@ -58,7 +60,7 @@ class TaskReader:
             self._forms[id.name, id.version] = UserTaskDef.FromString(stored.value) if stored else None
         return self._forms[id.name, id.version]
 
-    def read(self, shard: int, id: UserTaskRunId, stored: bytes) -> InboxTask | None:
+    def read(self, shard: int, id: UserTaskRunId, stored: bytes, with_schema: bool = False) -> InboxTask | None:
         """Returns a task without its form, given the stored record of its run; None if the run has no such task."""
         keys, key = self._services.keys, self.run_key(id)
         stored = whole_record(keys, self.views[shard], key, stored)
@@ -77,7 +79,10 @@ class TaskReader:
             row = keys.run_row(stored)
             return {it.id.name: it.value for it in map(Variable.FromString, row[1] if row else [])}
 
-        deadlines = _deadlines(run, node, self._spec(shard, run, node.node_run.id.thread_run_number), variables_of)
+        wf_spec = self._spec(shard, run, node.node_run.id.thread_run_number)
+        deadlines = _deadlines(run, node, wf_spec, variables_of)
+        schemas = schemas_of(wf_spec).get("forms", {}) if with_schema else {}
+        schema = schemas.get(node.user_task_run.user_task_def_id.name)
         names = self._title_names(shard, run)
         values = variables_of(0, names)
         titles = [
@@ -88,6 +93,7 @@ class TaskReader:
             deadline=min(deadlines, key=lambda deadline: deadline.due_ms, default=None),
             title_values=titles[:TITLE_VALUES_MAX],
             wf_spec_name=run.wf_run.wf_spec_id.name,
+            form_schema="" if schema is None else json.dumps(schema),
         )
 
     def _title_names(self, shard: int, run: RunRecord) -> list[str]:

@@ -6,7 +6,7 @@ A view is a function that takes a server client and a query, and returns JSON da
 
 from __future__ import annotations
 
-from littlehorse.web.dashboard import diagram
+from littlehorse.web.dashboard import diagram, forms
 from littlehorse.web.dashboard.gaps import View, with_gaps
 from littlehorse.web.dashboard.search import find, suggestions
 from littlehorse.web.dashboard.views import (
@@ -44,7 +44,8 @@ _VIEWS: dict[str, View] = {
     "text": run.view_text,
     "diagram": diagram.view,
     "timeline": timeline.view,
-    "inputs": run.view_inputs,
+    "start-form": forms.view_start_form,
+    "event-form": forms.view_event_form,
     "compare": compare.view,
     "compare-versions": compare_versions.view,
     "repairs": repairs.view,

@@ -15,11 +15,9 @@ from littlehorse.model import (
     SearchExternalEventDefRequest,
     SearchExternalEventRequest,
     SearchNodeRunRequest,
-    VariableDef,
 )
 from littlehorse.text.run_ids import run_name
 from littlehorse.web.dashboard.gaps import first_results
-from littlehorse.web.dashboard.graph import type_name
 from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, to_milliseconds
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.rows import key_values
@@ -51,13 +49,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
 
 
 def _event(definition: ExternalEventDef) -> dict[str, Any]:
-    declared = definition.type_information.return_type
-    has_type = declared.WhichOneof("defined_type") is not None
-    return {
-        "name": definition.id.name,
-        "carries": type_name(VariableDef(type_def=declared)) if has_type else "",
-        "hasKeys": definition.HasField("correlated_event_config"),
-    }
+    return {"name": definition.id.name, "hasKeys": definition.HasField("correlated_event_config")}
 
 
 def _waiting(client: ServerClient, id: ExternalEventDefId) -> list[dict[str, Any]]:

@@ -15,9 +15,11 @@ from littlehorse.connection.admin.admin_pb2 import (
     SearchInboxRequest,
     SearchInboxResponse,
 )
-from littlehorse.model import ACLResource, Principal, UserTaskRun, UserTaskRunId, UserTaskRunStatus, VariableType
+from littlehorse.model import ACLResource, Principal, UserTaskRun, UserTaskRunId, UserTaskRunStatus
 from littlehorse.text.run_ids import run_name
-from littlehorse.web.dashboard.json_view import FORM_TEXT_MAX, LIST_TEXT_MAX, to_json_value, to_milliseconds
+from littlehorse.web.dashboard.forms.display import describe_fields
+from littlehorse.web.dashboard.forms.sources import answer_form
+from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, to_milliseconds
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.response import RequestError
 from littlehorse.web.dashboard.rows import title_value
@@ -77,17 +79,7 @@ def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
     task = found.task
     return _task(found) | {
         "notes": to_json_value(task.notes),
-        "fields": [
-            {
-                "name": field.name,
-                "title": field.display_name or field.name,
-                "help": field.description,
-                "type": VariableType.Name(field.type),
-                "isRequired": field.required,
-                "value": to_json_value(task.results[field.name], FORM_TEXT_MAX) if field.name in task.results else None,
-            }
-            for field in found.form.fields
-        ],
+        "fields": describe_fields(answer_form(found), task.results),
         "comments": _comments(task),
         "history": _history(task),
     }

@@ -6,8 +6,6 @@ from dataclasses import replace
 from typing import Any
 
 from littlehorse.model import (
-    ExternalEventDef,
-    ExternalEventDefId,
     InactiveThreadRunId,
     LHStatus,
     ListVariablesRequest,
@@ -15,7 +13,6 @@ from littlehorse.model import (
     NodeRunId,
     RescueThreadRunRequest,
     SearchWfRunRequest,
-    VariableDef,
     WfRun,
 )
 from littlehorse.runs.display.run_tree import RunTree
@@ -34,17 +31,15 @@ from littlehorse.runs.story.run_data import count_steps, with_programs
 from littlehorse.runs.story.wait_reasons import handled_events
 from littlehorse.text.run_ids import run_name
 from littlehorse.web.dashboard.gaps import first_results
-from littlehorse.web.dashboard.graph import type_name, workflow
+from littlehorse.web.dashboard.graph import workflow
 from littlehorse.web.dashboard.json_view import (
     DETAIL_TEXT_MAX,
-    FORM_TEXT_MAX,
     LIST_TEXT_MAX,
     to_json_value,
     to_milliseconds,
 )
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.rows import key_values, wait_reason_row, wait_reason_rows
-from littlehorse.web.dashboard.run_inputs import inputs_of_run
 from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.dashboard.source_graph import lines_of
 from littlehorse.web.dashboard.views.run_history import run_history
@@ -72,9 +67,9 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         "ended": to_json_value(story.ended),
         "result": to_json_value(next((it.output for it in story.threads if it.number == 0), None), DETAIL_TEXT_MAX),
         "about": key_values(client, run),
-        "stands": [_with_event_type(client, wait) for wait in waits[:_WAITS_MAX]],
+        "stands": waits[:_WAITS_MAX],
+        "handlers": [wait_reason_row(it) for it in handled_events(story)[:_WAITS_MAX]],
         "rescue": _rescue(client, run) if story.status == "ERROR" else None,
-        "handlers": [_with_event_type(client, wait_reason_row(it)) for it in handled_events(story)[:_WAITS_MAX]],
         "others": max(0, len(waits) - _WAITS_MAX),
         "threads": [_thread(thread, program) for thread in story.threads],
         "positions": [
@@ -114,13 +109,6 @@ def view_text(client: ServerClient, query: Query) -> dict[str, str]:
     with spelled(is_current=True):
         text = "\n".join(tree.render() for tree in RunTree(story, has_all_steps=False).trees())
     return {"text": to_json_value(text, DETAIL_TEXT_MAX)}
-
-
-def view_inputs(client: ServerClient, query: Query) -> dict[str, Any]:
-    """Returns the inputs of the run `id` for the form that starts another one like it."""
-    found = inputs_of_run(client, query.run_id())
-    values = [{"name": name, "value": to_json_value(value, FORM_TEXT_MAX)} for name, value in found.values.items()]
-    return {"values": values, "unknown": found.unknown}
 
 
 def view_step(client: ServerClient, query: Query) -> dict[str, Any]:
@@ -196,16 +184,6 @@ def _step(step: Step) -> dict[str, Any]:
         if problem is None
         else {"name": problem.name, "text": to_json_value(problem.told, LIST_TEXT_MAX)},
     }
-
-
-def _with_event_type(client: ServerClient, wait: dict[str, Any]) -> dict[str, Any]:
-    """Adds the type of an awaited event, for the form that sends the event."""
-    if wait["kind"] != "event":
-        return wait
-    definition: ExternalEventDef = client.call("GetExternalEventDef", ExternalEventDefId(name=wait["subject"]))
-    declared = definition.type_information.return_type
-    has_type = declared.WhichOneof("defined_type") is not None
-    return wait | {"carries": type_name(VariableDef(type_def=declared)) if has_type else ""}
 
 
 def _children(client: ServerClient, run: WfRun) -> list[dict[str, Any]]:

@@ -41,7 +41,7 @@ export function Correction({ run, thread, variables }: { run: Run; thread: numbe
     draft.discard();
     choose("");
   };
-  const act = () => submit("SetVariable", { wfRunId: runId(run.id), threadRunNumber: thread, name }, draft.texts);
+  const act = () => draft.check(submit("SetVariable", { wfRunId: runId(run.id), threadRunNumber: thread, name }, draft.texts));
   return (
     <div class="inline-form stacked">
       <Fields fields={[fieldOf(chosen, variables, "Later steps use it, and so do attempts that no worker has yet.")]} draft={draft} />
@@ -155,7 +155,7 @@ export function Rerun({ isMain, ...place }: Place & { isMain: boolean }) {
     open(false);
   };
   const act = async () => {
-    const { id } = await submit<{ id: { id: string } }>("RerunWfRun", { wfRunId: runId(run.id), threadRunNumber: thread, position }, draft.texts);
+    const { id } = await draft.check(submit<{ id: { id: string } }>("RerunWfRun", { wfRunId: runId(run.id), threadRunNumber: thread, position }, draft.texts));
     close();
     go("run", { id: id.id });
   };

@@ -1,16 +1,23 @@
 // Keeps what a user has entered in forms until it is sent: across updates, reloads and other pages of this tab.
 // Drafts of the inbox also outlast the tab, because phones close tabs at any time.
 
-import { useLayoutEffect, useState } from "preact/hooks";
+import { useId, useLayoutEffect, useState } from "preact/hooks";
 import { read } from "./address";
 
-/** Texts of changed fields by name. null = the field has no value, which differs from an empty text. */
+/** Texts of changed fields by path, such as `order/items/0`. null = the field has no value, which differs from an empty text. */
 export type Texts = Record<string, string | null>;
 
 export interface Draft {
+  id: string;
   texts: Texts;
+  /** Why fields were refused, by path, until the user changes them. */
+  problems: Record<string, string>;
   /** Sets the text of a field. undefined = the field is as it was saved. */
   enter(name: string, text: string | null | undefined): void;
+  /** Deletes the changes of a field and of its parts. */
+  reset(path: string): void;
+  /** Returns the result of a request that has the input. If it is refused, the fields show why, and the first one gets the focus. */
+  check<T>(request: Promise<T>): Promise<T>;
   /** Deletes the input, or only the part that has been sent and not been changed since. */
   discard(sent?: Texts): void;
 }
@@ -82,9 +89,17 @@ function load(key: string): Texts {
   return texts;
 }
 
+function isWithin(path: string, container: string): boolean {
+  return path === container || path.startsWith(`${container}/`);
+}
+
+function without<T>(byPath: Record<string, T>, isRemoved: (path: string) => boolean): Record<string, T> {
+  return Object.fromEntries(Object.entries(byPath).filter(([path]) => !isRemoved(path)));
+}
+
 function store(key: string, texts: Texts, hidden: string[]): void {
   drafts.set(key, texts);
-  const kept = Object.fromEntries(Object.entries(texts).filter(([name]) => !hidden.includes(name)));
+  const kept = without(texts, (path) => hidden.some((name) => isWithin(path, name)));
   try {
     if (Object.keys(kept).length) storageOf(key).setItem(key, JSON.stringify(key.startsWith(LASTING) ? { at: Date.now(), texts: kept } : kept));
     else storageOf(key).removeItem(key);
@@ -128,14 +143,38 @@ export function useDraftAt(key: string, hidden: string[] = []): Draft {
     store(key, next, hidden);
     draw((times) => times + 1);
   };
+  const id = useId();
+  const [problems, setProblems] = useState<Record<string, string>>({});
+  const [refusals, countRefusal] = useState(0);
+  useLayoutEffect(() => {
+    const field = refusals ? document.querySelector(`[data-problem="${id}"]`)?.closest(".field") : null;
+    field?.closest("details")?.setAttribute("open", "");
+    field?.querySelector<HTMLElement>("input, textarea, select, button")?.focus();
+  }, [refusals]);
   return {
+    id,
     texts,
-    enter(name, text) {
-      const { [name]: _, ...others } = load(key);
-      set(text === undefined ? others : { ...others, [name]: text });
+    problems,
+    enter(path, text) {
+      const { [path]: _, ...others } = load(key);
+      set(text === undefined ? others : { ...others, [path]: text });
+      setProblems((all) => without(all, (refused) => isWithin(path, refused)));
+    },
+    reset(path) {
+      set(without(load(key), (changed) => isWithin(changed, path)));
+      setProblems((all) => without(all, (refused) => isWithin(path, refused) || isWithin(refused, path)));
+    },
+    check(request) {
+      setProblems({});
+      return request.catch((error: { fields?: Record<string, string> }) => {
+        setProblems(error.fields ?? {});
+        countRefusal((times) => times + 1);
+        throw error;
+      });
     },
     discard(sent) {
-      set(sent ? Object.fromEntries(Object.entries(load(key)).filter(([name, text]) => sent[name] !== text)) : {});
+      set(sent ? without(load(key), (path) => sent[path] === load(key)[path]) : {});
+      setProblems({});
     },
   };
 }

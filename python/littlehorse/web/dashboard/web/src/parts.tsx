@@ -170,6 +170,17 @@ export function Section({ title, aside, children }: {
   );
 }
 
+// Not all phones count the taps of a double tap.
+const DOUBLE_TAP_MS = 500;
+let tappedAt = -Infinity;
+
+/** Returns false for the second half of a double click, which may hit a button that the first half has brought there. */
+function isSingle(event: MouseEvent): boolean {
+  const before = tappedAt;
+  tappedAt = (event as PointerEvent).pointerType === "touch" ? event.timeStamp : -Infinity;
+  return event.detail < 2 && !(tappedAt - before < DOUBLE_TAP_MS && tappedAt >= before);
+}
+
 /** A button that changes something on the server, and shows an error if that fails. `ask` is a question for confirmation. */
 export function Action({ children, act, ask, isMain, done }: {
   children: string; act: () => Promise<unknown>; ask?: string; isMain?: boolean; done?: (() => void) | undefined;
@@ -197,12 +208,12 @@ export function Action({ children, act, ask, isMain, done }: {
       {state === "asks" ? (
         <span class="question" role="group" aria-label={ask}>
           {ask}{" "}
-          <button type="button" ref={sure} class="main" onClick={execute}>{children}</button>{" "}
+          <button type="button" ref={sure} class="main" onClick={(event) => isSingle(event) && void execute()}>{children}</button>{" "}
           <button type="button" onClick={() => set("")}>Cancel</button>
         </span>
       ) : (
         <button type="button" class={isMain ? "main" : ""} disabled={state === "acts"}
-          onClick={() => (ask ? set("asks") : void execute())}>{children}</button>
+          onClick={(event) => isSingle(event) && (ask ? set("asks") : void execute())}>{children}</button>
       )}
       {problem && <span class="trouble" role="alert">{problem}</span>}
     </span>

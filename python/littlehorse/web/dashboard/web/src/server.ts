@@ -5,14 +5,14 @@ import { read } from "./address";
 import type { Texts } from "./drafts";
 import { useReportedGaps } from "./gaps";
 import type { TaskProgress } from "./shapes";
-import { zoneName } from "./text";
+import { decimalMark, zoneName } from "./text";
 
 /** Query parameters of a request. A list is sent as several parameters with one name. */
 export type QueryFields = Record<string, string | string[] | undefined>;
 
-/** An error response, with a sentence for people. `status` is 0 unless the dashboard itself has answered. */
+/** An error response, with a sentence for people. `status` is 0 unless the dashboard itself has answered. `fields` has the problems of a form by path. */
 export class ApiError extends Error {
-  constructor(readonly reason: string, message: string, readonly status = 0) {
+  constructor(readonly reason: string, message: string, readonly status = 0, readonly fields: Record<string, string> = {}) {
     super(message);
   }
 }
@@ -92,11 +92,11 @@ export function useConnection(): Connection {
 async function readContent<T>(reply: Response, advice = ""): Promise<T> {
   const content: unknown = await reply.json().catch(() => undefined);
   if (reply.ok && content !== undefined) return content as T;
-  const { error, message, ...others } = (content ?? {}) as Record<string, unknown>;
+  const { error, message, fields, ...others } = (content ?? {}) as Record<string, unknown>;
   // The dashboard has status 502 only with a code of gRPC, or for the identity provider.
   const isOwn = typeof error === "string" && typeof message === "string" && !Object.keys(others).length && (reply.status !== 502 || /^([A-Z_]+|provider)$/.test(error));
   if (isOwn) {
-    const refusal = new ApiError(error, message, reply.status);
+    const refusal = new ApiError(error, message, reply.status, fields as Record<string, string> | undefined);
     if (isLoginError(refusal)) setConnection({ ...connection, needsLogin: true, otherLogin: error === OTHER_LOGIN ? message : "" });
     throw refusal;
   }
@@ -257,7 +257,7 @@ export function write<T = Record<string, unknown>>(rpc: string, request: object)
 
 /** Submits a form: the texts of the fields that the user has changed. `like` is a run whose inputs apply to the others. */
 export async function submit<T = Record<string, unknown>>(rpc: string, request: object, texts: Texts, like = ""): Promise<T> {
-  return change<T>(`form/${rpc}`, { request, texts, zone: zoneName(), like });
+  return change<T>(`form/${rpc}`, { request, texts, zone: zoneName(), mark: decimalMark(), like });
 }
 
 async function change<T>(address: string, content: object): Promise<T> {

@@ -8,7 +8,7 @@ export interface Named { name: string; value: Value }
 export interface WaitReason {
   kind: string; subject: string; words: string; moment: number | null;
   thread: number; position: number; since: number | null;
-  failure?: string; text?: string; cause?: string; child?: string | null; rescued?: number; rerun?: string | null; carries?: string; queue?: string;
+  failure?: string; text?: string; cause?: string; child?: string | null; rescued?: number; rerun?: string | null; queue?: string;
 }
 
 export interface Row {

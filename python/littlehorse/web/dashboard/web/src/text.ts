@@ -52,6 +52,11 @@ export function zoneName(): string {
   return zone.get() === "utc" ? "UTC" : Intl.DateTimeFormat().resolvedOptions().timeZone;
 }
 
+/** Returns the decimal mark of the browser's language: a comma, or else a point. */
+export function decimalMark(): string {
+  return (0.5).toLocaleString(navigator.language).includes(",") ? "," : ".";
+}
+
 /** Returns the date of a moment, e.g. 2026-12-24. */
 export function dayOf(ms: number): string {
   return new Date(ms).toLocaleDateString("sv", { timeZone: zone.get() === "utc" ? "UTC" : undefined });
@@ -60,7 +65,7 @@ export function dayOf(ms: number): string {
 /** Formats a moment of protobuf's JSON form for an input field, in the selected time zone. */
 export function inputTime(iso: string): string {
   const ms = Date.parse(iso);
-  if (Number.isNaN(ms)) return iso;
+  if (Number.isNaN(ms) || !/(Z|[+-]\d\d:\d\d)$/.test(iso)) return iso;
   const time = new Date(ms).toLocaleTimeString("sv", { timeZone: zone.get() === "utc" ? "UTC" : undefined });
   const fraction = /\.\d+/.exec(iso)?.[0] ?? "";
   return `${dayOf(ms)} ${time.endsWith(":00") && !fraction ? time.slice(0, -3) : time + fraction}`;

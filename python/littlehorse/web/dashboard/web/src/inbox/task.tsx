@@ -3,13 +3,14 @@
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { to } from "../address";
 import { type Draft, useDraftAt } from "../drafts";
-import { Fields, savedText } from "../fields";
+import { answerText, Fields, savedText } from "../fields";
+import { isContainer } from "../forms/containers";
 import { Action, Ago, Moment, Until, Waiting } from "../parts";
-import { type ApiError, find, isConnectionError, runId, submit, useView, write } from "../server";
+import { ApiError, find, isConnectionError, runId, submit, useView, write } from "../server";
 import { type Answer, complete, draftKey, isRefused, unlessSlow } from "./answers";
 import { linkTo } from "./list";
 import type { Profile, Task, TaskDetails, TaskId } from "./shapes";
-import { answerText, subjectOf, summaryOf, title } from "./words";
+import { subjectOf, summaryOf, title } from "./words";
 
 const REFRESH_SECONDS = 5;
 // Errors after which a task cannot be done, with the heading and the sentence for each.
@@ -91,8 +92,13 @@ function State({ task, user, profile }: { task: TaskDetails; user: string; profi
 
 /** Throws an error that names the required fields without a value. Without a connection, the server cannot do that. */
 function requireAll({ fields }: TaskDetails, { texts }: Draft): void {
-  const missing = fields.filter((field) => field.isRequired && (Object.hasOwn(texts, field.name) ? texts[field.name] : savedText(field)) === null);
-  if (missing.length) throw new Error(`${missing.map((field) => `“${field.title}”`).join(" and ")} ${missing.length === 1 ? "is" : "are"} needed.`);
+  const missing = fields.filter((field) => {
+    const text = Object.hasOwn(texts, field.name) ? texts[field.name] : savedText(field);
+    return field.isRequired && !isContainer(field) && text !== "" && !text?.trim();
+  });
+  if (!missing.length) return;
+  const message = `${missing.map((field) => `“${field.title}”`).join(" and ")} ${missing.length === 1 ? "is" : "are"} needed.`;
+  throw new ApiError("missing", message, 0, Object.fromEntries(missing.map(({ name }) => [name, "This is needed."])));
 }
 
 /** The form of a task that is the user's, or that nobody has taken. Saving and completing it take it. */
@@ -102,9 +108,12 @@ function TaskForm({ task, user, draft, openNext }: { task: TaskDetails; draft: D
   useEffect(() => {
     if (Object.keys(draft.texts).length) say("");
   }, [draft.texts]);
-  const finish = async () => {
+  const send = async () => {
     requireAll(task, draft);
-    const isSent = await complete({ ...id, user, texts: draft.texts, title: task.title, subject: subjectOf(task) });
+    return complete({ ...id, user, texts: draft.texts, title: task.title, subject: subjectOf(task) });
+  };
+  const finish = async () => {
+    const isSent = await draft.check(send());
     if (!isSent) return openNext(task, [], false);
     // The confirmation shows the values as the server has understood them, if they arrive in time.
     const saved = await unlessSlow(find<TaskDetails>("piece-of-work", id).catch(() => undefined), undefined);
@@ -113,7 +122,7 @@ function TaskForm({ task, user, draft, openNext }: { task: TaskDetails; draft: D
   };
   const save = async () => {
     const { texts } = draft;
-    await submit("SaveUserTaskRunProgress", { userTaskRunId: messageOf(id), userId: user }, texts);
+    await draft.check(submit("SaveUserTaskRunProgress", { userTaskRunId: messageOf(id), userId: user }, texts));
     // The page shows the saved values from now on.
     await find("piece-of-work", id);
     draft.discard(texts);
@@ -138,7 +147,8 @@ function UnsentInput({ fields, draft, isKept }: { fields: TaskDetails["fields"];
   const entries = Object.entries(draft.texts).flatMap(([name, text]) => {
     const field = fields.find((one) => one.name === name);
     const isSaved = field && savedText(field) === text;
-    return text === null || isSaved ? [] : [{ name, label: field?.title ?? title(name), text: field ? answerText(field, text) : text }];
+    const label = field?.title ?? name.split("/").filter((part) => !/^\d+$/.test(part)).map(title).join(": ");
+    return text === null || isSaved || name.endsWith("/") ? [] : [{ name, label, text: field ? answerText(field, text) : text }];
   });
   if (!entries.length) return null;
   return (

@@ -1,7 +1,7 @@
 // Names tasks and answers in the words of people who know nothing about workflows.
 
 import type { FieldSpec } from "../fields";
-import { inputTime } from "../text";
+import { leafTexts } from "../forms/containers";
 import type { Task, TaskId } from "./shapes";
 
 export function keyOf({ run, task }: TaskId): string {
@@ -23,19 +23,13 @@ export function TaskName({ form, subject }: { form: string; subject: string }) {
   return <><bdi>{title(form)}</bdi>{subject && <> for <bdi>{subject}</bdi></>}</>;
 }
 
-/** Formats the text of a field. */
-export function answerText({ type }: FieldSpec, text: string): string {
-  if (type === "BOOL") return text === "true" ? "Yes" : "No";
-  return text || "“”";
-}
-
 const SUMMARY_LENGTH_MAX = 60;
 
 /** Returns the beginning of each saved value of a form. */
 export function summaryOf(fields: FieldSpec[]): string[] {
   return fields.flatMap((field) => {
-    if (!field.value) return [];
-    const text = field.type === "TIMESTAMP" ? inputTime(field.value.text) : answerText(field, field.value.text);
+    const text = leafTexts(field, field.value).join(", ");
+    if (!text) return [];
     return text.length > SUMMARY_LENGTH_MAX ? `${text.slice(0, SUMMARY_LENGTH_MAX)}…` : text;
   });
 }

@@ -3,12 +3,13 @@
 import { change, to } from "../address";
 import { useDraft } from "../drafts";
 import { Fields } from "../fields";
+import { EventContent } from "../forms/event";
 import { Action, Ago, Blank, RunName, Section, Short, Took, Trouble } from "../parts";
 import { submit, useView, write } from "../server";
 import { useListView } from "../steady";
 import type { Named, Value } from "../shapes";
 
-interface Event { name: string; carries: string; hasKeys: boolean }
+interface Event { name: string; hasKeys: boolean }
 interface WaitingRun { event: string; run: string; workflow: string; about: Named[]; key: string; since: number }
 interface UnclaimedEvent { event: string; key: string; run: string; came: number; content: Value }
 interface Events { events: Event[]; waiting: WaitingRun[]; loose: UnclaimedEvent[]; most: number }
@@ -43,7 +44,7 @@ export function EventsPage({ fields }: { fields: URLSearchParams }) {
           <UnclaimedEvents rows={data.loose} />
         </Section>
       )}
-      {keyed.length > 0 && <Send events={keyed} />}
+      {keyed.length > 0 && <Send waiting={data.waiting} events={keyed} />}
     </>
   );
 }
@@ -90,26 +91,31 @@ function UnclaimedEvents({ rows }: { rows: UnclaimedEvent[] }) {
 }
 
 /** Sends an event with a key, for any run that waits for this key. Events for one run are sent on its page. */
-function Send({ events }: { events: Event[] }) {
+function Send({ events, waiting }: { events: Event[]; waiting: WaitingRun[] }) {
   const draft = useDraft("event with key");
   const event = events.find((one) => one.name === draft.texts.event) ?? events[0]!;
+  // The type of the content is that of a run which waits for it.
+  const receivers = waiting.filter((one) => one.event === event.name);
+  const run = (receivers.find(({ key }) => key === draft.texts.key?.trim()) ?? receivers.at(-1))?.run ?? "";
   const send = async () => {
     const { event: _, key, ...content } = draft.texts;
     if (!key?.trim()) throw new Error("“Key” is needed.");
-    await submit("PutCorrelatedEvent", { key: key.trim(), externalEventDefId: { name: event.name } }, content);
+    await draft.check(submit("PutCorrelatedEvent", { key: key.trim(), externalEventDefId: { name: event.name } }, content, run));
+  };
+  const choose = (name: string) => {
+    draft.reset("content");
+    draft.enter("event", name);
   };
   return (
     <Section title="Send an event">
       <div class="inline-form">
         <label class="field"><span>Event</span>
-          <select value={event.name} onChange={(changed) => draft.enter("event", changed.currentTarget.value)}>
+          <select value={event.name} onChange={(changed) => choose(changed.currentTarget.value)}>
             {events.map((one) => <option key={one.name} value={one.name}>{one.name}</option>)}
           </select>
         </label>
-        <Fields draft={draft} fields={[
-          { name: "key", title: "Key", help: "", type: "ID", isRequired: true },
-          { name: "content", title: "Content", help: "", type: event.carries || "STR", isRequired: Boolean(event.carries) },
-        ]} />
+        <Fields draft={draft} fields={[{ name: "key", title: "Key", help: "", type: "ID", isRequired: true }]} />
+        <EventContent name={event.name} run={run} title="Content" draft={draft} />
         <Action isMain act={send} done={() => draft.discard()}>Send it</Action>
       </div>
     </Section>

@@ -11,7 +11,7 @@ import { RunRows, sentence } from "../rows";
 import { useView, write } from "../server";
 import { useListView } from "../steady";
 import type { Repair, Row, RunResult, Workflow } from "../shapes";
-import { count, zoneName } from "../text";
+import { count, decimalMark, zoneName } from "../text";
 
 interface Words { act: string; done: string; trial: string; results: Record<RunResult["result"], [word: string, tone: string]> }
 const WORDS: Record<string, Words> = {
@@ -198,7 +198,7 @@ function RerunPlan({ filter, button, begin }: { filter: Record<string, string>; 
   const steps = data.workflow.threads.flatMap((thread) => thread.nodes).filter((node) => !isPoint(node));
   const step = chosen || (steps.find(({ title }) => title === filter.step)?.name ?? "");
   const act = async () => {
-    await begin({ step, texts: draft.texts, zone: zoneName() });
+    await begin({ step, texts: draft.texts, zone: zoneName(), mark: decimalMark() });
     draft.discard();
   };
   return (

@@ -7,6 +7,7 @@ import type { Box } from "../diagram/shapes";
 import { AsItWas, Correction, Corrections, Rerun, Reruns } from "../correction";
 import { useDraft } from "../drafts";
 import { Fields } from "../fields";
+import { EventContent } from "../forms/event";
 import { Action, Ago, Blank, LongList, Moment, Section, Status, statusWord, tone, Trouble, Values, Waiting } from "../parts";
 import { Progress } from "../progress";
 import { isCancelled, sentence, shownStatus } from "../rows";
@@ -171,17 +172,15 @@ function CancelRun({ run }: { run: Run }) {
 function SendEvent({ run, stands, isAwaited }: { run: Run; stands: WaitReason; isAwaited?: boolean }) {
   const draft = useDraft(`event ${run.id} ${stands.subject}`);
   const [isOpen, open] = useState(Object.keys(draft.texts).length > 0);
-  const type = stands.carries ?? "";
-  const field = { name: "content", title: `Content of ${stands.subject}`, help: "", type: type || "STR", isRequired: Boolean(type) };
   if (!isOpen) return <button type="button" class={isAwaited ? "main" : undefined} onClick={() => open(true)}>{isAwaited ? "Send the event" : <>Send <bdi>{stands.subject}</bdi></>}</button>;
   const close = () => {
     draft.discard();
     open(false);
   };
-  const send = () => submit("PutExternalEvent", { wfRunId: runId(run.id), externalEventDefId: { name: stands.subject } }, draft.texts);
+  const send = () => draft.check(submit("PutExternalEvent", { wfRunId: runId(run.id), externalEventDefId: { name: stands.subject } }, draft.texts));
   return (
     <div class="inline-form">
-      <Fields fields={[field]} draft={draft} />
+      <EventContent name={stands.subject} run={run.id} title={`Content of ${stands.subject}`} draft={draft} />
       <Action isMain act={send} done={close}>Send it</Action>
       <button type="button" onClick={close}>Cancel</button>
     </div>

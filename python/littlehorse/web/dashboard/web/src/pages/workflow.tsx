@@ -5,10 +5,9 @@ import { change, go, to } from "../address";
 import { HistoryChart, useHistory } from "../chart";
 import { Diagram } from "../diagram/diagram";
 import { type Box, isPoint, kindWord } from "../diagram/shapes";
-import { useDraft } from "../drafts";
-import { Fields, type FieldSpec } from "../fields";
-import { Action, Blank, Moment, Section, Trouble, Until, Values, Waiting } from "../parts";
-import { submit, useView, write } from "../server";
+import { Start } from "../forms/start";
+import { Action, Blank, Moment, Section, Trouble, Until, Values } from "../parts";
+import { useView, write } from "../server";
 import { type LineMark, lineKey, Source } from "../source";
 import { useListView } from "../steady";
 import type { Named, Node, StepNumbers, StepStatistics, ThreadSpec, Workflow } from "../shapes";
@@ -121,7 +120,7 @@ export function WorkflowPage({ fields }: { fields: URLSearchParams }) {
           {node && thread.nodes.some((one) => one.name === node)
             ? <Plan workflow={name} node={thread.nodes.find((one) => one.name === node)!} days={many?.days ?? 0}
                 numbers={many?.steps.find((one) => one.thread === thread.name && one.node === node)} close={() => choose("")} />
-            : <Start key={`${name} ${workflow.version}`} workflow={workflow} isLatest={workflow.version === data.versions[0]} given={fields} />}
+            : <Start key={`${name} ${workflow.version}`} workflow={workflow} isLatest={workflow.version === data.versions[0]} like={fields.get("like") ?? ""} />}
         </div>
       </section>
       {workflow.threads.map((one, index) => <VariablesTable key={one.name} thread={one} title={index ? `Variables of ${one.title}` : "Variables"} />)}
@@ -234,60 +233,6 @@ function Plan({ workflow, node, numbers, days, close }: {
 
 function Runs({ name, number, fields }: { name: string; number: number; fields: Record<string, string> }) {
   return <div><dt>{name}</dt><dd><a href={to("runs", fields)}>{count(number, "run")}</a></dd></div>;
-}
-
-const SCHEDULE: FieldSpec = {
-  name: "cron", title: "On a schedule", type: "ID", isRequired: false,
-  help: "Minute, hour, day of month, month, day of week; 0 9 * * MON is every Monday at nine.",
-};
-
-/** The start form, with a field for each input that the workflow declares. Those of the run `like` are filled in. */
-function Start({ workflow, isLatest, given }: { workflow: Workflow; isLatest: boolean; given: URLSearchParams }) {
-  const like = given.get("like") ?? "";
-  const { data: earlier, error } = useView<{ values: Named[]; unknown: string[] }>(like && "inputs", { id: like }, 60);
-  const declared = workflow.threads[0]!.variables.filter(({ isInherited, isLocal }) => !isInherited && !isLocal);
-  const hidden = declared.filter(({ isMasked }) => isMasked).map(({ name }) => name);
-  const inputs = useDraft(`start ${workflow.name} ${like}`, hidden);
-  const options = useDraft(`start-options ${workflow.name}`);
-  if (workflow.parent) return <p class="soft">Runs of <bdi>{workflow.parent}</bdi> start runs of this workflow.</p>;
-  if (like && !earlier) return <Waiting error={error} />;
-  const fields: FieldSpec[] = declared.map(({ name, type, isRequired, default: otherwise }) => ({
-    name, title: name, type, isRequired,
-    help: otherwise && otherwise.type !== "null" ? `Default: ${otherwise.text || "“”"}` : "",
-    value: earlier?.values.find((one) => one.name === name)?.value ?? null,
-  }));
-  const needed = fields.filter(({ isRequired }) => isRequired);
-  const others = fields.filter(({ isRequired }) => !isRequired);
-  const cron = options.texts.cron?.trim() ?? "";
-  const id = options.texts["run-id"]?.trim() ?? "";
-  const start = async () => {
-    const [majorVersion, revision] = workflow.version.split(".").map(Number);
-    // Without a version, a schedule always uses the latest one.
-    const request = { wfSpecName: workflow.name, ...(isLatest ? {} : { majorVersion, revision }), ...(id && { id }) };
-    const run = cron
-      ? await submit<{ id?: { id: string } }>("ScheduleWf", { ...request, cronExpression: cron }, inputs.texts, like)
-      : await submit<{ id: { id: string } }>("RunWf", request, inputs.texts, like);
-    inputs.discard();
-    options.discard();
-    if (!cron) go("run", { id: run.id!.id });
-  };
-  const uncopied = fields.map(({ name }) => name).filter((name) => earlier?.unknown.includes(name));
-  const hasMore = others.some(({ name, value }) => value || name in inputs.texts || uncopied.includes(name)) || Object.keys(options.texts).length > 0;
-  return (
-    <form class="start" onSubmit={(event) => event.preventDefault()}>
-      <h2>Start a run</h2>
-      {uncopied.length > 0 && <p class="gaps" role="note">These inputs are masked or no longer known, so they were not copied: <bdi>{uncopied.join(", ")}</bdi>.</p>}
-      <Fields fields={needed} draft={inputs} />
-      <details open={hasMore}>
-        <summary>More: {others.length > 0 && `${count(others.length, "value")}, `}a schedule, an id of your own</summary>
-        <Fields fields={others} draft={inputs} />
-        <Fields draft={options} fields={[SCHEDULE, {
-          name: "run-id", title: cron ? "Id of the schedule" : "Id of the run", help: "A second start with the same id has no effect.", type: "ID", isRequired: false,
-        }]} />
-      </details>
-      <Action isMain act={start}>{cron ? "Schedule" : "Start"}</Action>
-    </form>
-  );
 }
 
 function VariablesTable({ thread, title }: { thread: ThreadSpec; title: string }) {

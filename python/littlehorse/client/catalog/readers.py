@@ -1,8 +1,8 @@
 """Checks JSON against a schema of the document, and returns it as the Python client would have sent it.
 
-The server computes with the stored form of a value, so `2` becomes `2.0` for a float, a time gets the spelling of
-`isoformat`, and a missing field its default. A validator of JSON Schema does none of that. Only the keywords that this
-package and `durable/values/signature.py` write are known here. Errors never quote a value, because it may be masked.
+It reads the API's own requests, and values for definitions without a stored schema, which the server does not check.
+Those compute with the stored form, so `2` becomes `2.0` for a float, a time gets the spelling of `isoformat`, and a
+missing field its default. Errors never quote a value, because it may be masked.
 """
 
 from __future__ import annotations

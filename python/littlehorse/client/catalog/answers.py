@@ -1,0 +1,59 @@
+"""Describes the answers of a user task, and converts JSON to its results and back."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from littlehorse.client.catalog.schemas import converted, schema_of, to_json
+from littlehorse.connection.admin.admin_pb2 import InboxTask
+from littlehorse.model import TypeDefinition, VariableValue
+from littlehorse.values.converter import ValueMismatch
+from littlehorse.values.converter.json_schema import Schema, record_schema
+from littlehorse.values.readers.json_text import read_json
+from littlehorse.values.readers.schema_values import answer_content, answer_value, screened
+
+
+class Answers:
+    """The form of a user task. Without a stored schema, it has one that is derived from its UserTaskDef."""
+
+    def __init__(self, task: InboxTask) -> None:
+        self.is_checked = bool(task.form_schema)
+        """Whether the server checks answers against `schema`."""
+        stored = read_json(task.form_schema or "{}")
+        self._types = {each.name: TypeDefinition(primitive_type=each.type) for each in task.form.fields}
+        properties = {}
+        for each in task.form.fields:
+            schema = stored.get("properties", {}).get(each.name, schema_of(self._types[each.name], {}))
+            properties[each.name] = schema | {"title": each.display_name or each.name}
+            properties[each.name] |= {"description": each.description} if each.description else {}
+        required = [each.name for each in task.form.fields if each.required]
+        self.schema: Schema = record_schema(properties, required) | {"$defs": stored.get("$defs", {})}
+
+    def value_of(self, name: str, content: Any) -> VariableValue:
+        """Converts the answer to a field. Raises ValueError that contains only the reason."""
+        if self.is_checked:
+            return answer_value(content, self.schema["properties"][name], self.schema)
+        return converted(content, self._types[name], {})
+
+    def content_of(self, name: str, value: VariableValue) -> Any:
+        """Returns the JSON of a saved result."""
+        schema = self.schema["properties"].get(name) if self.is_checked else None
+        return to_json(value) if schema is None else answer_content(to_json(value), schema, self.schema)
+
+    def read(self, answers: dict[str, Any]) -> dict[str, VariableValue]:
+        """Converts answers; null leaves a field empty. Raises ValueMismatch."""
+        if unknown := ", ".join(sorted(answers.keys() - self._types.keys())):
+            raise ValueMismatch(f"has no field {unknown[:100]}; it has: {', '.join(self._types) or 'none'}")
+        answers = screened(answers, [self.schema], self.schema)
+        results: dict[str, VariableValue] = {}
+        for name, content in answers.items():
+            try:
+                results |= {} if content is None else {name: self.value_of(name, content)}
+            except ValueError as error:
+                raise ValueMismatch(getattr(error, "reason", f"is invalid: {error}"), (name,)) from None
+        return results
+
+    def contents(self, results: Mapping[str, VariableValue]) -> dict[str, Any]:
+        """Returns the JSON of all saved results."""
+        return {name: self.content_of(name, value) for name, value in results.items()}

@@ -1,0 +1,35 @@
+"""Converts the values with which `ask` fills in its form."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Mapping
+from typing import Any
+
+from littlehorse.model import VariableValue
+from littlehorse.values.converter.json_values import json_text, to_json_value
+from littlehorse.values.readers.json_text import read_json
+from littlehorse.values.readers.schema_values import answer_value
+from littlehorse.values.schemas import record_schema_of
+
+_schema_of = functools.lru_cache(maxsize=256)(record_schema_of)
+
+
+def prefilled_results(form: Any, prefill: Any) -> dict[str, VariableValue]:
+    """Returns the results with which a user task begins (03/E-1270). Raises TypeError, which quotes no value."""
+    if prefill is None:
+        return {}
+    if not isinstance(prefill, (form, Mapping)):
+        raise TypeError(f"prefill is a {form.__name__} or a dict of some of its fields, not {type(prefill).__name__}")
+    schema, results = _schema_of(form), {}
+    fields = schema["properties"]
+    for name, value in (prefill if isinstance(prefill, Mapping) else to_json_value(prefill)).items():
+        if name not in fields:
+            raise TypeError(f"The form {form.__name__} has no field {name!r}; it has: {', '.join(fields) or 'none'}")
+        if value is None:
+            continue
+        try:
+            results[name] = answer_value(read_json(json_text(value)), fields[name], schema)
+        except (TypeError, ValueError, RecursionError):
+            raise TypeError(f"{form.__name__}.{name} cannot be filled in with this {type(value).__name__}") from None
+    return results

@@ -1,0 +1,162 @@
+"""Converts JSON to values of the contract for a receiver with a stored schema, which the server checks them against."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from typing import Any
+
+from littlehorse.model import VariableType, VariableValue
+from littlehorse.values.converter import ValueMismatch
+from littlehorse.values.converter.json_schema import ALIASES, UNCHECKED, WRAPPED, Schema
+from littlehorse.values.converter.json_values import require_supported
+from littlehorse.values.converter.unions import WRAPPER
+from littlehorse.values.readers.json_text import WrittenFloat, read_json, write_json
+
+_JSON_TYPES = {type(None): "null", bool: "boolean", int: "integer", float: "number", str: "string"}
+_FIELD_TYPES = {
+    VariableType.BOOL: {"boolean"},
+    VariableType.INT: {"boolean", "integer"},
+    VariableType.DOUBLE: {"boolean", "integer", "number"},
+}
+_FIELD_WORDS = {VariableType.BOOL: "true or false", VariableType.INT: "a whole number", VariableType.DOUBLE: "a number"}
+
+
+def members_of(schema: Schema, root: Schema) -> list[Schema]:
+    """Returns the schemas that a part of `root` accepts, without references and unions."""
+    if "$ref" in schema:
+        return members_of(root["$defs"][schema["$ref"].removeprefix("#/$defs/")], root)
+    return [it for each in schema["anyOf"] for it in members_of(each, root)] if "anyOf" in schema else [schema]
+
+
+def json_types(schema: Schema, root: Schema) -> set[str]:
+    """Returns the types of JSON that a part of `root` accepts; `any` stands for all."""
+    found = set[str]()
+    for member in members_of(schema, root):
+        choices = {_JSON_TYPES.get(type(each), "any") for each in member.get("enum", ())}
+        found |= choices or {member.get("type", "any")}
+    return found
+
+
+def is_text(schema: Schema, root: Schema) -> bool:
+    """Returns whether all values except null are text."""
+    return json_types(schema, root) <= {"string", "null"}
+
+
+def is_wrapper(content: Any) -> bool:
+    """Returns whether JSON may be the stored form of a union without a common type."""
+    return isinstance(content, dict) and content.keys() == {WRAPPER}
+
+
+def unwrapped(content: Any) -> Any:
+    """Returns the value of such a union."""
+    return content[WRAPPER] if is_wrapper(content) else content
+
+
+def sent_value(content: Any, schema: Schema, root: Schema) -> VariableValue:
+    """Returns JSON as a value of its own type. Raises ValueMismatch if the contract has none."""
+    if content is None:
+        return VariableValue()
+    if schema.get(WRAPPED):
+        content = {WRAPPER: content}
+    elif type(content) in (int, WrittenFloat):
+        members = [each for each in members_of(schema, root) if each.get("type") != "null"]
+        # An INT or a DOUBLE cannot hold all their digits.
+        if all(each.get("format") == "decimal" for each in members):
+            content = write_json(content)
+        elif isinstance(content, WrittenFloat) and 2**53 <= abs(content) <= 2**63 and content.exact % 1 == 0:
+            content = int(content.exact)
+    if isinstance(content, float) and not math.isfinite(content):
+        return VariableValue(double=content)
+    try:
+        require_supported(text := write_json(content))
+    except ValueError:
+        raise ValueMismatch("must have whole numbers of at most 64 bits, and no lone surrogate") from None
+    if isinstance(content, dict | list):
+        return VariableValue(json_obj=text) if isinstance(content, dict) else VariableValue(json_arr=text)
+    return VariableValue(**{"double" if isinstance(content, float) else type(content).__name__: content})
+
+
+def typed_content(text: str, schema: Schema, root: Schema) -> Any:
+    """Parses what a person has typed: JSON, or text without its quotes where that is allowed. Raises ValueError."""
+    if is_text(schema, root):
+        return text
+    try:
+        return read_json(text)
+    except ValueError:
+        if text.lstrip()[:1] in ("{", "[") or not json_types(schema, root) & {"string", "any"}:
+            raise
+        return text
+
+
+def screened(content: Any, schemas: Sequence[Schema], root: Schema, drops_unknown: bool = False) -> Any:
+    """Returns JSON from outside without what the server tolerates for the sake of Python. Raises ValueMismatch.
+
+    A field that no record in its place has may be a typo, and is refused or dropped. A decimal must be finite. A whole
+    number for a float becomes one, because JavaScript cannot write 2.0.
+    """
+    members = list({id(it): it for each in schemas for it in members_of(each, root)}.values())
+    members = [each for each in members if each.get("type") != "null"]
+    if any(each.get(UNCHECKED) for each in (*schemas, *members)) or any("type" not in each for each in members):
+        return content
+    if type(content) is int and abs(content) < 1e308 and {each["type"] for each in members} == {"number"}:
+        return float(content)
+    is_decimal = {each.get("format") for each in members} == {"decimal"}
+    if is_decimal and type(content) is str and any(word in content.lower() for word in ("nan", "inf")):
+        raise ValueMismatch("must be a finite decimal number")
+    kind = {dict: "object", list: "array"}.get(type(content))
+    if not (containers := [each for each in members if each["type"] == kind]):
+        return content
+    kept = {}
+    for name, item in content.items() if kind == "object" else enumerate(content):
+        parts = [part for each in containers for part in _parts_at(each, name)]
+        if not (parts or drops_unknown):
+            known = ", ".join(dict.fromkeys(it for each in containers for it in each["properties"])) or "none"
+            raise ValueMismatch(f"has no field {str(name)[:100]!r}; it has: {known}")
+        try:
+            kept |= {name: screened(item, parts, root, drops_unknown)} if parts else {}
+        except ValueMismatch as mismatch:
+            raise mismatch.inside(name) from None
+    return kept if kind == "object" else list(kept.values())
+
+
+def _parts_at(container: Schema, name: str | int) -> list[Schema]:
+    """Returns the schemas of what a container has at a position, under a name, or under an alias."""
+    if isinstance(name, int):
+        return container.get("prefixItems", [])[name : name + 1] or [container.get("items", {})]
+    if "properties" not in container:
+        return [container.get("additionalProperties", {})]
+    if name in container["properties"]:
+        return [container["properties"][name]]
+    fields = container["properties"].values()
+    return [each if len(path) == 1 else {} for each in fields for path in each.get(ALIASES, ()) if path[0] == name]
+
+
+def field_type(schema: Schema, root: Schema) -> VariableType:
+    """Returns the type of a field in a UserTaskDef. A field that is no scalar is a STR with JSON (03/E-1271)."""
+    types = json_types(schema, root) - {"null"}
+    return next((kind for kind, included in _FIELD_TYPES.items() if types and types <= included), VariableType.STR)
+
+
+def answer_value(content: Any, schema: Schema, root: Schema) -> VariableValue:
+    """Returns JSON as the result of a field of a form. Raises ValueMismatch."""
+    kind = field_type(schema, root)
+    if kind == VariableType.STR and not is_text(schema, root):
+        return VariableValue(str=write_json(content))
+    if kind == VariableType.INT and isinstance(content, WrittenFloat) and content.exact == int(content.exact):
+        content = int(content.exact)
+    is_decimal = type(content) is float and kind == VariableType.STR
+    if kind == VariableType.DOUBLE and type(content) is int and abs(content) < 1e308:
+        content = float(content)
+    value = sent_value(read_json(repr(content)) if is_decimal else content, schema, root)
+    if value.WhichOneof("value") != VariableType.Name(kind).lower():
+        raise ValueMismatch(f"must be {_FIELD_WORDS.get(kind, 'text')}")
+    return value
+
+
+def answer_content(content: Any, schema: Schema, root: Schema) -> Any:
+    """Returns the JSON of what such a field has saved. Text that is no JSON stays as it is."""
+    try:
+        return read_json(content) if isinstance(content, str) and not is_text(schema, root) else content
+    except ValueError:  # drafts are not checked (06/U-38)
+        return content

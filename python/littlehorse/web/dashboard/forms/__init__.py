@@ -1,0 +1,185 @@
+"""Describes forms for the page, and submits them.
+
+A form sends only the fields that the user has changed. The other values are taken from the server, so that a value
+that the page shortened or formatted is never written back.
+
+| File | Job |
+|---|---|
+| `sources.py` | the schema of each kind of form |
+| `fields.py` | the fields for a schema |
+| `display.py` | these fields and their values for the page |
+| `reading.py` | values from the texts of the page, or the problem of each field |
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from typing import Any
+
+import grpc
+
+from littlehorse.connection.admin.admin_pb2 import ChangeInboxTaskRequest, InboxTask
+from littlehorse.model import (
+    ASSIGNED,
+    CANCELLED,
+    DONE,
+    UNASSIGNED,
+    GetLatestWfSpecRequest,
+    UserTaskRun,
+    VariableDef,
+    VariableValue,
+    WfRunId,
+    WfSpec,
+    WfSpecId,
+)
+from littlehorse.runs.story.declared_variables import declared_variables
+from littlehorse.text.run_ids import is_run_name, run_id_of
+from littlehorse.web.dashboard.forms.display import describe_fields
+from littlehorse.web.dashboard.forms.reading import FormInput, Reading
+from littlehorse.web.dashboard.forms.sources import (
+    CONTENT,
+    answer_form,
+    event_form,
+    fetch_workflow,
+    start_form,
+    variables_form,
+)
+from littlehorse.web.dashboard.query import Query
+from littlehorse.web.dashboard.response import RequestError
+from littlehorse.web.dashboard.run_inputs import RunInputs, inputs_of_run
+from littlehorse.web.dashboard.run_pages import version_named
+from littlehorse.web.dashboard.server_client import ServerClient
+
+__all__ = ["FORMS", "FormInput", "changed_values", "view_event_form", "view_start_form"]
+
+
+def view_start_form(client: ServerClient, query: Query) -> dict[str, Any]:
+    """Returns the fields for the inputs of the workflow `name` in `version`, with the values of the run `like`."""
+    wf_spec = client.call("GetWfSpec", version_named(query.required_text("name"), query.required_text("version")))
+    form, earlier = start_form(fetch_workflow(client, wf_spec)), _earlier_inputs(client, query.text("like"))
+    return {
+        "fields": describe_fields(form, earlier.values),
+        "uncopied": [name for name in form.fields if name in earlier.unknown],
+    }
+
+
+def view_event_form(client: ServerClient, query: Query) -> dict[str, Any]:
+    """Returns the field for the content of the event `name`, in the type that the run `run` expects."""
+    form = event_form(client, query.required_text("name"), _run_id(query.text("run")))
+    return {"field": describe_fields(form, {})[0]}
+
+
+def _run_id(text: str) -> WfRunId | None:
+    if text and not is_run_name(text):
+        raise RequestError(400, "no id", f"{text[:100]!r} is not an id of a run.")
+    return run_id_of(text) if text else None
+
+
+def _earlier_inputs(client: ServerClient, like: str) -> RunInputs:
+    id = _run_id(like)
+    return RunInputs({}, []) if id is None else inputs_of_run(client, id)
+
+
+def _start(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
+    """Starts a run, or creates a schedule. The inputs of the run `like` apply to all unchanged fields."""
+    if request.HasField("major_version"):
+        id = WfSpecId(name=request.wf_spec_name, major_version=request.major_version, revision=request.revision)
+        spec: WfSpec = client.call("GetWfSpec", id)
+    else:
+        spec = client.call("GetLatestWfSpec", GetLatestWfSpecRequest(name=request.wf_spec_name))
+    workflow = fetch_workflow(client, spec)
+    reading = Reading(start_form(workflow), given, _earlier_inputs(client, given.like).values)
+    for name, value in workflow.completed(reading.values).items():
+        request.variables[name].CopyFrom(value)
+    with reading.refusals():
+        return client.call(rpc, request)
+
+
+def _post_event(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
+    """Posts an event. One with a key has the type that the run `like` expects."""
+    run = request.wf_run_id if rpc == "PutExternalEvent" else _run_id(given.like)
+    reading = Reading(event_form(client, request.external_event_def_id.name, run), given, {})
+    request.content.CopyFrom(reading.values.get(CONTENT, VariableValue()))
+    request.content.SetInParent()
+    with reading.refusals():
+        return client.call(rpc, request)
+
+
+def _set_variable(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
+    """Corrects a variable of a run, with a value of its declared type."""
+    declared = declared_variables(client.call, request.wf_run_id, request.thread_run_number)
+    if request.name not in given.texts:
+        raise RequestError(400, "no value", f"Enter a new value for {request.name[:100]}.")
+    reading = Reading(variables_form(client, declared.values()), given, {})
+    request.value.CopyFrom(reading.values.get(request.name, VariableValue()))
+    with reading.refusals():
+        return client.call_admin(rpc, request)
+
+
+def _rerun(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
+    """Starts a new run from a step, with other values for the variables of its thread and of the first one."""
+    threads = dict.fromkeys((0, request.thread_run_number)) if given.texts else ()
+    declared = [declared_variables(client.call, request.wf_run_id, thread) for thread in threads]
+    reading = Reading(variables_form(client, (one for thread in declared for one in thread.values())), given, {})
+    for name in given.texts:
+        request.variables[name].CopyFrom(reading.values.get(name, VariableValue()))
+    with reading.refusals():
+        return client.call_admin(rpc, request)
+
+
+def changed_values(client: ServerClient, declared: Iterable[VariableDef], given: FormInput) -> dict[str, VariableValue]:
+    """Returns the variables that the user has changed; an emptied one is NULL. Raises RequestError."""
+    values = Reading(variables_form(client, declared), given, {}).values
+    return {name: values.get(name, VariableValue()) for name in given.texts}
+
+
+def _answer(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
+    """Saves or completes a user task with its saved results and the changes of the user. Both claim the task."""
+    found: InboxTask = client.call_admin("GetInboxTask", request.user_task_run_id)
+    is_complete = rpc == "CompleteUserTaskRun"
+    is_open = found.task.status in (ASSIGNED, UNASSIGNED)
+    form = answer_form(found)
+    if not is_open:  # a repeated answer must not change the items of a list a second time
+        given = replace(given, texts={path: it for path, it in given.texts.items() if path in form.fields})
+    reading = Reading(form, given, found.task.results, is_complete and is_open)
+    change = ChangeInboxTaskRequest(
+        id=request.user_task_run_id,
+        action=ChangeInboxTaskRequest.COMPLETE if is_complete else ChangeInboxTaskRequest.SAVE,
+        user_id=request.user_id,
+        results={name: it for name, it in reading.values.items() if it.WhichOneof("value") is not None},
+    )
+    try:
+        with reading.refusals():
+            reply = client.call_admin("ChangeInboxTask", change)
+    except grpc.RpcError as error:
+        if error.code() is grpc.StatusCode.FAILED_PRECONDITION:
+            _require_available(client.call_admin("GetInboxTask", change.id).task, request.user_id)
+        raise
+    # The response is that of the RPC in the contract.
+    return reply if is_complete else client.call_admin("GetInboxTask", change.id).task
+
+
+def _require_available(task: UserTaskRun, user: str) -> None:
+    """Raises RequestError, in the words of the inbox, if a task has ended or another user has it."""
+    if task.status == CANCELLED:
+        state = "was cancelled"
+    elif task.status == DONE:
+        state = f"was already done by {task.user_id or 'another user'}"
+    elif task.status == ASSIGNED and user not in ("", task.user_id):
+        state = f"was taken by {task.user_id}"
+    else:
+        return
+    raise RequestError(409, "FAILED_PRECONDITION", f"This task {state}. Your input was not accepted.")
+
+
+FORMS: dict[str, Callable[[ServerClient, str, Any, FormInput], Any]] = {
+    "RunWf": _start,
+    "ScheduleWf": _start,
+    "PutExternalEvent": _post_event,
+    "PutCorrelatedEvent": _post_event,
+    "SetVariable": _set_variable,
+    "RerunWfRun": _rerun,
+    "SaveUserTaskRunProgress": _answer,
+    "CompleteUserTaskRun": _answer,
+}

@@ -1,0 +1,102 @@
+"""Describes the fields of a form and their values for the page (`FieldSpec` in `web/src/fields.tsx`)."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any
+
+from littlehorse.model import VariableValue
+from littlehorse.values.converter.json_values import duration_of
+from littlehorse.values.readers.json_text import write_json
+from littlehorse.web.dashboard.forms.fields import ABSENT, FormField
+from littlehorse.web.dashboard.forms.sources import Form
+from littlehorse.web.dashboard.json_view import value_text
+
+_ITEMS_MAX = 100
+"""A value with a longer list is edited as JSON, because its fields would make the page slow."""
+
+_CONTAINERS = {"ROW": "RECORD", "MAP": "LIST"}
+"""The page draws these alike."""
+
+
+class _Misfit(Exception):
+    """The fields cannot show a value."""
+
+
+def describe_fields(form: Form, values: Mapping[str, VariableValue]) -> list[dict[str, Any]]:
+    """Returns the fields with these saved values."""
+    return [
+        _describe_with(field, form.content_of(name, values[name]) if name in values else ABSENT)
+        for name, field in form.fields.items()
+    ]
+
+
+def _describe_with(field: FormField, content: Any) -> dict[str, Any]:
+    described = _describe(field)
+    try:
+        return described | {"value": _shown(field, content, with_json=True)}
+    except _Misfit:
+        plain = {key: it for key, it in described.items() if key not in ("parts", "default")}
+        text = content if isinstance(content, str) else _json_text(content)
+        return plain | {"type": "JSON", "value": {"type": "JSON", "text": text}}
+
+
+def _describe(field: FormField) -> dict[str, Any]:
+    described: dict[str, Any] = {
+        "name": field.name,
+        "title": field.title,
+        "help": field.help,
+        "type": _CONTAINERS.get(field.type, field.type),
+        "isRequired": field.is_needed,
+    }
+    if field.default not in (ABSENT, None):
+        described["offersNull"] = field.is_nullable and not field.type.startswith("JSON")
+        try:
+            described["default"] = _shown(field, field.default, with_json=True)
+        except _Misfit:
+            described |= {"type": "JSON", "default": {"type": "JSON", "text": write_json(field.default)}}
+            return described
+    if field.choices:
+        described["choices"] = list(field.choices)
+    if field.parts is not None:
+        described["parts"] = [_describe(each) for each in field.parts if each.type != "TAG"]
+    return described
+
+
+def _shown(field: FormField, content: Any, with_json: bool = False) -> dict[str, Any] | None:
+    """Returns a value with its text, or with its parts. Raises _Misfit."""
+    if content is ABSENT:
+        return None
+    if content is None:
+        return {"type": "null", "text": ""}
+    if field.parts is None:
+        return {"type": field.type, "text": _text(field, content)}
+    contents = field.split(content)
+    if contents is None or len(contents) > _ITEMS_MAX + len(field.parts):
+        raise _Misfit
+    parts = {name: _shown(part, it) for name, it in contents.items() if (part := field.part(name))}
+    return {"type": field.type, "text": _json_text(content) if with_json else "", "parts": parts}
+
+
+def _text(field: FormField, content: Any) -> str:
+    if field.type.startswith("JSON"):
+        return _json_text(content)
+    if field.choices and (text := field.text_of_choice(content)) is not None:
+        return text
+    if field.type == "DURATION" and isinstance(content, str):
+        with suppress(ValueError, OverflowError):  # a draft may have any text
+            return _duration_text(content)
+    return content if isinstance(content, str) else write_json(content)
+
+
+def _duration_text(text: str) -> str:
+    """Returns `1h 30min` for PT5400S, if that loses nothing."""
+    span = duration_of(text)
+    parts = {"d": span.days, "h": span.seconds // 3600, "min": span.seconds // 60 % 60, "s": span.seconds % 60}
+    words = " ".join(f"{number}{unit}" for unit, number in parts.items() if number) or "0s"
+    return text if span.days < 0 or span.microseconds else words
+
+
+def _json_text(content: Any) -> str:
+    return value_text(VariableValue(json_arr=write_json(content)))

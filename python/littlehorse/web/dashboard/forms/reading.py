@@ -1,0 +1,272 @@
+"""Converts the texts of a form to values with the rules of `lh` (08/K-7), and says at which fields they are wrong."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+from datetime import UTC, time, timedelta
+from typing import Any
+from zoneinfo import ZoneInfo
+
+import grpc
+
+from littlehorse.client.catalog.schemas import to_json
+from littlehorse.model import TypeDefinition, VariableValue
+from littlehorse.text.typed_text import plain, trimmed
+from littlehorse.values.converter import ValueMismatch
+from littlehorse.values.converter.json_values import duration_of, duration_text
+from littlehorse.values.readers.durations import read_seconds
+from littlehorse.values.readers.json_text import read_json, write_json
+from littlehorse.values.readers.numbers import read_decimal, read_double
+from littlehorse.values.readers.timestamps import local_zone, parse_date, parse_time
+from littlehorse.values.readers.variables import read_value
+from littlehorse.values.schemas import refusal_in
+from littlehorse.web.dashboard.forms.fields import ABSENT, FormField
+from littlehorse.web.dashboard.forms.sources import Form
+from littlehorse.web.dashboard.response import RequestError
+
+_NEEDED = "this is needed"
+_TEXTS = ("STR", "LINE", "LINES")
+_CLOCK = re.compile(r"[0-9]{1,2}:[0-9]{2}")
+_PATH_LENGTH_MAX = 2000
+
+Place = tuple[str, ...]
+"""The names and positions that lead to a value inside JSON."""
+
+
+@dataclass(frozen=True, slots=True)
+class FormInput:
+    """The changed fields of a form.
+
+    `texts` has the text of each field by its path, such as `order/lines/0/price`, or None for a field without a value.
+    That of a container is JSON. Otherwise its path with a final slash has the names of its parts, joined by commas, or
+    None for null. `zone` and `mark` are the time zone and the decimal mark of the page. `like` is the id of a run that
+    the form was made from.
+    """
+
+    texts: Mapping[str, str | None]
+    zone: str = "UTC"
+    like: str = ""
+    mark: str = "."
+
+    @classmethod
+    def from_json(cls, content: Mapping[str, Any]) -> FormInput:
+        """Reads the fields of a request. Raises RequestError."""
+        texts: Any = content.get("texts")
+        zone, like, mark = content.get("zone", "UTC"), content.get("like", ""), content.get("mark", ".")
+        is_valid = isinstance(zone, str) and isinstance(like, str) and mark in (".", ",") and isinstance(texts, dict)
+        if not (
+            is_valid and all(isinstance(it, str | None) and len(at) < _PATH_LENGTH_MAX for at, it in texts.items())
+        ):
+            raise RequestError(400, "bad request", "This is not a form: texts must have the text of each field.")
+        return cls(texts, zone, like, mark)
+
+
+class Reading:
+    """The `values` of a form: the saved ones with the user's changes. Raises RequestError with all invalid fields.
+
+    A draft is not `is_complete`, and may lack required fields.
+    """
+
+    def __init__(
+        self, form: Form, given: FormInput, saved: Mapping[str, VariableValue], is_complete: bool = True
+    ) -> None:
+        self._given, self._is_complete = given, is_complete
+        self._changed = {path[:at] for path in given.texts for at, it in enumerate(f"{path}/") if it == "/"}
+        self._problems: dict[str, tuple[str, str]] = {}
+        self._places: dict[Place, tuple[str, str]] = {}
+        self.values: dict[str, VariableValue] = {}
+        for path in given.texts:
+            if path not in form.fields and path.partition("/")[0] not in form.fields:
+                raise RequestError(409, "no field", f"There is no field “{path[:100]}” any more: reload the page.")
+        for name, field in form.fields.items():
+            self._read_value(form, field, saved.get(name, VariableValue()))
+        if self._problems:
+            raise self._error()
+
+    @contextmanager
+    def refusals(self) -> Iterator[None]:
+        """Raises the server's refusal of a value as a RequestError at its field."""
+        try:
+            yield
+        except grpc.RpcError as error:
+            mismatch = refusal_in(error.details() or "") if error.code() is grpc.StatusCode.INVALID_ARGUMENT else None
+            if mismatch is None or mismatch.path[:1] not in self._places:
+                raise
+            self._refuse(mismatch)
+            raise self._error() from error
+
+    def _read_value(self, form: Form, field: FormField, saved: VariableValue) -> None:
+        name, count = field.name, len(self._problems)
+        before = ABSENT if saved.WhichOneof("value") is None else form.content_of(name, saved)
+        content = self._read(field, name, (name,), before)
+        if content is ABSENT or len(self._problems) > count:
+            return
+        try:
+            is_kept = name not in self._changed and before is not ABSENT
+            # JSON for a type of the contract may have times as people write them.
+            with local_zone(self._time_zone(UTC)):
+                self.values[name] = saved if is_kept else form.value_of(name, content)
+        except ValueMismatch as mismatch:
+            self._refuse(mismatch.inside(name))
+        except ValueError as error:
+            self._problems[name] = field.title, _reason_of(error)
+
+    def _read(self, field: FormField, path: str, place: Place, saved: Any) -> Any:
+        """Returns the JSON of a field, or ABSENT. Records its problems."""
+        self._places[place] = path, field.title
+        try:
+            content = self._content(field, path, place, saved)
+        except (ValueError, OverflowError) as error:
+            self._problems[path] = field.title, _reason_of(error)
+            return ABSENT
+        if field.is_needed and (content is None or (isinstance(content, str) and content and not trimmed(content))):
+            content = ABSENT
+        if content is ABSENT and field.is_needed and self._is_complete:
+            self._problems.setdefault(path, (field.title, _NEEDED))
+        return None if content is ABSENT and field.is_required and field.is_nullable else content
+
+    def _content(self, field: FormField, path: str, place: Place, saved: Any) -> Any:
+        texts = self._given.texts
+        if field.type == "TAG":
+            return next(iter(field.choices.values()))
+        if path in texts:
+            return self._parse(field, texts[path])
+        shape = texts.get(f"{path}/", ABSENT)
+        if shape is None:
+            return None if field.is_nullable else ABSENT
+        start = field.default if saved is ABSENT else saved
+        parts = None if field.parts is None or start in (ABSENT, None) else field.split(start)
+        # A record that must be there shows its fields at once. An empty list needs a decision of the user.
+        is_open = field.type in ("RECORD", "ROW") and field.is_needed and saved is ABSENT
+        if field.parts is None or not (path in self._changed or is_open or (parts is not None and saved is not ABSENT)):
+            return saved
+        parts = parts or {}
+        names = list(parts) if shape is ABSENT else list(dict.fromkeys(filter(None, str(shape).split(","))))
+        return self._container(field, path, place, parts, names)
+
+    def _container(self, field: FormField, path: str, place: Place, saved: dict[str, Any], names: list[str]) -> Any:
+        """Returns the JSON of a container. `names` are those of the present items of a list, or the member's."""
+
+        def read(name: str, at: Place) -> Any:
+            if (part := field.part(name)) is None:
+                raise ValueError("its type has changed: reload the page")
+            return self._read(part, f"{path}/{name}", at, saved.get(name, ABSENT))
+
+        if field.type == "UNION":
+            return read(names[0], place) if names else ABSENT
+        if field.type == "MAP":
+            return self._entries([read(name, (*place, "", name)) for name in names], path, place, names)
+        if field.type != "LIST":
+            names = [each.name for each in field.parts or ()]
+        contents = {it: read(it, (*place, it if field.type == "RECORD" else str(at))) for at, it in enumerate(names)}
+        if field.type == "RECORD":
+            return {name: it for name, it in contents.items() if it is not ABSENT}
+        items = list(contents.values())
+        while items and items[-1] is ABSENT:
+            items.pop()
+        return [None if it is ABSENT else it for it in items]
+
+    def _entries(self, rows: list[Any], path: str, place: Place, names: list[str]) -> dict[str, Any]:
+        entries: dict[str, Any] = {}
+        for name, row in zip(names, rows, strict=True):
+            if isinstance(row, list) and row and row[0] is not None:
+                key = row[0] if isinstance(row[0], str) else write_json(row[0])
+                if key in entries:
+                    self._problems[f"{path}/{name}/0"] = "Key", "an earlier entry has the same key"
+                entries[key] = row[1] if len(row) > 1 else None
+                self._places[*place, key] = f"{path}/{name}/1", "Value"
+        return entries
+
+    def _parse(self, field: FormField, text: str | None) -> Any:
+        """Returns the JSON of a text. Raises ValueError that contains only the reason."""
+        if text is None or (field.type not in _TEXTS and text not in field.choices and not trimmed(text)):
+            return ABSENT
+        text.encode()
+        if field.parts is not None or field.type.startswith("JSON"):
+            return _json(text, field)
+        if field.choices:
+            if text not in field.choices:
+                raise ValueError(f"choose one of {', '.join(field.choices)}")
+            return field.choices[text]
+        match field.type:
+            case "STR" | "LINE" | "LINES":
+                # Enter after a single line does not begin another one.
+                line = text.rstrip("\r\n")
+                return line if line and field.type != "LINES" and "\n" not in line else text
+            case "DOUBLE":
+                return read_double(text, self._given.mark)
+            case "DECIMAL":
+                return str(read_decimal(text, self._given.mark))
+            case "DATE":
+                return parse_date(text).isoformat()
+            case "TIMESTAMP":
+                with local_zone(self._time_zone()):
+                    return parse_time(text).ToJsonString()
+            case "TIME":
+                return _time_of_day(plain(text))
+            case "DURATION":
+                is_iso = plain(text).lstrip("-").startswith("P")
+                return duration_text(duration_of(plain(text)) if is_iso else timedelta(seconds=read_seconds(text)))
+            case "ID":
+                return trimmed(text)
+        return to_json(read_value(text, TypeDefinition(primitive_type=field.type)))
+
+    def _time_zone(self, otherwise: Any = None) -> Any:
+        try:
+            return ZoneInfo(self._given.zone)
+        except (KeyError, ValueError, OSError) as error:
+            if otherwise is not None:
+                return otherwise
+            advice = "set Times to UTC, and write the time in UTC"
+            raise ValueError(f"the server does not know the time zone {self._given.zone[:50]}: {advice}") from error
+
+    def _refuse(self, mismatch: ValueMismatch) -> None:
+        """Records a problem at the innermost field that contains its place."""
+        length = next(at for at in range(len(mismatch.path), 0, -1) if mismatch.path[:at] in self._places)
+        path, title = self._places[mismatch.path[:length]]
+        self._problems[path] = title, f"{'.'.join(mismatch.path[length:]) or 'it'} {mismatch.reason}"
+
+    def _error(self) -> RequestError:
+        problems = self._problems.values()
+        missing = [f"“{title}”" for title, reason in problems if reason == _NEEDED]
+        sentences = [f"“{title}”: {reason}." for title, reason in problems if reason != _NEEDED]
+        if missing:
+            *others, last = missing
+            sentences.append(f"{', '.join(others)} and {last} are needed." if others else f"{last} is needed.")
+        fields = {path: f"{_capitalized(reason)}." for path, (_, reason) in self._problems.items()}
+        return RequestError(400, "INVALID_ARGUMENT", " ".join(sentences), fields)
+
+
+def _capitalized(reason: str) -> str:
+    """Keeps a name at the beginning as it is."""
+    first = reason.partition(" ")[0]
+    is_word = first in ("it", "its", "this", "write", "choose", "an", "a", "the")
+    return reason[0].upper() + reason[1:] if is_word else reason
+
+
+def _reason_of(error: Exception) -> str:
+    if isinstance(error, UnicodeEncodeError):
+        return "it contains a damaged character: type it again"
+    return "it is too large" if isinstance(error, OverflowError) else str(error).rstrip(".")
+
+
+def _json(text: str, field: FormField) -> Any:
+    """Parses JSON. Where any value is allowed, text needs no quotes."""
+    try:
+        return read_json(text, is_file=True)
+    except ValueError:
+        if "any" not in field.json_types or trimmed(text)[:1] in '{["':
+            raise
+        return text
+
+
+def _time_of_day(text: str) -> str:
+    try:
+        if _CLOCK.match(text):
+            return time.fromisoformat(text if text[2] == ":" else f"0{text}").isoformat()
+    except ValueError:
+        pass  # such as 25:00
+    raise ValueError("write hours from 0 to 23 and minutes, e.g. 14:30")

@@ -1,0 +1,105 @@
+"""Finds the schema of each kind of form, and how its JSON becomes values of the contract."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, replace
+from typing import Any
+
+from littlehorse.client.catalog.answers import Answers
+from littlehorse.client.catalog.schemas import converted, declared_type, schema_of, struct_ids, to_exact_json
+from littlehorse.client.catalog.workflow import Workflow, needs_source
+from littlehorse.connection.admin.admin_pb2 import InboxTask
+from littlehorse.model import (
+    ExternalEventDef,
+    ExternalEventDefId,
+    StructDef,
+    TypeDefinition,
+    VariableDef,
+    VariableType,
+    VariableValue,
+    WfRunId,
+    WfSpec,
+)
+from littlehorse.runs.story.event_schema import fetch_event_schema
+from littlehorse.runs.story.run_data import fetch_source
+from littlehorse.values.converter.json_schema import record_schema
+from littlehorse.values.readers.schema_values import screened, sent_value
+from littlehorse.web.dashboard.forms.fields import FormField, fields_of
+from littlehorse.web.dashboard.server_client import ServerClient
+
+CONTENT = "content"
+"""The field that has the content of an event."""
+
+
+@dataclass(frozen=True, slots=True)
+class Form:
+    """The fields of a form, by name."""
+
+    fields: Mapping[str, FormField]
+    value_of: Callable[[str, Any], VariableValue]
+    """Converts the JSON of a field. Raises ValueError that contains only the reason."""
+    content_of: Callable[[str, VariableValue], Any] = lambda _, value: to_exact_json(value)
+
+
+def fetch_workflow(client: ServerClient, wf_spec: WfSpec) -> Workflow:
+    """Returns a version with everything that describes its inputs."""
+    source = fetch_source(client.call, wf_spec.id) if needs_source(wf_spec) else None
+    types = [declared_type(each.var_def) for each in Workflow(wf_spec).inputs.values()]
+    return Workflow(wf_spec, _struct_defs(client, types), source.signature if source else "")
+
+
+def start_form(workflow: Workflow) -> Form:
+    """Returns the form for the inputs of a workflow."""
+    return Form(fields_of(workflow.schema), workflow.read_input, workflow.content_of)
+
+
+def answer_form(task: InboxTask) -> Form:
+    """Returns the form of a user task. Its results cannot be null."""
+    answers = Answers(task)
+    fields = {name: replace(each, is_nullable=False) for name, each in fields_of(answers.schema).items()}
+
+    def value_of(name: str, content: Any) -> VariableValue:
+        content = screened(content, [answers.schema["properties"][name]], answers.schema)
+        return answers.value_of(name, content)
+
+    return Form(fields, value_of, answers.content_of)
+
+
+def event_form(client: ServerClient, name: str, run: WfRunId | None) -> Form:
+    """Returns the form for the content of an event that a run waits for. Without any declared type, that is text."""
+    schema = None if run is None else fetch_event_schema(client.call, run, name)
+    if schema is not None:
+        root = record_schema({CONTENT: schema | {"title": "Content"}}, [CONTENT]) | {"$defs": schema.get("$defs", {})}
+
+        def value_of(_: str, content: Any) -> VariableValue:
+            return sent_value(screened(content, [schema], root), schema, root)
+
+        return Form(fields_of(root), value_of)
+    definition: ExternalEventDef = client.call("GetExternalEventDef", ExternalEventDefId(name=name))
+    declared = definition.type_information.return_type
+    has_type = declared.WhichOneof("defined_type") is not None
+    type = declared if has_type else TypeDefinition(primitive_type=VariableType.STR)
+    form = variables_form(client, [VariableDef(name=CONTENT, type_def=type)])
+    return replace(form, fields={CONTENT: replace(form.fields[CONTENT], title="Content", is_required=has_type)})
+
+
+def variables_form(client: ServerClient, declared: Iterable[VariableDef]) -> Form:
+    """Returns a form with an optional field for each variable."""
+    types = {each.name: declared_type(each) for each in declared}
+    struct_defs = _struct_defs(client, types.values())
+    fields = fields_of(record_schema({name: schema_of(each, struct_defs) for name, each in types.items()}))
+    return Form(fields, lambda name, content: converted(content, types[name], struct_defs))
+
+
+def _struct_defs(client: ServerClient, types: Iterable[TypeDefinition]) -> dict[tuple[str, int], StructDef]:
+    """Fetches the StructDefs of these types, and those that these mention, as far as the user may read them."""
+    used = dict[tuple[str, int], StructDef]()
+    pending = [id for declared in types for id in struct_ids(declared)]
+    while pending:
+        id = pending.pop()
+        if (id.name, id.version) not in used:
+            for found in filter(None, client.list_if_permitted(lambda: client.find("GetStructDef", id))):  # noqa: B023
+                used[id.name, id.version] = found
+                pending += [it for field in found.struct_def.fields.values() for it in struct_ids(field.field_type)]
+    return used

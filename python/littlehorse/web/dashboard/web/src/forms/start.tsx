@@ -1,0 +1,57 @@
+// The form that starts a run of a workflow, or schedules runs.
+
+import { go } from "../address";
+import { useDraft } from "../drafts";
+import { Fields, type FieldSpec } from "../fields";
+import { Action, Waiting } from "../parts";
+import { submit, useView } from "../server";
+import type { Workflow } from "../shapes";
+import { count } from "../text";
+
+const SCHEDULE: FieldSpec = {
+  name: "cron", title: "On a schedule", type: "ID", isRequired: false,
+  help: "Minute, hour, day of month, month, day of week; 0 9 * * MON is every Monday at nine.",
+};
+
+/** `uncopied` has the inputs that are masked in the earlier run, or no longer known. */
+interface StartForm { fields: FieldSpec[]; uncopied: string[] }
+
+/** A field for each input that the workflow declares. Those of the run `like` are filled in. */
+export function Start({ workflow, isLatest, like }: { workflow: Workflow; isLatest: boolean; like: string }) {
+  const { data, error } = useView<StartForm>(workflow.parent ? "" : "start-form", { name: workflow.name, version: workflow.version, like }, 60);
+  const hidden = workflow.threads[0]!.variables.filter(({ isMasked }) => isMasked).map(({ name }) => name);
+  const inputs = useDraft(`start ${workflow.name} ${like}`, hidden);
+  const options = useDraft(`start-options ${workflow.name}`);
+  if (workflow.parent) return <p class="soft">Runs of <bdi>{workflow.parent}</bdi> start runs of this workflow.</p>;
+  if (!data) return <Waiting error={error} />;
+  const { fields, uncopied } = data;
+  const others = fields.filter(({ isRequired }) => !isRequired);
+  const cron = options.texts.cron?.trim() ?? "";
+  const id = options.texts["run-id"]?.trim() ?? "";
+  const start = async () => {
+    const [majorVersion, revision] = workflow.version.split(".").map(Number);
+    // Without a version, a schedule always uses the latest one.
+    const request = { wfSpecName: workflow.name, ...(isLatest ? {} : { majorVersion, revision }), ...(id && { id }), ...(cron && { cronExpression: cron }) };
+    const run = await inputs.check(submit<{ id: { id: string } }>(cron ? "ScheduleWf" : "RunWf", request, inputs.texts, like));
+    inputs.discard();
+    options.discard();
+    if (!cron) go("run", { id: run.id.id });
+  };
+  const changed = Object.keys(inputs.texts).map((path) => path.split("/")[0]);
+  const hasMore = others.some(({ name, value }) => value || changed.includes(name) || uncopied.includes(name)) || Object.keys(options.texts).length > 0;
+  return (
+    <form class="start" onSubmit={(event) => event.preventDefault()}>
+      <h2>Start a run</h2>
+      {uncopied.length > 0 && <p class="gaps" role="note">These inputs are masked or no longer known, so they were not copied: <bdi>{uncopied.join(", ")}</bdi>.</p>}
+      <Fields fields={fields.filter(({ isRequired }) => isRequired)} draft={inputs} offersJson />
+      <details open={hasMore}>
+        <summary>More: {others.length > 0 && `${count(others.length, "value")}, `}a schedule, an id of your own</summary>
+        <Fields fields={others} draft={inputs} offersJson />
+        <Fields draft={options} fields={[SCHEDULE, {
+          name: "run-id", title: cron ? "Id of the schedule" : "Id of the run", help: "A second start with the same id has no effect.", type: "ID", isRequired: false,
+        }]} />
+      </details>
+      <Action isMain act={start}>{cron ? "Schedule" : "Start"}</Action>
+    </form>
+  );
+}

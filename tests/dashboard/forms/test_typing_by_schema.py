@@ -1,0 +1,74 @@
+"""The forms of Python workflows in a real browser."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from decimal import Decimal
+from typing import Any
+
+import pytest
+
+from littlehorse.client import Client
+from tests.dashboard.forms import workflows
+from tests.dashboard.forms.conftest import open_task
+from tests.dashboard.forms.workflows import Line, Review
+from tests.support.driver import DEADLINE_SECONDS
+
+
+def test_a_clerk_corrects_a_form_with_the_keyboard(open_page: Callable[..., Any], client: Client) -> None:
+    """03/E-1275, 03/E-1276: the refused field has the focus and the reason, and all input stays."""
+    run = client.start(workflows.review, "keyboard")
+    page = open_page("inbox?run={}&task={}".format(*open_task(run).id.split("/")), user="eva", locale="de-DE")
+    assert page.get_by_label("Amount in euros").input_value() == "1,125"
+    assert page.get_by_role("radio", name="Yes").is_checked()
+    page.get_by_role("radio", name="approve").press("Space")
+    page.get_by_role("button", name="Add to Lines").press("Enter")
+    second = page.get_by_role("group", name="Item 2")
+    second.wait_for()
+    for text in ("cocoa", "1,500", "100"):
+        page.keyboard.type(text)
+        page.keyboard.press("Tab")
+    done = page.get_by_role("button", name="Done", exact=True).last
+    done.press("Enter")
+    second.get_by_text("It must be at most 99.").wait_for()
+    assert page.locator(":focus[aria-invalid=true]").input_value() == "100"
+    page.keyboard.press("End")
+    page.keyboard.press("Backspace")
+    second.get_by_text("It must be at most 99.").wait_for(state="detached")
+    page.get_by_role("button", name="Remove Item 1 of Lines").press("Enter")
+    done.press("Enter")
+    expected = Review(decision="approve", amount=Decimal("1.125"), lines=[Line("cocoa", Decimal("1.500"), 10)])
+    assert run.result(timeout=DEADLINE_SECONDS) == repr(expected)
+
+
+def test_a_double_click_completes_one_task(open_page: Callable[..., Any], client: Client) -> None:
+    """03/E-1277: its second half arrives when the next task is open."""
+    tasks = [open_task(client.start(workflows.release, "hasty", number)) for number in range(2)]
+    page = open_page("inbox?group=hasty&run={}&task={}".format(*tasks[0].id.split("/")), user="eva")
+    page.get_by_text("Default: 15").wait_for()
+    done = page.locator("article").get_by_role("button", name="Done")
+    done.click()
+    page.locator("article").get_by_text("Payment 1").wait_for()
+    done.hover()
+    page.mouse.down(click_count=2)
+    page.mouse.up(click_count=2)
+    page.get_by_role("button", name="Save for later").click()
+    page.get_by_text("Saved.").wait_for()
+    tasks[1].refresh()
+    assert tasks[1].is_open
+    tasks[1].cancel()
+
+
+@pytest.mark.slow
+def test_forms_are_accessible(open_page: Callable[..., Any], client: Client) -> None:
+    """With open containers and with problems, as axe sees them."""
+    axe = pytest.importorskip("axe_playwright_python.sync_playwright", reason="needs the package axe-playwright-python")
+    page = open_page("workflow?name=ship")
+    page.get_by_role("button", name="Add to Lines").click()
+    page.get_by_role("button", name="Add to Labels").click()
+    page.get_by_label("Kind of Payment").select_option(label="Card")
+    page.get_by_text("More:").click()
+    page.get_by_role("button", name="Start", exact=True).click()
+    page.get_by_text("This is needed.").first.wait_for()
+    found = axe.Axe().run(page)
+    assert not found.violations_count, found.generate_report()
