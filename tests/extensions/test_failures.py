@@ -138,6 +138,44 @@ async def test_a_rescue_retries_the_step_whose_error_was_raised_again(place: str
     assert calls == ["reserve", "charge", "release", "charge", "ship"]
 
 
+async def test_rescues_without_activations_are_refused_unless_they_are_exact() -> None:
+    """03/E-1200"""
+    outage = [True]
+
+    async def charge() -> None:
+        assert not outage
+
+    async def release() -> None: ...
+
+    def handled(thread: WorkflowThread) -> None:
+        def handler(inner: WorkflowThread) -> None:
+            inner.execute(release)
+            inner.raise_again()
+
+        thread.handle_any_failure(thread.execute(charge), handler)
+
+    def assigning(thread: WorkflowThread) -> None:
+        status = thread.declare_str("status", "open")
+        thread.execute(charge)
+        clean_up(thread, "step", lambda _: status.assign("failed"))
+
+    def raising(thread: WorkflowThread) -> None:
+        thread.fail(RAISE, "", new_failure(ValueError, "too old"))
+
+    flows = Workflow("handled", handled), PythonWorkflow("assigning", assigning), PythonWorkflow("raising", raising)
+    async with deployed([charge, release], *flows) as client:
+        runs = [await client.start(flow.name) for flow in flows]
+        for run, reason in zip(runs, ("cancelled release", "changed status", "same exception again"), strict=True):
+            assert await run.wait(SECONDS) == "ERROR"
+            with pytest.raises(Conflict, match=reason):
+                await run.rescue()
+        outage.clear()
+        await runs[0].rescue(force=True)
+        await runs[1].set_variable("status", "open")
+        await runs[1].rescue()
+        assert [await run.wait(SECONDS) for run in runs[:2]] == ["COMPLETED", "COMPLETED"]
+
+
 async def test_a_rescue_can_skip_the_step_whose_error_was_raised_again() -> None:
     """03/E-1003."""
 

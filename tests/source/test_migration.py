@@ -252,14 +252,16 @@ def book(text: str) -> None:
 BOOKED: list[str] = []
 
 
-@pytest.mark.parametrize("body", ["await book(label('a'))", "await inside()"])
+@pytest.mark.parametrize(
+    "body", ["await book(label('a'))", "await inside()", "await asyncio.gather(book(label('a')), book('b'))"]
+)
 def test_a_retry_never_has_the_arguments_of_replaced_code(version: Version, client: Client, body: str) -> None:
     """03/E-1204"""
     BOOKED.clear()
     run = client.start(version(body, definitions=PRICED.format("?")))
     assert run.wait(DEADLINE_SECONDS) == "ERROR"
     version(body, definitions=PRICED.format("!"))
-    if "inside" in body:
+    if not body.startswith("await book"):
         with pytest.raises(Conflict, match="computes the arguments of book in another way"):
             run.migrate(rescue=True)
     else:
