@@ -32,7 +32,7 @@ async def _handle(handler: Any, name: str, annotations: tuple[Any, ...], content
         logging.getLogger("littlehorse.workflow").exception("The handler of the event %s failed", name)
         raise  # nothing awaits this branch, but its thread shows the exception
     except CancelledError:
-        if scope.loop.main.done() and not scope.loop.main.cancelled():
+        if (main := scope.loop.main) is not None and main.done() and not main.cancelled():
             logging.getLogger("littlehorse.workflow").warning(CANCELLED_HANDLER, name, scope.host.run_id)
         raise
     finally:
