@@ -12,8 +12,10 @@ from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import RerunWfRunRequest, SetVariableRequest
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.model import (
+    CompleteUserTaskRunRequest,
     DeleteScheduledWfRunRequest,
     ListNodeRunsRequest,
+    NodeRun,
     PollTaskRequest,
     PutCorrelatedEventRequest,
     PutExternalEventRequest,
@@ -28,6 +30,7 @@ from littlehorse.testing import Server
 from littlehorse.workflow import create_task_def
 from tests.durable.background_workers import served
 from tests.durable.values.modules import SECONDS
+from tests.support.driver import eventually
 
 _FIELDS = {bool: "bool", int: "int", float: "double", str: "str"}
 _numbers = itertools.count()
@@ -71,13 +74,26 @@ class Sender:
         request = PutCorrelatedEventRequest(key=key, external_event_def_id={"name": name}, content=wire_value(text))
         self.stub.PutCorrelatedEvent(request)
 
+    def answer(self, run: str, **texts: str) -> None:
+        """Completes the user task of a run, each field with a STR."""
+
+        def nodes() -> list[NodeRun] | None:
+            return [each for each in self._node_runs(run) if each.user_task.HasField("user_task_run_id")] or None
+
+        [node] = eventually(nodes, "the user task")
+        results = {name: VariableValue(str=text) for name, text in texts.items()}
+        id = node.user_task.user_task_run_id
+        self.stub.CompleteUserTaskRun(CompleteUserTaskRunRequest(user_task_run_id=id, user_id="ann", results=results))
+
+    def _node_runs(self, run: str) -> list[NodeRun]:
+        return list(self.stub.ListNodeRuns(ListNodeRunsRequest(wf_run_id={"id": run})).results)
+
     def correct(self, run: str, name: str, text: str) -> None:
         self._admin("SetVariable")(SetVariableRequest(wf_run_id={"id": run}, name=name, value=wire_value(text)))
 
     def rerun(self, run: str, name: str, text: str) -> str:
         """Starts a run again from its event with another value, and returns the new id."""
-        nodes = self.stub.ListNodeRuns(ListNodeRunsRequest(wf_run_id={"id": run})).results
-        [step] = [each.id for each in nodes if each.HasField("external_event")]
+        [step] = [each.id for each in self._node_runs(run) if each.HasField("external_event")]
         place = {"thread_run_number": step.thread_run_number, "position": step.position}
         request = RerunWfRunRequest(wf_run_id={"id": run}, **place, variables={name: wire_value(text)})
         return str(self._admin("RerunWfRun")(request).id.id)

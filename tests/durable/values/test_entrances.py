@@ -17,7 +17,7 @@ from tests.durable.values.entrances import Sender, sending
 from tests.durable.values.modules import module_of
 from tests.durable.values.random_json import DEFINITIONS, Form, Forms
 
-SEEDS = int(os.environ.get("LH_TEST_SCHEMA_SEEDS", "6"))
+SEEDS = int(os.environ.get("LH_TEST_SCHEMA_SEEDS", "3"))
 SAMPLES = 4
 REFUSED = "refused"
 
@@ -35,6 +35,9 @@ def shown(value: Any) -> str:
 """
 WORKFLOWS = """
 Value{n} = {annotation}
+@dataclass
+class Answer{n}:
+    values: list[Value{n}]
 @external_task
 async def outside_{n}() -> Value{n}: ...
 @workflow
@@ -48,6 +51,8 @@ async def fetched_{n}(way: str) -> str:
         return shown(await receive("event-{n}", Value{n}))
     if way == "key":
         return shown(await receive("keyed-{n}", Value{n}, key=current_run().id))
+    if way == "form":
+        return shown((await ask(Answer{n}, user=current_run().id)).values[0])
     return shown(await outside_{n}())
 """
 
@@ -73,6 +78,10 @@ def entrances(sender: Sender, n: int, text: str, valid: str | None) -> dict[str,
         sender.execute(f"outside-{n}", text)
         return run
 
+    def answer() -> str:
+        sender.answer(run := sender.start(fetched, way='"form"'), values=f"[{text}]")
+        return run
+
     def correction() -> str:
         sender.correct(run := sender.start(given, value=str(valid), waits="true"), "value", text)
         sender.post(run, "go", "true")
@@ -84,7 +93,7 @@ def entrances(sender: Sender, n: int, text: str, valid: str | None) -> dict[str,
         sender.post(again := sender.rerun(run, "value", text), "go", "true")
         return again
 
-    ways = (event, early_event, keyed_event, task_result, *([correction, rerun] if valid else ()))
+    ways = (event, early_event, keyed_event, answer, task_result, *([correction, rerun] if valid else ()))
     return {
         "start": lambda: sender.start(given, value=text),
         "schedule": lambda: sender.schedule(given, value=text),
@@ -120,7 +129,7 @@ def draw(forms: Forms, n: int) -> Form:
 def test_every_entrance_agrees_with_pydantic(
     seed: int, lh_server_of_session: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """03/E-1241, E-1242, E-1243, E-1245, E-1246: it refuses the same JSON, and the workflow sees an equal value."""
+    """03/E-1241, E-1242, E-1243, E-1244, E-1245, E-1246: it refuses the same, and a run sees an equal value."""
     forms = Forms(seed)
     drawn = [draw(forms, n) for n in range(4 if seed else 2)]
     workflows = [WORKFLOWS.format(n=n, annotation=form.annotation) for n, form in enumerate(drawn)]

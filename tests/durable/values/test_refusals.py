@@ -13,18 +13,14 @@ from littlehorse.connection.admin.client import rpc_on
 from littlehorse.connection.refusals import reason_of
 from littlehorse.definitions.spec_schemas import schemas_of, set_schemas
 from littlehorse.model import (
-    CompleteUserTaskRunRequest,
     GetLatestWfSpecRequest,
-    SearchUserTaskRunRequest,
     TaskDefId,
-    VariableValue,
     WfRunId,
 )
 from littlehorse.testing import Server
 from littlehorse.values.schemas import refusal_in
 from tests.durable.values import checked_programs as programs
 from tests.durable.values.entrances import Sender, sending
-from tests.support.driver import eventually
 
 
 @pytest.fixture(scope="module")
@@ -82,15 +78,8 @@ def test_an_event_without_a_run_must_fit_one_of_its_workflows(sender: Sender) ->
 def test_an_answer_is_checked(sender: Sender) -> None:
     """03/E-1244: spaces do not satisfy a required field, and an omitted one gets its default."""
     run = sender.start("review")
-    search = SearchUserTaskRunRequest(user_task_def_name="review")
-    [id] = eventually(lambda: list(sender.stub.SearchUserTaskRun(search).results) or None, "the user task")
-
-    def complete(reason: str) -> None:
-        results = {"reason": VariableValue(str=reason)}
-        sender.stub.CompleteUserTaskRun(CompleteUserTaskRunRequest(user_task_run_id=id, user_id="ann", results=results))
-
-    assert refusal(complete, "  ") == "Invalid value of reason: it must not be blank."
-    complete("late")
+    assert refusal(sender.answer, run, reason="  ") == "Invalid value of reason: it must not be blank."
+    sender.answer(run, reason="late")
     assert sender.result(run) == 3
 
 
