@@ -68,7 +68,9 @@ def _is_plain_record(cls: Any) -> bool:
         model.__pydantic_root_model__
         or model.model_config.keys() - {"frozen", "title"}
         or any((decorators.field_serializers, decorators.model_serializers, decorators.computed_fields))
-        or any(it.metadata or it.validation_alias or it.exclude for it in model.model_fields.values())
+        or any(it.validation_alias or it.exclude for it in model.model_fields.values())
+        # Bounds change no value.
+        or any(type(each).__module__ != "annotated_types" for it in model.model_fields.values() for each in it.metadata)
     )
 
 

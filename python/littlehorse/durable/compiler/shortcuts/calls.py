@@ -70,7 +70,6 @@ def result(step: Step, path: Path) -> Value:
     if step.place.kind == RECEIVE:
         path.require(is_present(found))
         return path.part(found, annotation, ())
-    path.check(found, annotation)
     return Value(found, path.held_as(annotation))
 
 

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import contextlib
-import enum
 from collections.abc import Iterator
 from datetime import datetime
 from types import NoneType
-from typing import Any, Literal, NamedTuple, cast, get_args, get_origin
+from typing import Any, Literal, NamedTuple, get_args, get_origin
 
 from littlehorse.durable.compiler.shortcuts.annotations import Opaque, is_immutable, is_json, opaque, plain
 from littlehorse.durable.compiler.shortcuts.terms import (
@@ -19,13 +18,11 @@ from littlehorse.durable.compiler.shortcuts.terms import (
     Unsupported,
     all_of,
     has_class,
-    is_present,
     term,
 )
 from littlehorse.values.converter import codec_for
-from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.converter.unions import WRAPPER
-from littlehorse.values.passing.unions import field_annotations, members_of
+from littlehorse.values.passing.unions import members_of
 
 SHARED = ("",)
 """The origin of a value that other objects may hold, and that has no path."""
@@ -101,20 +98,10 @@ class Conversions:
             return opaque(annotation)
 
     def check(self, found: Term, annotation: Any) -> None:
-        """Requires what a worker checks when it reads a value: its choices, and the required fields of a record."""
-        cls, tests = self.held_as(annotation), []
-        literals = [it for each in members_of(annotation) if get_origin(each) is Literal for it in get_args(each)]
-        choices = [each.value for each in cast(Any, cls)] if isinstance(cls, enum.EnumType) else literals
-        if choices and not isinstance(cls, Opaque):
-            tests = [term("contains", choices, found), has_class(found, type(choices[0]))]
-        elif fields := field_annotations(cls):
-            present = all_of([TRUE, *(term("contains", found, it) for it in sorted(vars(codec_for(cls))["required"]))])
-            tests = [term("if", term("eq", term("keys", found), list(fields)), True, present)]
-            for name in (it for it in fields if is_pydantic_model(cls) and fields[it] in SCALARS):
-                field = term("get", found, name, fields[name]())
-                tests += [is_present(field), has_class(field, fields[name], True)]
-        if tests:
-            self.require(term("if", term("is_none", found), True, all_of(tests)))
+        """Requires a computed scalar to be one of its literals. The server has checked what has entered the run."""
+        if choices := [it for each in members_of(annotation) if get_origin(each) is Literal for it in get_args(each)]:
+            self.require(term("contains", [*choices, None], found))
+            self.require(has_class(found, type(choices[0])))
 
     def part(self, found: Term, annotation: Any, origin: tuple[Any, ...], accepts_int: bool = False) -> Value:
         """Returns a field or an item. JSON may have other classes than its annotation says, and larger numbers."""
@@ -122,8 +109,6 @@ class Conversions:
             return Value(term("@time", found), opaque(annotation))
         if (cls := plain(annotation)) in SCALARS:
             self.require(has_class(found, cls, accepts_int))
-        if not field_annotations(cls):
-            self.check(found, annotation)
         return Value(found, cls, origin)
 
     def unpacked(self, value: Value) -> tuple[Value, ...]:

@@ -80,4 +80,8 @@ def linked(failure: dict[str, Any], name: str, earlier: Term) -> dict[str, Any]:
     link = ["error", field(earlier, "classes"), field(earlier, "text"), data]
     attributes = failure["fields"].get(EXCEPTION_DATA, {}).get("attributes", {}) | {name: bounded(constant(link))}
     fields = failure["fields"] | {EXCEPTION_DATA: {"attributes": attributes}}
-    return failure | {"fields": fields, "origin": field(earlier, "origin")}
+    origin, first = field(earlier, "origin"), term("getitem", field(earlier, "classes"), 0)
+    if earlier.function != "dict":  # otherwise the workflow has raised it, and its origin is complete
+        named = term("setitem", origin, "exception", term("get", origin, "exception", first))
+        origin = term("if", term("is_none", origin), None, named)
+    return failure | {"fields": fields, "origin": origin}

@@ -6,7 +6,6 @@ import ast
 import contextlib
 from asyncio import CancelledError
 from collections.abc import Iterator, Sequence
-from datetime import datetime
 from functools import partial
 from types import NoneType
 from typing import Any
@@ -38,7 +37,6 @@ from littlehorse.durable.machine.operations import ASK
 from littlehorse.durable.options import RESULT
 from littlehorse.durable.primitives import UserTaskCancelled
 from littlehorse.model.wf_spec_pb2 import Node
-from littlehorse.values.passing.unions import members_of
 
 _FORKS_MAX = 7
 """Number of conditions at which the paths from one point divide. Each edge repeats the conditions before it."""
@@ -80,9 +78,6 @@ class Plan:
     def _explore(self, point: Point) -> None:
         may_catch = self.variables.is_standalone and bool(point.handlers)
         with self._attempt(path := self._route(point)):
-            for name, each in self._definition.signature.parameters.items() if point.node == START else ():
-                if not {datetime, bytes} & set(members_of(each.annotation)):  # the contract checks these
-                    path.check(variable(self.variables.stored[name]), each.annotation)
             path.require(term("is_none", variable(EXCEPTION)) if may_catch else TRUE)
             self._enter(path, point.pc)
         if may_catch:
