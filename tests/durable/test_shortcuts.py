@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from anyio.from_thread import start_blocking_portal
 
-from littlehorse.client import Client, RunFailed
+from littlehorse.client import Client, InvalidRequest, RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.durable import TaskDefinition, WorkflowDefinition, workflow
 from littlehorse.durable.compiler import shortcuts
@@ -118,19 +118,17 @@ def test_results_are_the_same_with_and_without_shortcuts(
     assert "@activation" in nodes_of(runs[1])
 
 
-@pytest.mark.parametrize(
-    ("order", "mode", "expected"),
-    [
-        ({"number": 1, "lines": [{"name": "pen", "price": 2}], "extra": {"key": 0}}, "a", "None 2 0 a"),
-        ({"number": 1}, "a", "needs lines"),
-        ({"number": 1, "lines": []}, "c", "'c' is not of type"),
-    ],
-)
-def test_inputs_of_other_clients_are_read_as_a_worker_reads_them(
-    client: Client, order: dict[str, Any], mode: str, expected: str
-) -> None:
-    for name in ("reading", "reading-without"):
-        assert expected in str(outcome_of(client.start(name, inputs={"order": order, "mode": mode})))
+@pytest.mark.parametrize("name", ["reading", "reading-without"])
+def test_inputs_of_other_clients_are_read_as_a_worker_reads_them(client: Client, name: str) -> None:
+    """Shortcuts rely on the server to refuse those that a worker could not read."""
+    order = {"number": 1, "lines": [{"name": "pen", "price": 2}], "extra": {"key": 0}}
+    assert outcome_of(client.start(name, inputs={"order": order, "mode": "a"})) == "None 2 0 a"
+    for inputs, text in (
+        ({"order": {"number": 1}, "mode": "a"}, "order.lines"),
+        ({"order": order, "mode": "c"}, "mode"),
+    ):
+        with pytest.raises(InvalidRequest, match=f"Invalid value of {text}"):
+            client.start(name, inputs=inputs)
 
 
 def test_a_model_converts_the_ints_of_its_dataclasses(client: Client) -> None:

@@ -11,7 +11,7 @@ import textwrap
 _HEAD = """\
 from littlehorse.durable import workflow
 from littlehorse.exceptions import LHTaskException
-from tests.durable.external_programs import Declined, Rejected, charge, note
+from tests.durable.external.external_programs import Declined, Rejected, charge, note
 """
 _DEPTH_MAX = 3
 _CLASSES = ("Declined", "LHTaskException", "Exception", "(OSError, Rejected)", "ValueError")

@@ -252,3 +252,4 @@ def _declare_variables(
         declared.searchable = is_searchable
         declared.var_def.type_def.masked |= name in options.masked
         graph.thread.variable_defs.append(declared)
+    graph.thread.variable_defs.sort(key=lambda it: it.var_def.name not in variables)  # those of shortcuts come last
