@@ -34,7 +34,7 @@ async def declined(text: str) -> None:
 
 @workflow
 async def checked(text: str) -> None:
-    raise ValueError(text)
+    raise ValueError(text.encode().decode())  # only a worker knows the line
 
 
 @workflow
