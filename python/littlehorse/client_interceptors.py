@@ -4,7 +4,7 @@ import asyncio
 import threading
 import time
 from collections import namedtuple
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from datetime import datetime, timedelta
@@ -17,6 +17,7 @@ from google.rpc.error_details_pb2 import RetryInfo
 from google.rpc.status_pb2 import Status
 
 from littlehorse.connection.proxies import request_proxies
+from littlehorse.connection.trouble import has_no_leader
 from littlehorse.exceptions import OAuthException
 
 TENANT_ID_HEADER = "tenantid"
@@ -244,10 +245,23 @@ def without_retries() -> Iterator[None]:
         _caller_retries.reset(token)
 
 
-class RetryInterceptor(grpc.UnaryUnaryClientInterceptor):  # type: ignore[type-arg]  # generic in the stubs only
+class _Retries:
+    """Parameters: `is_left` returns whether the client has left the server of the channel for a better one."""
+
+    def __init__(self, is_left: Callable[[], bool] = lambda: False) -> None:
+        self._is_left = is_left
+
+    def _limit_wait_for_leader(self, refusal: str | None, began: float, timeout: float | None) -> None:
+        """Raises UNAVAILABLE if a call with a timeout should not wait for a leader any longer (03/E-1332)."""
+        if timeout is not None and has_no_leader(refusal) and (time.monotonic() >= began + timeout or self._is_left()):
+            raise grpc.aio.AioRpcError(grpc.StatusCode.UNAVAILABLE, grpc.aio.Metadata(), grpc.aio.Metadata(), refusal)
+
+
+class RetryInterceptor(_Retries, grpc.UnaryUnaryClientInterceptor):  # type: ignore[type-arg]  # generic in the stubs only
     """Retries a synchronous call as long as the server requests it (PY-14)."""
 
     def intercept_unary_unary(self, continuation: Any, client_call_details: Any, request: Any) -> Any:
+        began = time.monotonic()
         while True:
             outcome = continuation(client_call_details, request)
             if not isinstance(outcome, grpc.RpcError) or _caller_retries.get():
@@ -255,6 +269,7 @@ class RetryInterceptor(grpc.UnaryUnaryClientInterceptor):  # type: ignore[type-a
             delay = retry_delay_seconds(outcome)
             if delay is None:
                 return outcome
+            self._limit_wait_for_leader(outcome.details(), began, client_call_details.timeout)
             time.sleep(delay)
 
 
@@ -268,16 +283,18 @@ class AsyncUnaryUnaryMetadataInterceptor(grpc.aio.UnaryUnaryClientInterceptor): 
         return await continuation(_async_details(self.tenant_id, client_call_details), request)
 
 
-class AsyncUnaryUnaryRetryInterceptor(grpc.aio.UnaryUnaryClientInterceptor):  # type: ignore[type-arg]  # generic in the stubs only
+class AsyncUnaryUnaryRetryInterceptor(_Retries, grpc.aio.UnaryUnaryClientInterceptor):  # type: ignore[type-arg]  # generic in the stubs only
     """Retries an asyncio call as long as the server requests it (PY-14)."""
 
     async def intercept_unary_unary(self, continuation: Any, client_call_details: Any, request: Any) -> Any:
+        began = time.monotonic()
         while True:
             call = await continuation(client_call_details, request)
             code = await call.code()
             delay = _delay_in_trailers(code, await call.trailing_metadata())
             if delay is None:
                 return call
+            self._limit_wait_for_leader(await call.details(), began, client_call_details.timeout)
             await asyncio.sleep(delay)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import uuid
+from functools import partial
 from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, overload
@@ -24,7 +25,13 @@ from littlehorse.client_interceptors import (
 from littlehorse.connection import client_settings, proxies
 from littlehorse.connection.channel_cache import ChannelCache
 from littlehorse.connection.loopback import is_loopback
-from littlehorse.connection.server_choice import AsyncFailureObserver, FailureObserver, first_available
+from littlehorse.connection.server_choice import (
+    AsyncFailureObserver,
+    FailureObserver,
+    Health,
+    ServerChoice,
+    probe_channel,
+)
 from littlehorse.connection.trouble import check_certificates
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
@@ -92,7 +99,7 @@ class LHConfig:
 
     def __init__(self) -> None:
         self._settings = client_settings.ClientSettings()
-        self._chosen_server = ""
+        self._choice = ServerChoice()
         self._channels = ChannelCache()
 
     def __str__(self) -> str:
@@ -129,19 +136,29 @@ class LHConfig:
     def bootstrap_server(self) -> str:
         """`host:port` of the first server to connect to. Raises ValueError if the settings are invalid.
 
-        If LHC_API_HOST lists several servers, separated by commas, this is the first that accepts connections. When a
-        call fails because the server is unavailable, the next call uses another one.
+        If LHC_API_HOST lists several servers, separated by commas, this is the first that can do work. When it is
+        unavailable, stops answering or is cut off from the others, later calls use another one.
         """
         addresses = self.bootstrap_servers
         if len(addresses) == 1:
             return addresses[0]
-        if self._chosen_server not in addresses:
-            self._chosen_server = first_available(addresses)
-        return self._chosen_server
+        return self._choice.server(addresses, self._probe)
 
-    def _forget_server(self) -> None:
-        """Chooses a server again before the next call."""
-        self._chosen_server = ""
+    def _check_server(self, server: str) -> None:
+        """Finds out in the background whether to leave a server."""
+        self._choice.check_soon(server, self.bootstrap_servers, self._probe)
+
+    def _probe(self, server: str, seconds: float) -> Health:
+        """Probes a server on a channel without interceptors and access tokens, which could delay the answer."""
+
+        def establish() -> grpc.Channel:
+            options = self._channel_options(server)
+            if self.is_secure():
+                return grpc.secure_channel(server, self._tls_credentials(), options=options)
+            return grpc.insecure_channel(server, options=options)
+
+        channel = self._channels.get(("probe", server), False, self._certificate_times(), establish)
+        return probe_channel(channel.wrapped, seconds)
 
     @property
     def bootstrap_servers(self) -> list[str]:
@@ -231,11 +248,14 @@ class LHConfig:
         """Version that workers report to the server."""
         return self.get_or_set_default(TASK_WORKER_VERSION, "")
 
-    def _credentials(self) -> grpc.ChannelCredentials:
-        """Returns the credentials of a TLS channel, with a call credential if OAuth is configured."""
+    def _tls_credentials(self) -> grpc.ChannelCredentials:
         files = self.ca_cert, self.client_key, self.client_cert
         check_certificates(*files)
-        channel_credentials = grpc.ssl_channel_credentials(*files)
+        return grpc.ssl_channel_credentials(*files)
+
+    def _credentials(self) -> grpc.ChannelCredentials:
+        """Returns the credentials of a TLS channel, with a call credential if OAuth is configured."""
+        channel_credentials = self._tls_credentials()
         if not self.has_authentication():
             return channel_credentials
         provider = OAuthCredentialsProvider(
@@ -313,15 +333,20 @@ class LHConfig:
         if self.tenant_id:
             channel = grpc.intercept_channel(channel, MetadataInterceptor(self.tenant_id))
         if len(self.bootstrap_servers) > 1:
-            channel = grpc.intercept_channel(channel, FailureObserver(self._forget_server))
+            observer = FailureObserver(partial(self._choice.forget, target), partial(self._check_server, target))
+            channel = grpc.intercept_channel(channel, observer)
         # The interceptor that is added last runs first, so that every retry passes through the others again.
-        return grpc.intercept_channel(channel, RetryInterceptor()) if self.grpc_resource_exhausted_retry else channel
+        retries = RetryInterceptor(partial(self._choice.has_left, target))
+        return grpc.intercept_channel(channel, retries) if self.grpc_resource_exhausted_retry else channel
 
     def _async_channel(self, target: str, secure: bool) -> grpc.aio.Channel:
         options = self._channel_options(target)
-        interceptors: list[Any] = [AsyncUnaryUnaryRetryInterceptor()] if self.grpc_resource_exhausted_retry else []
+        retries = AsyncUnaryUnaryRetryInterceptor(partial(self._choice.has_left, target))
+        interceptors: list[Any] = [retries] if self.grpc_resource_exhausted_retry else []
         if len(self.bootstrap_servers) > 1:
-            interceptors.append(AsyncFailureObserver(self._forget_server))
+            interceptors.append(
+                AsyncFailureObserver(partial(self._choice.forget, target), partial(self._check_server, target))
+            )
         if self.tenant_id:
             interceptors.append(AsyncUnaryUnaryMetadataInterceptor(self.tenant_id))
         interceptors += [

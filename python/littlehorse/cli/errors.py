@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import grpc
 
 from littlehorse.cli.input.acls import right_name
-from littlehorse.connection.trouble import explained, is_connection_failure
+from littlehorse.connection.trouble import explained, has_no_leader, is_connection_failure
 from littlehorse.runs.display.spelling import is_current, status_word
 from littlehorse.runs.fallback.refusals import in_current_words, refusal_reason
 
@@ -44,7 +44,7 @@ class CliError(Exception):
 def explain(error: grpc.RpcError, address: str) -> str:
     """Describes an error status of the server or of the connection in one sentence."""
     code, details = error.code(), (error.details() or "").strip()
-    if code is grpc.StatusCode.UNAVAILABLE and (sentence := explained(details, address)):
+    if (code is grpc.StatusCode.UNAVAILABLE or has_no_leader(details)) and (sentence := explained(details, address)):
         return f"{sentence}."
     if code is grpc.StatusCode.UNAVAILABLE and is_connection_failure(details):
         return (

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import grpc
 
+from littlehorse.client.call_watch import CallWatch
 from littlehorse.client.direct import was_not_sent
 from littlehorse.client.errors import (
     ClientError,
@@ -69,17 +70,11 @@ class Connection:
 
     def call_many(self, rpc: str, requests: Sequence[Any], seconds: float = CALL_SECONDS) -> list[Any]:
         """Calls an RPC of the contract concurrently; returns the response or the ClientError of each request."""
-        address, direct = self.config.bootstrap_server, direct_channel(self.config, rpc, is_async=False)
-        if direct is not None and direct.is_ready():
-            results = direct.call_all(rpc, requests, seconds, **call_options(rpc))
-            # A proxy that closes its connections after a number of requests refuses the further ones.
-            if unsent := [position for position, result in enumerate(results) if was_not_sent(result)]:
-                again = self._call_through_grpc(rpc, [requests[position] for position in unsent], seconds)
-                for position, result in zip(unsent, again, strict=True):
-                    results[position] = result
-        else:
-            results = self._call_through_grpc(rpc, requests, seconds)
-            _note_answers(direct, results)
+        address = self.config.bootstrap_server
+        try:
+            results = CallWatch(self.config, rpc).run(partial(self._call_all, rpc, requests, seconds))
+        except grpc.RpcError as error:
+            results = [error] * len(requests)
         answered, outcomes, is_down = time.monotonic(), [], False
         for request, result in zip(requests, results, strict=True):
             if not isinstance(result, grpc.RpcError):
@@ -98,8 +93,22 @@ class Connection:
                 is_down = isinstance(repeated, (TimedOut, Unreachable))
         return outcomes
 
-    def _call_through_grpc(self, rpc: str, requests: Sequence[Any], seconds: float) -> list[Any]:
+    def _call_all(self, rpc: str, requests: Sequence[Any], seconds: float) -> list[Any]:
         """Returns the response or the grpc.RpcError of each request."""
+        direct = direct_channel(self.config, rpc, is_async=False)
+        if direct is None or not direct.is_ready():
+            results = self._call_through_grpc(rpc, requests, seconds)
+            _note_answers(direct, results)
+            return results
+        results = direct.call_all(rpc, requests, seconds, **call_options(rpc))
+        # A proxy that closes its connections after a number of requests refuses the further ones.
+        if unsent := [position for position, result in enumerate(results) if was_not_sent(result)]:
+            again = self._call_through_grpc(rpc, [requests[position] for position in unsent], seconds)
+            for position, result in zip(unsent, again, strict=True):
+                results[position] = result
+        return results
+
+    def _call_through_grpc(self, rpc: str, requests: Sequence[Any], seconds: float) -> list[Any]:
         method, calls = getattr(self.config.stub(), rpc), []
         try:
             with without_retries():
@@ -131,7 +140,8 @@ class Connection:
     def call_admin(self, rpc: str, request: Any, seconds: float, channel: str) -> Any:
         """Calls an RPC that is no part of the contract, on a channel with this name. Raises ClientError."""
         with as_client_errors(self.config.bootstrap_server):
-            return rpc_on(self.config.channel(name=channel), rpc)(request, timeout=seconds)
+            call = partial(rpc_on(self.config.channel(name=channel), rpc), request, timeout=seconds)
+            return CallWatch(self.config, rpc).run(call)
 
     def sleep(self, seconds: float) -> None:
         """Sleeps."""
@@ -179,11 +189,11 @@ class AsyncConnection:
             except ClientError as error:
                 outcomes[position] = error
 
-        outcomes, unsent = [], []
+        outcomes, unsent, watch = [], [], CallWatch(self.config, rpc)
         try:
             for position, call in enumerate(calls):
                 try:
-                    outcomes.append(await call)
+                    outcomes.append(await watch.wait(call))
                 except grpc.RpcError as error:
                     outcomes.append(client_error(error, address))
                     if (is_direct and was_not_sent(error)) or _can_try_another(self.config, rpc, error):
@@ -222,7 +232,8 @@ class AsyncConnection:
     async def call_admin(self, rpc: str, request: Any, seconds: float, channel: str) -> Any:
         """Calls an RPC that is no part of the contract, on a channel with this name. Raises ClientError."""
         with as_client_errors(self.address):
-            return await rpc_on(self.config.channel(name=channel, async_channel=True), rpc)(request, timeout=seconds)
+            call = rpc_on(self.config.channel(name=channel, async_channel=True), rpc)(request, timeout=seconds)
+            return await CallWatch(self.config, rpc).wait(call)
 
     async def sleep(self, seconds: float) -> None:
         """Sleeps."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import time
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -15,7 +16,7 @@ import grpc
 import grpc.aio
 
 from littlehorse.client_interceptors import STATUS_DETAILS_HEADER
-from littlehorse.connection.server_choice import NOT_SENT
+from littlehorse.connection.server_choice import NOT_SENT, had_no_effect
 from littlehorse.logs import Log
 from littlehorse.model import WfRun
 
@@ -84,9 +85,7 @@ class _DirectChannel:
 
 def was_not_sent(outcome: object) -> bool:
     """Returns whether the outcome of a call is an error which says that no server has accepted the call."""
-    if not isinstance(outcome, grpc.RpcError):
-        return False
-    return outcome.code() is grpc.StatusCode.UNAVAILABLE and (outcome.details() or "").startswith(NOT_SENT)
+    return isinstance(outcome, grpc.RpcError) and had_no_effect(outcome)
 
 
 class DirectChannel(_DirectChannel):
@@ -97,10 +96,11 @@ class DirectChannel(_DirectChannel):
     ) -> WfRun:
         """Calls an RPC, if necessary with the function that `through_grpc` returns for it. Raises grpc.RpcError."""
         if self.is_ready():
+            deadline = time.monotonic() + timeout
             (outcome,) = self.call_all(rpc, [request], timeout, metadata)
             if isinstance(outcome, WfRun):
                 return outcome
-            if not was_not_sent(outcome):
+            if not was_not_sent(outcome) or (timeout := deadline - time.monotonic()) <= 0:
                 raise outcome
         run: WfRun = through_grpc(rpc)(request, timeout=timeout, metadata=metadata)
         self.has_answered = True
@@ -149,10 +149,11 @@ class AsyncDirectChannel(_DirectChannel):
     ) -> WfRun:
         """See `DirectChannel.call`."""
         if self.is_ready():
+            deadline = time.monotonic() + timeout
             try:
                 return await self.start(rpc, request, timeout, metadata)
             except grpc.RpcError as error:
-                if not was_not_sent(error):
+                if not was_not_sent(error) or (timeout := deadline - time.monotonic()) <= 0:
                     raise
         run: WfRun = await through_grpc(rpc)(request, timeout=timeout, metadata=metadata)
         self.has_answered = True

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import sys
-import weakref
+import time
 from collections.abc import Callable
 from functools import partial
 from typing import Any
 
 import grpc
 
+from littlehorse.client.call_watch import CallWatch
 from littlehorse.client.direct import PATHS, AsyncDirectChannel, DirectChannel
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import is_admin_rpc, rpc_on
@@ -28,15 +29,9 @@ def direct_channel(config: LHConfig, rpc: str, is_async: bool) -> Any:
 
     def establish() -> DirectChannel | AsyncDirectChannel:
         kind = AsyncDirectChannel if is_async else DirectChannel
-        return kind(server, partial(_forget_server, weakref.ref(config)), **extension_settings(config))
+        return kind(server, partial(config._choice.forget, server), **extension_settings(config))
 
     return config._channels.get(("direct", server, config.tenant_id), is_async, None, establish).wrapped
-
-
-def _forget_server(reference: weakref.ref[LHConfig]) -> None:
-    """Lets a configuration choose a server again. A reference cycle would keep its connections open."""
-    if (config := reference()) is not None:
-        config._forget_server()
 
 
 class _Rpcs:
@@ -54,22 +49,30 @@ class _Rpcs:
             return rpc_on(config.channel(async_channel=self._is_async), name)
         return getattr(config.stub(async_channel=True) if self._is_async else config.stub(), name)
 
+    def _can_try_another(self, name: str, error: grpc.RpcError, attempts: int, deadline: float) -> bool:
+        has_time = time.monotonic() < deadline
+        return attempts < len(self._config.bootstrap_servers) and has_time and can_try_another(name, error)
+
 
 class Rpcs(_Rpcs):
-    """All RPCs by name. A call that reaches no server, or a read whose server fails, is repeated with another one."""
+    """All RPCs by name. A call that has had no effect, or a read whose server fails, is repeated with another one."""
 
     def __init__(self, config: LHConfig) -> None:
         super().__init__(config, is_async=False)
 
     def __getattr__(self, name: str) -> Callable[..., Any]:
         def call(request: Any, timeout: float, **options: Any) -> Any:
-            for _ in self._config.bootstrap_servers[1:]:
+            deadline, attempts = time.monotonic() + timeout, 1
+            while True:
+                watch = CallWatch(self._config, name)
                 try:
-                    return self._rpc(name)(request, timeout=timeout, **call_options(name), **options)
+                    return watch.run(
+                        partial(self._rpc(name), request, timeout=timeout, **call_options(name), **options)
+                    )
                 except grpc.RpcError as error:
-                    if not can_try_another(name, error):
+                    if not self._can_try_another(name, error, attempts, deadline):
                         raise
-            return self._rpc(name)(request, timeout=timeout, **call_options(name), **options)
+                timeout, attempts = deadline - time.monotonic(), attempts + 1
 
         return call
 
@@ -82,12 +85,14 @@ class AsyncRpcs(_Rpcs):
 
     def __getattr__(self, name: str) -> Callable[..., Any]:
         async def call(request: Any, timeout: float, **options: Any) -> Any:
-            for _ in self._config.bootstrap_servers[1:]:
+            deadline, attempts = time.monotonic() + timeout, 1
+            while True:
+                watch = CallWatch(self._config, name)
                 try:
-                    return await self._rpc(name)(request, timeout=timeout, **call_options(name), **options)
+                    return await watch.wait(self._rpc(name)(request, timeout=timeout, **call_options(name), **options))
                 except grpc.RpcError as error:
-                    if not can_try_another(name, error):
+                    if not self._can_try_another(name, error, attempts, deadline):
                         raise
-            return await self._rpc(name)(request, timeout=timeout, **call_options(name), **options)
+                timeout, attempts = deadline - time.monotonic(), attempts + 1
 
         return call

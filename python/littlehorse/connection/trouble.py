@@ -4,9 +4,13 @@ from __future__ import annotations
 
 from littlehorse.connection.proxies import proxy_of, without_password
 
+NO_LEADER = "has no leader at the moment; nothing was done"
+"""Part of the refusal of a server that has waited in vain for the leader of a shard."""
+
 _CLOSED = "Socket closed"
 # Part of gRPC's error message for a failed connection -> its meaning.
 _MEANINGS = (
+    (NO_LEADER, "a shard has no leader, so nothing was done: most of its servers are down or cut off from this one"),
     ("WRONG_VERSION_NUMBER", "it does not speak TLS there: set LHC_API_PROTOCOL to PLAINTEXT, or name another port"),
     ("certificate has expired", "its certificate has expired"),
     ("certificate is not yet valid", "its certificate is not valid yet, or the clock of this machine is behind"),
@@ -58,6 +62,11 @@ def explained(details: str, address: str = "") -> str | None:
             f"set no_proxy to {host} to connect without it"
         )
     return f"{server} was reached, but {meaning}" if sign else None
+
+
+def has_no_leader(details: str | None) -> bool:
+    """Returns whether the details of an error say that the call had no effect, because a shard has no leader."""
+    return NO_LEADER in (details or "")
 
 
 def is_connection_failure(details: str) -> bool:

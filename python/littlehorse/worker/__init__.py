@@ -14,7 +14,7 @@ REPORT_TASK_RETRIES_INTERVAL_SECONDS: float = 2
 """Delay between two attempts to send a report."""
 
 REPORT_TASK_FAIL_RETRIES: int = 15
-"""Maximum number of attempts to send a report."""
+"""Maximum number of attempts to send a report. Those during an outage do not count while the attempt may be open."""
 
 REPORT_MAX_BYTES: int = 4 * 1024 * 1024
 """Maximum size of a message that servers accept. A larger result is an error of its task."""
@@ -30,6 +30,9 @@ POLL_TASK_INTERVAL_SECONDS: float = 5
 
 GRPC_UNARY_CALL_TIMEOUT_SECONDS: float = 30
 """Deadline of unary calls."""
+
+FAILOVER_SECONDS: float = 2
+"""Time without a response after which a report, a read or a registration is sent to another server as well."""
 
 RECONNECT_MIN_SECONDS: float = 0.1
 """Delay before the first attempt to reopen a broken stream or to repeat a failed heartbeat; it doubles each time."""

@@ -84,6 +84,12 @@ class RunningAttempt:
             self._watch.session.read_receipts()  # the event loop may be blocked
         return now >= self.lease_end or now >= self.heartbeat_end
 
+    def may_be_open(self) -> bool:
+        """Returns whether a server may still wait for the report. An estimate of the lease may be too short."""
+        if self.has_lease:
+            return time.monotonic() < self.lease_end
+        return self.cancellation is not Cancellation.ENDED and self._watch is not None and self._watch.is_supported
+
     @property
     def needs_heartbeats(self) -> bool:
         """Whether the attempt has a heartbeat timeout."""

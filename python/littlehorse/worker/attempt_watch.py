@@ -84,6 +84,11 @@ class AttemptWatch:
         self.is_draining = False
         self.session: WorkerSession | None = None
 
+    @property
+    def is_supported(self) -> bool:
+        """Whether the server grants leases, as far as is known."""
+        return self._is_supported
+
     def other_clients(self) -> list[LittleHorseAsyncStub]:
         """See `RunningAttempt.other_clients`."""
         servers = [server for server in self._others() if server != self._server]
@@ -245,7 +250,8 @@ class AttemptWatch:
         self._shortest_timeout = min(self._timeouts)
 
     async def _call(self, request: WatchTaskAttemptRequest, channel: str) -> WatchTaskAttemptResponse:
-        return await first_response(partial(self._send, server, request, channel) for server in self._servers())
+        calls = [partial(self._send, server, request, channel) for server in self._servers()]
+        return await first_response(calls, request.wait_ms / 1000 + settings.FAILOVER_SECONDS)
 
     def _servers(self) -> list[str]:
         return [self._server, *(server for server in self._others() if server != self._server)]

@@ -25,7 +25,7 @@ from littlehorse.worker.attempt_watch import AttemptWatch
 from littlehorse.worker.calling.activations import ActivationHost, ActivationPreview, CannotExecute, preview_of
 from littlehorse.worker.calling.misfits import Misfits
 from littlehorse.worker.execution import add_activation, run_activation, run_task, send_report
-from littlehorse.worker.failover import UNREACHABLE_CODES, first_response
+from littlehorse.worker.failover import first_response
 from littlehorse.worker.hand_back import limit_hand_backs, report_of_cancelled
 from littlehorse.worker.progress import ProgressSender
 from littlehorse.worker.slots import Slots
@@ -338,18 +338,15 @@ class LHConnection:
             return await client.GetTaskRun(report.task_run_id, timeout=settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS)
 
         reads = [partial(read, server) for server in self._servers()]
-        await self._report(await limit_hand_backs(attempt, report, partial(first_response, reads)))
+        await self._report(
+            await limit_hand_backs(attempt, report, partial(first_response, reads, settings.FAILOVER_SECONDS))
+        )
 
     async def _report(self, report: ReportTaskRun) -> None:
         """Makes one attempt to send a report; uses another server if this one is unavailable (04/TW-36, TW-39)."""
         assert self._transport is not None  # the transport has delivered the task
-        try:
-            await self._transport.report(report)
-        except grpc.RpcError as error:
-            others = [server for server in self._others() if server != self.server]
-            if error.code() not in UNREACHABLE_CODES or not others:
-                raise
-            await first_response(partial(self._report_to, server, report) for server in others)
+        others = [partial(self._report_to, server, report) for server in self._others() if server != self.server]
+        await first_response([partial(self._transport.report, report), *others], settings.FAILOVER_SECONDS)
 
     async def _report_to(self, server: str, report: ReportTaskRun) -> None:
         client = self._config.stub(server, name=self._task.task_name, async_channel=True)

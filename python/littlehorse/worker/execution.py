@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import sys
-import time
 import traceback
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Executor
@@ -202,12 +201,11 @@ async def send_report(
 ) -> None:
     """Sends a report with `send` and retries after errors, at most REPORT_TASK_FAIL_RETRIES times (PY-36).
 
-    A report that is too large for the server is sent without its result. That of an attempt with a heartbeat timeout
-    is repeated for as long as a server that returns would accept it.
+    A report that is too large for the server is sent without its result. During an outage, a report is repeated for as
+    long as a server that returns would accept it (03/E-1334).
     """
     attempts_left = settings.REPORT_TASK_FAIL_RETRIES
     while True:
-        attempts_left -= 1
         try:
             await send(report)
             return
@@ -218,8 +216,9 @@ async def send_report(
                 log.error("%s", report.error.message)
                 continue
             is_outage = isinstance(error, grpc.RpcError) and error.code() in UNREACHABLE_CODES
-            is_awaited = is_outage and attempt.needs_heartbeats and time.monotonic() < attempt.lease_end
-            if attempts_left <= 0 and not is_awaited:
+            if not (is_outage and attempt.may_be_open()):
+                attempts_left -= 1
+            if attempts_left <= 0:
                 log.error("the server did not accept the report: %s", error)
                 return
             log.warning("sending the report failed, trying again: %s", error)

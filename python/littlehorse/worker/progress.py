@@ -119,7 +119,9 @@ class ProgressSender:
         request.progress.extend(message for _, message in batch)
         servers = [self._server, *(server for server in self._others() if server != self._server)]
         try:
-            await first_response(partial(self._report, server, request) for server in servers)
+            await first_response(
+                [partial(self._report, server, request) for server in servers], settings.FAILOVER_SECONDS
+            )
         except grpc.RpcError as error:
             if error.code() in UNREACHABLE_CODES:  # the server ignores messages that it has received before
                 self._queue = batch + self._queue

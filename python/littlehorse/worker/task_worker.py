@@ -177,8 +177,10 @@ class LHTaskWorker:
         while self.is_running:
             try:
                 # Any server can return the list of servers.
-                known = [server for server in self._connections if server != self._config.bootstrap_server]
-                reply = await first_response(partial(self._register, server, request) for server in (None, *known))
+                servers = dict.fromkeys((*self._connections, *self._config.bootstrap_servers))
+                known = [server for server in servers if server != self._config.bootstrap_server]
+                calls = [partial(self._register, server, request) for server in (None, *known)]
+                reply = await first_response(calls, settings.FAILOVER_SECONDS)
             except Exception as error:  # after any error, connections and heartbeats must continue
                 self._report_problem(f"the heartbeat failed: {describe(error)}")
                 await self._sleep(min(retry_after, settings.HEARTBEAT_INTERVAL_SECONDS))

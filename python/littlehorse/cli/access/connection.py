@@ -6,7 +6,7 @@ import argparse
 import os
 import time
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
 from types import TracebackType
@@ -22,7 +22,7 @@ from littlehorse.client_interceptors import OAuthCredentialsProvider, retry_dela
 from littlehorse.connection import proxies
 from littlehorse.connection.admin.client import AdminClient, is_admin_rpc
 from littlehorse.connection.client_settings import OAUTH_AUDIENCE, OAUTH_SCOPE, ClientSettings
-from littlehorse.connection.server_choice import first_available
+from littlehorse.connection.server_choice import Health, best_server, probe_channel
 from littlehorse.connection.trouble import check_certificates
 from littlehorse.model import LittleHorseStub, StructDef, StructDefId
 from littlehorse.runs.fallback.refusals import refusal_reason
@@ -70,8 +70,8 @@ class ConnectionSettings:
         settings = sources.load()
         try:
             oauth, login = _oauth(settings), LoginStore.of(settings, sources.credentials)
-            return cls(
-                address=first_available(settings.addresses()),
+            found = cls(
+                address=settings.address(),
                 is_tls=settings.is_secure(),
                 tenant=settings.tenant(),
                 ca_cert=settings.file("LHC_CA_CERT"),
@@ -81,8 +81,21 @@ class ConnectionSettings:
                 oauth=oauth if login is None else None,
                 login=login,
             )
+            return replace(found, address=best_server(settings.addresses(), found._probe))
         except ValueError as error:
             raise CliError(f"{error}.") from error
+
+    def _probe(self, address: str, seconds: float) -> Health:
+        options = proxies.channel_options(address)
+        if not self.is_tls:
+            channel = grpc.insecure_channel(address, options)
+        else:
+            try:
+                channel = grpc.secure_channel(address, grpc.ssl_channel_credentials(*read_certificates(self)), options)
+            except CliError:  # the first call reports it, and some commands make none
+                return Health.DOWN
+        with channel:
+            return probe_channel(channel, seconds)
 
 
 class _WithinQuotas(grpc.UnaryUnaryClientInterceptor):  # type: ignore[type-arg]  # generic in the stubs only

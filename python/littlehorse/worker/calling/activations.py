@@ -70,7 +70,9 @@ class ActivationCall:
             return method(request, timeout=settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS)  # type: ignore[no-any-return]
 
         try:
-            return await first_response(partial(call, server) for server in self.host.servers())
+            return await first_response(
+                [partial(call, server) for server in self.host.servers()], settings.FAILOVER_SECONDS
+            )
         except grpc.RpcError as error:
             raise CallFailed(f"{name} has failed with {error.code().name}: {error.details()}") from error
 

@@ -206,8 +206,8 @@ pub const MAX_AUDIT_REQUEST_BYTES: usize = 16 * 1024;
 /// Delay after which clients of an overloaded server should repeat a call (08/Q-8).
 pub const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// Interval at which the free disk space is reported to health checks.
-pub const DISK_SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval at which the free disk space and the state of the shards are reported to health checks.
+pub const HEALTH_UPDATE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Interval at which a call waits for an event of a run that only other servers store. Such calls are few, and people or
 /// other services wait for them.

@@ -23,12 +23,16 @@ use crate::{
         },
         limits,
     },
-    ports::{DiskSpace, SharedDiskSpace},
+    ports::DiskSpace,
 };
 
 /// Names in the health service: the whole server and the contract (08/H-2), each with the disk state from which on it
 /// is reported as not serving. A server that refuses new runs still has others to finish, so its callers must reach it.
 const HEALTH_SERVICES: [(&str, DiskSpace); 2] = [("", DiskSpace::Full), ("littlehorse.LittleHorse", DiskSpace::Low)];
+
+/// Name in the health service that is serving while this server can do work in every shard. Clients that know several
+/// servers choose by it (03/E-1330).
+const SHARDS_SERVICE: &str = "lhadmin.Shards";
 
 /// A frontend that serves its listeners.
 pub struct RunningFrontend {
@@ -37,7 +41,7 @@ pub struct RunningFrontend {
     stop: watch::Sender<bool>,
     /// Accept loops, one for each listener.
     accept_loops: Vec<JoinHandle<JoinSet<()>>>,
-    /// Reports a full disk to health checks.
+    /// Reports a full disk and unusable shards to health checks.
     health_updates: JoinHandle<()>,
     /// Tasks that disconnect clients which do not read, and reload certificates.
     maintenance: Vec<JoinHandle<()>>,
@@ -51,10 +55,11 @@ pub async fn serve(listeners: Vec<Listener>, frontend: Arc<Frontend>) -> Running
 /// Serves `listeners` with connections spread over the threads of these runtimes. The first one must be the caller's.
 pub async fn serve_on(listeners: Vec<Listener>, frontend: Arc<Frontend>, threads: Vec<Handle>) -> RunningFrontend {
     let health = HealthReporter::new();
-    set_health(&health, frontend.parts.disk_space.get()).await;
+    let state = health_state(&frontend);
+    set_health(&health, state).await;
     let service = HealthServer::new(HealthService::from_health_reporter(health.clone()));
     let (stop, stopping) = watch::channel(false);
-    let health_updates = tokio::spawn(update_health_from_disk_space(health.clone(), frontend.parts.disk_space.clone()));
+    let health_updates = tokio::spawn(update_health(health.clone(), frontend.clone(), state));
     let mut maintenance = vec![tokio::spawn(frontend.outgoing_responses.clone().close_slow_readers())];
     let certificates = listeners.iter().filter_map(|listener| listener.certificates.clone());
     maintenance.extend(certificates.map(|certificates| tokio::spawn(certificates.reload_on_change())));
@@ -64,19 +69,24 @@ pub async fn serve_on(listeners: Vec<Listener>, frontend: Arc<Frontend>, threads
     RunningFrontend { frontend, health, stop, accept_loops, health_updates, maintenance }
 }
 
-async fn set_health(health: &HealthReporter, space: DiskSpace) {
-    for (service, insufficient) in HEALTH_SERVICES {
-        let status = if space < insufficient { ServingStatus::Serving } else { ServingStatus::NotServing };
+/// Returns the free disk space, and whether all shards can be used.
+fn health_state(frontend: &Frontend) -> (DiskSpace, bool) {
+    (frontend.parts.disk_space.get(), frontend.shards_with_runs().all(|shard| shard.leader.get().is_some()))
+}
+
+async fn set_health(health: &HealthReporter, (space, has_shards): (DiskSpace, bool)) {
+    let by_space = HEALTH_SERVICES.map(|(service, insufficient)| (service, space < insufficient));
+    for (service, is_serving) in by_space.into_iter().chain([(SHARDS_SERVICE, has_shards)]) {
+        let status = if is_serving { ServingStatus::Serving } else { ServingStatus::NotServing };
         health.set_service_status(service, status).await;
     }
 }
 
-/// Updates the health service when the free disk space changes.
-async fn update_health_from_disk_space(health: HealthReporter, space: SharedDiskSpace) {
-    let mut reported = space.get();
+/// Updates the health service when the state differs from the `reported` one.
+async fn update_health(health: HealthReporter, frontend: Arc<Frontend>, mut reported: (DiskSpace, bool)) {
     loop {
-        sleep(limits::DISK_SPACE_CHECK_INTERVAL).await;
-        let now = space.get();
+        sleep(limits::HEALTH_UPDATE_INTERVAL).await;
+        let now = health_state(&frontend);
         if now != reported {
             set_health(&health, now).await;
             reported = now;
@@ -92,7 +102,7 @@ impl RunningFrontend {
         let deadline = Instant::now() + drain;
         self.frontend.begin_shutdown();
         self.health_updates.abort();
-        for (service, _) in HEALTH_SERVICES {
+        for service in HEALTH_SERVICES.map(|(service, _)| service).into_iter().chain([SHARDS_SERVICE]) {
             self.health.set_service_status(service, ServingStatus::NotServing).await;
             // Watching streams receive the first status and then end; otherwise they would keep their connections open.
             self.health.clear_service_status(service).await;

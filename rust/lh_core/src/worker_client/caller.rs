@@ -17,6 +17,9 @@ use super::{codec::RawCodec, lock};
 
 const TENANT_HEADER: &str = "tenantid";
 
+/// Part of the refusal of a server without a leader. It is not repeated here, because the caller may know other servers.
+const NO_LEADER: &str = "has no leader at the moment; nothing was done";
+
 /// Without this limit, the system tries to reach a dead host for two minutes, and resolves no other address meanwhile.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -151,6 +154,9 @@ impl RpcCaller {
                 Err(status) => status,
             };
             let is_exhausted = self.waits_when_exhausted && status.code() == Code::ResourceExhausted;
+            if is_exhausted && status.message().contains(NO_LEADER) {
+                return Err(Status::unavailable(status.message()).into());
+            }
             match status.get_details_retry_info().and_then(|info| info.retry_delay) {
                 Some(delay) if is_exhausted && !delay.is_zero() => tokio::time::sleep(delay).await,
                 _ => return Err(status.into()),

@@ -259,6 +259,30 @@ def test_a_restart_interrupts_no_attempt(server: ServerProcess, transport: str, 
     asyncio.run(scenario())
 
 
+def test_a_result_outlasts_an_outage(
+    server: ServerProcess, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    """03/E-1334: also that of an attempt without a heartbeat timeout."""
+    monkeypatch.setattr(littlehorse.worker, "REPORT_TASK_FAIL_RETRIES", 1)
+    monkeypatch.setattr(littlehorse.worker, "REPORT_TASK_RETRIES_INTERVAL_SECONDS", 0.1)
+
+    async def scenario() -> None:
+        job, loop = Job(), asyncio.get_running_loop()
+
+        def end_job() -> None:
+            loop.call_soon_threadsafe(job.may_end.set)
+            eventually(lambda: caplog.text.count("sending the report failed") > 2, "it is offered again", SECONDS)
+
+        async with Workers({"job": job}, heartbeat_timeout=0) as workers, AsyncClient() as client:
+            await workers.ready()
+            run = await start(client)
+            await until(lambda: job.events, "it has begun")
+            await asyncio.to_thread(restart, server, "kill", end_job)
+            assert await run.result(timeout=SECONDS) == "done"
+
+    asyncio.run(scenario())
+
+
 @pytest.mark.parametrize("how", ["kill", "pause"])
 def test_a_long_outage_uses_up_no_retry(server: ServerProcess, how: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """04/TW-54d: the worker cancels the function, and hands the task back when the server returns, however late."""

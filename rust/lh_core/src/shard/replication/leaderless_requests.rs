@@ -8,7 +8,8 @@ use tokio::time::Instant;
 use crate::ports::{ShardError, ShardMessage};
 use crate::shard::limits;
 
-/// Error for callers that have waited too long, or that exceed the limit of queued requests.
+/// Error for callers that have waited too long, or that exceed the limit of queued requests. Clients recognize it
+/// by its text.
 const NO_LEADER: &str = "the shard has no leader at the moment; nothing was done";
 
 /// Requests that wait for a leader, the oldest first.
