@@ -177,8 +177,7 @@ class LHTaskWorker:
         while self.is_running:
             try:
                 # Any server can return the list of servers.
-                servers = dict.fromkeys((*self._connections, *self._config.bootstrap_servers))
-                known = [server for server in servers if server != self._config.bootstrap_server]
+                known = [server for server in self._servers() if server != self._config.bootstrap_server]
                 calls = [partial(self._register, server, request) for server in (None, *known)]
                 reply = await first_response(calls, settings.FAILOVER_SECONDS)
             except Exception as error:  # after any error, connections and heartbeats must continue
@@ -194,6 +193,11 @@ class LHTaskWorker:
                 self._connect(reply, task)
             await self._sleep(settings.HEARTBEAT_INTERVAL_SECONDS)
         self._stop_connections()
+
+    def _servers(self) -> list[str]:
+        """Returns the servers that the cluster has listed, and those of a configuration with several."""
+        configured = self._config.bootstrap_servers
+        return list(dict.fromkeys((*self._connections, *(configured if len(configured) > 1 else ()))))
 
     async def _register(self, server: str | None, request: RegisterTaskWorkerRequest) -> RegisterTaskWorkerResponse:
         """Sends one heartbeat; `server` None = the server of the configuration."""
@@ -215,7 +219,7 @@ class LHTaskWorker:
                     self._config,
                     task,
                     on_lost=self._wake_up.set,
-                    others=self._connections.keys,
+                    others=self._servers,
                     concurrency=self._concurrency,
                     heartbeat_timeout=self._heartbeat_timeout,
                 )
