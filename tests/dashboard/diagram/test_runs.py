@@ -187,7 +187,7 @@ def test_no_command_or_view_has_a_generated_name(served: Dashboard, lh: Lh) -> N
     for run in BUILT_RUNS:
         commands += [f"{it} {run}" for it in ("runs describe --all", "runs get", "steps list", "variables list")]
         commands += [f"runs diff {run} built"]
-        views += [(it, {"id": run}) for it in ("run", "text", "timeline", "diagram")]
+        views += [(it, {"id": run}) for it in ("run", "text", "timeline", "diagram", "inputs")]
         views += [("start-form", {"name": "fulfil", "version": "0.0", "like": run})]
         views += [("compare", {"one": run, "other": "built"})]
         views += [(it, {"id": run, "thread": "0", "position": "1"}) for it in ("step", "moment")]

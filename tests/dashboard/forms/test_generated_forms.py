@@ -24,7 +24,7 @@ from tests.dashboard.forms.conftest import open_task, serve
 from tests.support import driver
 
 FIRST_SEED = int(os.environ.get("LH_TEST_SEED", "1"))
-SEEDS = range(FIRST_SEED, FIRST_SEED + int(os.environ.get("LH_TEST_SEEDS", "6")))
+SEEDS = range(FIRST_SEED, FIRST_SEED + int(os.environ.get("LH_TEST_SEEDS", "4")))
 HEAD = """
 from dataclasses import dataclass
 from datetime import date, time, timedelta

@@ -13,11 +13,13 @@ from littlehorse.client.catalog.schemas import to_json
 from littlehorse.client.catalog.workflow import is_function, own_variables
 from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
 from littlehorse.client.errors import NotAllowed
+from littlehorse.client.forms import Field
 from littlehorse.client.values import moment
 from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.model import (
     LHStatus,
     ListVariablesRequest,
+    TypeDefinition,
     UserTaskRunId,
     UserTaskRunStatus,
     VariableValue,
@@ -25,6 +27,7 @@ from littlehorse.model import (
     WfSpec,
 )
 from littlehorse.text.run_ids import run_name
+from littlehorse.utils import TYPE_TO_VARIABLE_TYPE_MAP
 
 
 def summary(run: WfRun) -> dict[str, Any]:
@@ -102,3 +105,8 @@ def time_text(timestamp: Timestamp) -> str:
 @lru_cache(maxsize=16)  # the runs that a busy program starts share their second
 def _second_text(seconds: int) -> str:
     return moment(Timestamp(seconds=seconds)).isoformat()
+
+
+def field_type(field: Field) -> TypeDefinition:
+    """Returns the declared type of a field of a form. Released programs may import this."""
+    return TypeDefinition(primitive_type=TYPE_TO_VARIABLE_TYPE_MAP[field.type])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import time
 from collections.abc import Awaitable, Callable
 from functools import cached_property
@@ -13,10 +14,13 @@ from littlehorse.client.catalog.readers import Reader, reader_of
 from littlehorse.client.catalog.schemas import StructDefs, from_json, invalid_value, schema_of
 from littlehorse.client.catalog.workflow import Workflow, changed_variables
 from littlehorse.client.errors import InvalidRequest, NotAllowed
+from littlehorse.connection.admin.admin_pb2 import WfSpecSource
 from littlehorse.model import ExternalEventDef, ExternalEventDefId, VariableValue, WfRunVariableAccessLevel
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import Schema, or_null
+from littlehorse.values.readers.schema_values import is_wrapper as is_wrapper
 from littlehorse.values.readers.schema_values import screened, sent_value
+from littlehorse.values.readers.schema_values import unwrapped as unwrapped
 from littlehorse.web.api.connection import CallerConnection, Metadata
 from littlehorse.web.api.repetitions import differs, differs_by_schema
 
@@ -30,6 +34,12 @@ _NOTES = ("default", "description")
 
 T = TypeVar("T")
 R = TypeVar("R")
+
+
+def signature_in(source: WfSpecSource) -> dict[str, Any]:
+    """Returns the signature that an earlier release has stored, if any. Released programs may import this."""
+    signature: dict[str, Any] = json.loads(source.signature or "{}")
+    return signature
 
 
 class WorkflowInterface:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from littlehorse.client.catalog.schemas import declared_type
+from littlehorse.client.catalog.schemas import declared_type as type_of
 from littlehorse.model import VariableDef, VariableType, VariableValue
 from littlehorse.values.readers.variables import read_value
 from littlehorse.web.dashboard.response import RequestError
@@ -12,7 +12,7 @@ _SEARCHABLE = (VariableType.STR, VariableType.INT, VariableType.DOUBLE, Variable
 
 def typed_value(text: str, declared: VariableDef, name: str) -> VariableValue:
     """Returns the value to search for. Raises RequestError for invalid text, and for types that cannot be searched."""
-    kind = declared_type(declared)
+    kind = type_of(declared)
     if kind.WhichOneof("defined_type") != "primitive_type" or kind.primitive_type not in _SEARCHABLE:
         raise RequestError(400, "no search", f"Runs cannot be searched by {name}, which is not a plain value.")
     try:

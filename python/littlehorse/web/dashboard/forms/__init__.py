@@ -13,7 +13,7 @@ that the page shortened or formatted is never written back.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
@@ -36,9 +36,11 @@ from littlehorse.model import (
 from littlehorse.runs.story.declared_variables import declared_variables
 from littlehorse.text.run_ids import is_run_name, run_id_of
 from littlehorse.web.dashboard.forms.display import describe_fields
+from littlehorse.web.dashboard.forms.fields import FormField
 from littlehorse.web.dashboard.forms.reading import FormInput, Reading
 from littlehorse.web.dashboard.forms.sources import (
     CONTENT,
+    Form,
     answer_form,
     event_form,
     fetch_workflow,
@@ -51,7 +53,7 @@ from littlehorse.web.dashboard.run_inputs import RunInputs, inputs_of_run
 from littlehorse.web.dashboard.run_pages import version_named
 from littlehorse.web.dashboard.server_client import ServerClient
 
-__all__ = ["FORMS", "FormInput", "changed_values", "view_event_form", "view_start_form"]
+__all__ = ["FORMS", "FormField", "FormInput", "changed_values", "require_all", "view_event_form", "view_start_form"]
 
 
 def view_start_form(client: ServerClient, query: Query) -> dict[str, Any]:
@@ -68,6 +70,12 @@ def view_event_form(client: ServerClient, query: Query) -> dict[str, Any]:
     """Returns the field for the content of the event `name`, in the type that the run `run` expects."""
     form = event_form(client, query.required_text("name"), _run_id(query.text("run")))
     return {"field": describe_fields(form, {})[0]}
+
+
+def require_all(fields: Mapping[str, FormField], given: Iterable[str]) -> None:
+    """Raises RequestError that names the required fields without a value. Released programs may import this."""
+    missing = {name: field for name, field in fields.items() if name not in given}
+    Reading(Form(missing, lambda *_: VariableValue()), FormInput({}), {})
 
 
 def _run_id(text: str) -> WfRunId | None:

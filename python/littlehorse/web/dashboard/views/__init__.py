@@ -44,6 +44,7 @@ _VIEWS: dict[str, View] = {
     "text": run.view_text,
     "diagram": diagram.view,
     "timeline": timeline.view,
+    "inputs": run.view_inputs,
     "start-form": forms.view_start_form,
     "event-form": forms.view_event_form,
     "compare": compare.view,

@@ -34,12 +34,14 @@ from littlehorse.web.dashboard.gaps import first_results
 from littlehorse.web.dashboard.graph import workflow
 from littlehorse.web.dashboard.json_view import (
     DETAIL_TEXT_MAX,
+    FORM_TEXT_MAX,
     LIST_TEXT_MAX,
     to_json_value,
     to_milliseconds,
 )
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.rows import key_values, wait_reason_row, wait_reason_rows
+from littlehorse.web.dashboard.run_inputs import inputs_of_run
 from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.dashboard.source_graph import lines_of
 from littlehorse.web.dashboard.views.run_history import run_history
@@ -109,6 +111,13 @@ def view_text(client: ServerClient, query: Query) -> dict[str, str]:
     with spelled(is_current=True):
         text = "\n".join(tree.render() for tree in RunTree(story, has_all_steps=False).trees())
     return {"text": to_json_value(text, DETAIL_TEXT_MAX)}
+
+
+def view_inputs(client: ServerClient, query: Query) -> dict[str, Any]:
+    """Returns the inputs of the run `id`, for the start form of a page that was opened before an upgrade."""
+    found = inputs_of_run(client, query.run_id())
+    values = [{"name": name, "value": to_json_value(value, FORM_TEXT_MAX)} for name, value in found.values.items()]
+    return {"values": values, "unknown": found.unknown}
 
 
 def view_step(client: ServerClient, query: Query) -> dict[str, Any]:
