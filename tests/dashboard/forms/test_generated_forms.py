@@ -35,16 +35,16 @@ from pydantic import BaseModel, Field
 from littlehorse.durable import ask, receive, workflow
 """
 WORKFLOW = """
+Annotation = {annotation}
+
 @workflow(name="generated-{seed}")
 async def generated(value: {annotation}) -> list[str]:
-    event = await receive("generated-{seed}", {annotation})
+    event = await receive("generated-{seed}", Annotation)
     return [repr(value), repr(event), repr((await ask(Form{seed}, user="gen")).value)]
 
 @dataclass
 class Form{seed}:
     value: {annotation}
-
-Annotation = {annotation}
 """
 # Annotation -> valid and invalid values in JSON. Numbers are typed with the decimal mark of the browser.
 TEXTS: dict[str, tuple[list[Any], list[Any]]] = {

@@ -104,10 +104,10 @@ def screened(content: Any, schemas: Sequence[Schema], root: Schema, drops_unknow
     is_decimal = {each.get("format") for each in members} == {"decimal"}
     if is_decimal and type(content) is str and any(word in content.lower() for word in ("nan", "inf")):
         raise ValueMismatch("must be a finite decimal number")
-    kind = {dict: "object", list: "array"}.get(type(content))
+    kind = "object" if type(content) is dict else "array" if type(content) is list else None
     if not (containers := [each for each in members if each["type"] == kind]):
         return content
-    kept = {}
+    kept: dict[Any, Any] = {}
     for name, item in content.items() if kind == "object" else enumerate(content):
         parts = [part for each in containers for part in _parts_at(each, name)]
         if not (parts or drops_unknown):
