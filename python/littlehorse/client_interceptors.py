@@ -245,6 +245,11 @@ def without_retries() -> Iterator[None]:
         _caller_retries.reset(token)
 
 
+def unavailable(details: str | None) -> grpc.RpcError:
+    """Returns the error with which the client itself ends a call."""
+    return grpc.aio.AioRpcError(grpc.StatusCode.UNAVAILABLE, grpc.aio.Metadata(), grpc.aio.Metadata(), details, None)
+
+
 class _Retries:
     """Parameters: `is_left` returns whether the client has left the server of the channel for a better one."""
 
@@ -254,7 +259,7 @@ class _Retries:
     def _limit_wait_for_leader(self, refusal: str | None, began: float, timeout: float | None) -> None:
         """Raises UNAVAILABLE if a call with a timeout should not wait for a leader any longer (03/E-1332)."""
         if timeout is not None and has_no_leader(refusal) and (time.monotonic() >= began + timeout or self._is_left()):
-            raise grpc.aio.AioRpcError(grpc.StatusCode.UNAVAILABLE, grpc.aio.Metadata(), grpc.aio.Metadata(), refusal)
+            raise unavailable(refusal)
 
 
 class RetryInterceptor(_Retries, grpc.UnaryUnaryClientInterceptor):  # type: ignore[type-arg]  # generic in the stubs only

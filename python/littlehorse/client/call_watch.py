@@ -13,9 +13,7 @@ from collections.abc import Awaitable, Callable
 from concurrent.futures import Future, wait
 from typing import TypeVar
 
-import grpc
-import grpc.aio
-
+from littlehorse.client_interceptors import unavailable
 from littlehorse.config import LHConfig
 from littlehorse.connection.server_choice import Health, only_reads
 
@@ -63,7 +61,7 @@ class CallWatch:
             return call()
         while not wait([outcome], SLOW_SECONDS).done:
             if self._is_lost() and not outcome.done():
-                raise _left_error()
+                raise unavailable(_LEFT)
         return outcome.result()
 
     async def wait(self, call: Awaitable[T]) -> T:
@@ -71,6 +69,7 @@ class CallWatch:
         if self._server is None:
             return await call
         loop = asyncio.get_running_loop()
+        timer: asyncio.TimerHandle
 
         def check() -> None:
             nonlocal timer
@@ -86,11 +85,7 @@ class CallWatch:
                 return await call
         except TimeoutError:
             if scope.expired():
-                raise _left_error() from None
+                raise unavailable(_LEFT) from None
             raise
         finally:
             timer.cancel()
-
-
-def _left_error() -> grpc.RpcError:
-    return grpc.aio.AioRpcError(grpc.StatusCode.UNAVAILABLE, grpc.aio.Metadata(), grpc.aio.Metadata(), _LEFT)

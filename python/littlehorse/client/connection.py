@@ -97,7 +97,7 @@ class Connection:
         """Returns the response or the grpc.RpcError of each request."""
         direct = direct_channel(self.config, rpc, is_async=False)
         if direct is None or not direct.is_ready():
-            results = self._call_through_grpc(rpc, requests, seconds)
+            results: list[Any] = self._call_through_grpc(rpc, requests, seconds)
             _note_answers(direct, results)
             return results
         results = direct.call_all(rpc, requests, seconds, **call_options(rpc))

@@ -345,8 +345,9 @@ class LHConnection:
     async def _report(self, report: ReportTaskRun) -> None:
         """Makes one attempt to send a report; uses another server if this one is unavailable (04/TW-36, TW-39)."""
         assert self._transport is not None  # the transport has delivered the task
-        others = [partial(self._report_to, server, report) for server in self._others() if server != self.server]
-        await first_response([partial(self._transport.report, report), *others], settings.FAILOVER_SECONDS)
+        calls: list[Callable[[], Awaitable[None]]] = [partial(self._transport.report, report)]
+        calls += [partial(self._report_to, server, report) for server in self._others() if server != self.server]
+        await first_response(calls, settings.FAILOVER_SECONDS)
 
     async def _report_to(self, server: str, report: ReportTaskRun) -> None:
         client = self._config.stub(server, name=self._task.task_name, async_channel=True)
