@@ -71,7 +71,7 @@ pub async fn serve_on(listeners: Vec<Listener>, frontend: Arc<Frontend>, threads
 
 /// Returns the free disk space, and whether all shards can be used.
 fn health_state(frontend: &Frontend) -> (DiskSpace, bool) {
-    (frontend.parts.disk_space.get(), frontend.shards_with_runs().all(|shard| shard.leader.get().is_some()))
+    (frontend.parts.disk_space.get(), frontend.shards_with_runs().all(|shard| shard.leader.is_usable()))
 }
 
 async fn set_health(health: &HealthReporter, (space, has_shards): (DiskSpace, bool)) {

@@ -2,7 +2,7 @@
 
 use std::sync::{
     Arc, LazyLock,
-    atomic::{AtomicU32, AtomicU64, Ordering},
+    atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
 };
 
 use lh_machine::{MachineVersion, pb};
@@ -90,22 +90,35 @@ impl PeerHosts for () {
 
 /// The peer that leads a shard, as far as this server knows.
 #[derive(Clone, Debug, Default)]
-pub struct SharedLeader(Arc<AtomicU64>);
+pub struct SharedLeader {
+    peer: Arc<AtomicU64>,
+    is_disk_hanging: Arc<AtomicBool>,
+}
 
 impl SharedLeader {
     /// Sets the leading peer, 0 if there is none; returns whether it has changed.
     pub fn set(&self, peer: u64) -> bool {
         // Only the shard writes this value.
-        let is_new = self.0.load(Ordering::Relaxed) != peer;
+        let is_new = self.peer.load(Ordering::Relaxed) != peer;
         if is_new {
-            self.0.store(peer, Ordering::Relaxed);
+            self.peer.store(peer, Ordering::Relaxed);
         }
         is_new
     }
 
     /// Returns the leading peer; `None` if it is not known.
     pub fn get(&self) -> Option<u64> {
-        Some(self.0.load(Ordering::Relaxed)).filter(|peer| *peer != 0)
+        Some(self.peer.load(Ordering::Relaxed)).filter(|peer| *peer != 0)
+    }
+
+    /// Records whether the replica on this server waits for its disk, and so cannot follow any leader.
+    pub fn set_disk_hanging(&self, is_hanging: bool) {
+        self.is_disk_hanging.store(is_hanging, Ordering::Relaxed);
+    }
+
+    /// Returns whether the shard can be used through this server.
+    pub fn is_usable(&self) -> bool {
+        self.get().is_some() && !self.is_disk_hanging.load(Ordering::Relaxed)
     }
 }
 

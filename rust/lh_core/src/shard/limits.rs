@@ -185,6 +185,15 @@ pub const SCAN_ENTRIES: usize = 10_000;
 /// Tick of Raft in ms: heartbeats every two ticks, elections after ten to twenty.
 pub const TICK_MS: u64 = 100;
 
+/// Ticks after which a sync counts as slow: a hundred times the usual duration.
+pub const SLOW_SYNC_TICKS: u32 = 5;
+
+/// Ticks that slow syncs may cost a shard before its leader hands over: several times the cost of the handover.
+pub const HANDOVER_TICKS: u32 = 30;
+
+/// Ticks without such a loss after which the earlier ones no longer count.
+pub const DISK_RECOVERY_TICKS: u32 = 50;
+
 /// Tick in ms of a shard that only other servers store, while it has no requests. A server may have a thousand.
 pub const IDLE_TICK_MS: u64 = 1_000;
 

@@ -33,6 +33,7 @@ use super::{
 };
 use crate::shard::replication::{
     consensus::{CommittedEntry, Consensus, EntryId, EntryPayload},
+    disk_watch::DiskWatch,
     membership,
     raft::HEARTBEAT_TICKS,
     ticks::next_tick,
@@ -58,6 +59,7 @@ pub struct Replica<C> {
     stopping: Option<Vec<oneshot::Sender<()>>>,
     next_tick: Instant,
     former_leaders: FormerLeaders,
+    disk_watch: DiskWatch,
     /// Set once the replica closes while its server continues.
     closing: Option<PendingClose>,
 }
@@ -93,6 +95,7 @@ impl<C: Consensus> Replica<C> {
             role: Role::Follower(Box::new(follower)),
             stopping: None,
             former_leaders: FormerLeaders::default(),
+            disk_watch: DiskWatch::default(),
             closing: None,
         }
     }
@@ -140,6 +143,7 @@ impl<C: Consensus> Replica<C> {
             self.count_busy_time(began_ns);
             self.wait(&mut timer).await;
         }
+        self.core.parts.leader.set_disk_hanging(false);
         match self.closing.take() {
             Some(PendingClose { unfinished, reply }) if !self.core.has_failed => {
                 let consensus = &self.core.parts.consensus;
@@ -245,6 +249,7 @@ impl<C: Consensus> Replica<C> {
         if Instant::now() >= self.next_tick {
             self.next_tick = next_tick(self.core.parts.clock.as_ref(), limits::TICK_MS);
             self.core.parts.consensus.tick();
+            self.watch_disk();
             self.core.flushes.check_log_length = true;
             membership::update_metrics(&self.core);
             let (shard, leader) = (self.core.parts.shard, self.core.parts.consensus.leader_id());
@@ -259,6 +264,17 @@ impl<C: Consensus> Replica<C> {
                 Role::Follower(follower) => follower.retry_held(&mut self.core),
             }
         }
+    }
+
+    /// Hands the leadership over if the disk holds the shard up.
+    fn watch_disk(&mut self) {
+        let sync = self.core.oldest_sync();
+        let ReplicaParts { consensus, leader, shard, .. } = &mut self.core.parts;
+        if let Some(successor) = self.disk_watch.on_tick(sync, || consensus.status()) {
+            warn(format_args!("shard {shard}: the disk hangs or is very slow, so server {successor} takes over"));
+            consensus.transfer_leader(successor);
+        }
+        leader.set_disk_hanging(self.disk_watch.is_hanging());
     }
 
     fn handle_event(&mut self, event: ShardEvent) {

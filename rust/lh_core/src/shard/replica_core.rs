@@ -260,6 +260,11 @@ impl<C: Consensus> ReplicaCore<C> {
         }
     }
 
+    /// Returns the number of the oldest `Ready` whose records are being synced.
+    pub(super) fn oldest_sync(&self) -> Option<u64> {
+        self.syncing.front().map(|(number, _)| *number)
+    }
+
     fn send(&self, messages: Vec<RaftMessage>) {
         for RaftMessage { to, bytes } in messages {
             self.parts.network.send(self.parts.shard, to, bytes);

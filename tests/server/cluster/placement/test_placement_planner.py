@@ -46,6 +46,8 @@ class SimulatedCluster:
         self.entries = {number: ServerEntry(number=number, state=SERVER_MEMBER) for number in range(1, servers + 1)}
         self.silent: set[int] = set()
         self.full: set[int] = set()
+        self.unheard: dict[int, set[int]] = {}
+        self.write_seconds: dict[int, float] = {}
         self.plan: dict[int, PlannedReplicas] = {}
         self.leaders = dict.fromkeys(range(SHARDS), 1)
         self.first_voters: dict[int, frozenset[int]] = {}
@@ -89,6 +91,9 @@ class SimulatedCluster:
             number: ServerReport(free_bytes=self.free_bytes, copies_flag=self.flags[number])
             for number in self.entries.keys() - self.silent
         }
+        for number, report in reports.items():
+            report.silent_servers.extend(self.silent | self.unheard.get(number, set()))
+            report.log_write_seconds = self.write_seconds.get(number, 0.0)
         for shard in self.leaders:
             voters = self.voters(shard)
             if self.leaders[shard] not in voters - self.silent:
@@ -131,6 +136,17 @@ def test_a_server_that_drains_or_has_a_full_disk_gets_no_leader() -> None:
     cluster.entries[2].state, cluster.full = SERVER_DRAINING, {3}
     cluster.run()
     assert Counter(cluster.leaders.values()) == {1: 3, 4: 3}
+
+
+def test_the_ends_of_a_broken_link_and_a_slow_disk_get_no_leader() -> None:
+    """03/E-1336: a dead server breaks no link, and a disk is slow only in comparison with the others."""
+    cluster = SimulatedCluster(6, 0)
+    cluster.silent, cluster.unheard, cluster.write_seconds = {6}, {2: {3}}, {4: 2.0}
+    cluster.run()
+    assert Counter(cluster.leaders.values()) == {1: 3, 5: 3}
+    cluster.unheard, cluster.write_seconds = {}, dict.fromkeys(cluster.entries, 2.0)
+    cluster.run()
+    assert set(cluster.leaders.values()) == {1, 2, 3, 4, 5}
 
 
 def test_a_further_server_needs_no_copy_of_everything() -> None:

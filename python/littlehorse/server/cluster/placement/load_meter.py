@@ -1,4 +1,4 @@
-"""Measures which share of a thread each replica of this server has used lately."""
+"""Measures which share of a thread each replica of this server has used lately, and how fast the disk has been."""
 
 from __future__ import annotations
 
@@ -18,7 +18,15 @@ class LoadMeter:
 
     def __init__(self) -> None:
         self._samples: dict[int, deque[tuple[float, float]]] = {}
+        self._writes = self._write_seconds = 0.0
         self._lock = threading.Lock()
+
+    def mean_write_seconds(self, writes: float, seconds: float) -> float:
+        """Returns the mean duration of the writes since the last call, from their number and duration so far."""
+        with self._lock:
+            mean = (seconds - self._write_seconds) / max(writes - self._writes, 1)
+            self._writes, self._write_seconds = writes, seconds
+            return mean
 
     def loads(self, busy_seconds: Mapping[int, float], now: float) -> dict[int, float]:
         """Returns the load of each shard, 0 to 1. `now` is in seconds of a monotonic clock."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import statistics
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import TypeVar
@@ -45,6 +46,10 @@ IDLE_LOAD = 0.1
 """Share of a thread up to which a shard counts as idle: no data move for the differences within an idle cluster."""
 HOT_LOAD = 0.2
 """Shards with so much more load get different leaders, if possible."""
+SLOW_WRITE_SECONDS = 0.5
+"""Duration of log writes from which a leader would soon hand over by itself."""
+SLOW_WRITE_FACTOR = 4
+"""How much slower than the median such a disk must be. If all disks are slow, no server is worse than another."""
 
 
 class PlacementPlanner:
@@ -102,7 +107,8 @@ class PlacementPlanner:
             shards = {shard: ShardLoad(it, sizes.get(shard, 0), loads.get(shard, 0.0)) for shard, it in plan.items()}
             is_moving = self._move_replicas(shards, copies, capacities, groups)
         if not is_moving:
-            self._balance_leaders(entries, groups, {shard for shard in groups if loads.get(shard, 0.0) > HOT_LOAD})
+            hot = {shard for shard in groups if loads.get(shard, 0.0) > HOT_LOAD}
+            self._balance_leaders(entries, groups, hot, _ends_of_broken_links(reports) | _with_slow_disks(reports))
         self._replace_leaving_leaders(entries, groups)
         return INTERVAL_SECONDS
 
@@ -211,12 +217,17 @@ class PlacementPlanner:
         return {server: max(0.0, self._lost_seconds - (now - moment)) for server, moment in since.items()}
 
     def _balance_leaders(
-        self, entries: Mapping[int, ServerEntry], groups: Mapping[int, tuple[int, LedGroup]], hot: Collection[int]
+        self,
+        entries: Mapping[int, ServerEntry],
+        groups: Mapping[int, tuple[int, LedGroup]],
+        hot: Collection[int],
+        unfit: set[int],
     ) -> None:
+        """Evens out the leaders. The `unfit` servers get no further shard (03/E-1336)."""
         members = {number for number, entry in entries.items() if entry.state == SERVER_MEMBER}
         members.difference_update(self._full_servers())
         candidates = {
-            shard: (_up_to_date(group) & set(group.voters) | {leader}) & members
+            shard: ((_up_to_date(group) - unfit) & set(group.voters) | {leader}) & members
             for shard, (leader, group) in groups.items()
         }
         leaders = {shard: leader for shard, (leader, _) in groups.items()}
@@ -228,6 +239,20 @@ class PlacementPlanner:
             for shard, server in transfers.items():
                 logger.info("shard %d: server %d becomes the leader", shard, server)
                 self._transfer(leaders[shard], shard, server)
+
+
+def _ends_of_broken_links(reports: Mapping[int, ServerReport]) -> set[int]:
+    """Returns the servers that do not hear a running server, or are not heard by one."""
+    peers = (peer for report in reports.values() for group in report.groups for peer in group.peers)
+    running = reports.keys() | {peer.server for peer in peers if peer.is_active}
+    links = ((server, other) for server, report in reports.items() for other in report.silent_servers)
+    return {end for server, other in links if other in running for end in (server, other)}
+
+
+def _with_slow_disks(reports: Mapping[int, ServerReport]) -> set[int]:
+    usual = statistics.median_low([report.log_write_seconds for report in reports.values()] or [0.0])
+    limit = max(SLOW_WRITE_SECONDS, SLOW_WRITE_FACTOR * usual)
+    return {server for server, report in reports.items() if report.log_write_seconds > limit}
 
 
 def _largest(reported: Iterable[Mapping[int, Amount]]) -> dict[int, Amount]:

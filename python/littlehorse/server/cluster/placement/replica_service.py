@@ -290,7 +290,13 @@ class ReplicaService:
     def own_report(self) -> ServerReport:
         """Returns the groups that this server leads, its storage and its load."""
         report = own_report(self._engine, self._stores, self._source.this)
-        samples = MetricSamples(self._engine.metrics()).by_name("lh_shard_busy_seconds_total")
+        metrics = MetricSamples(self._engine.metrics())
+        silent = (int(labels["server"]) for labels, responds in metrics.by_name("lh_other_responds") if not responds)
+        report.silent_servers.extend(silent)
+        writes = metrics.total("lh_log_write_seconds_count"), metrics.total("lh_log_write_seconds_sum")
+        pending = metrics.total("lh_log_write_pending_seconds")
+        report.log_write_seconds = max(self._meter.mean_write_seconds(*writes), pending)
+        samples = metrics.by_name("lh_shard_busy_seconds_total")
         busy = {int(labels["shard"]): seconds for labels, seconds in samples if labels["shard"].isdigit()}
         report.loads.update(self._meter.loads(busy, time.monotonic()))
         report.threads = self._threads

@@ -2,6 +2,7 @@
 
 pub(super) mod compatibility;
 pub mod consensus;
+pub(super) mod disk_watch;
 pub(super) mod leaderless_requests;
 pub(super) mod membership;
 mod peer_id;

@@ -1,0 +1,57 @@
+//! Notices that the disk of a replica hangs or is very slow (03/E-1335). Heartbeats need no disk, so Raft alone would
+//! keep such a leader for ever.
+//!
+//! Time is counted in ticks, so a paused process counts none. A leader hands over only while the others could commit
+//! without it, so it stays if all disks are slow.
+
+use crate::ports::GroupStatus;
+use crate::shard::limits;
+
+/// How long the syncs of one replica have kept it waiting.
+#[derive(Default)]
+pub struct DiskWatch {
+    /// The oldest sync in progress at the latest tick.
+    sync: Option<u64>,
+    /// Ticks for which it has been the oldest one.
+    waited_ticks: u32,
+    /// Ticks in which a slow sync has held up entries that a majority had.
+    lost_ticks: u32,
+    /// Ticks since the latest of them.
+    quiet_ticks: u32,
+}
+
+impl DiskWatch {
+    /// Counts a tick; `sync` identifies the oldest sync in progress. Returns the server that should lead instead.
+    pub fn on_tick(&mut self, sync: Option<u64>, status: impl FnOnce() -> GroupStatus) -> Option<u64> {
+        self.waited_ticks = if sync.is_some() && sync == self.sync { self.waited_ticks.saturating_add(1) } else { 0 };
+        self.sync = sync;
+        let successor = if self.waited_ticks >= limits::SLOW_SYNC_TICKS { successor(&status()) } else { None };
+        if successor.is_some() {
+            self.lost_ticks += 1;
+            self.quiet_ticks = 0;
+        } else if self.quiet_ticks < limits::DISK_RECOVERY_TICKS {
+            self.quiet_ticks += 1;
+        } else {
+            self.lost_ticks = 0;
+        }
+        if self.lost_ticks < limits::HANDOVER_TICKS {
+            return None;
+        }
+        self.lost_ticks = 0;
+        successor
+    }
+
+    /// Returns whether one sync has taken so long that callers should use another server.
+    pub fn is_hanging(&self) -> bool {
+        self.waited_ticks >= limits::HANDOVER_TICKS
+    }
+}
+
+/// Returns the voter with the longest log, if a majority without the leader has entries that the leader cannot apply.
+/// Only a leader knows the progress of others.
+fn successor(status: &GroupStatus) -> Option<u64> {
+    let voters = status.progress.iter().filter(|peer| peer.recent_active && status.voters.contains(&peer.id));
+    let ahead: Vec<_> = voters.filter(|peer| peer.matched > status.applied_index).collect();
+    let best = ahead.iter().max_by_key(|peer| peer.matched).map(|peer| peer.id);
+    best.filter(|_| 2 * ahead.len() > status.voters.len())
+}

@@ -1,0 +1,18 @@
+// Delays each sync while the file that SLOW_DISK names exists, by at most as many tenths of a second as it has bytes.
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+static int delayed(const char *name, int file) {
+    struct stat state;
+    for (off_t waited = 0; stat(getenv("SLOW_DISK"), &state) == 0 && waited < state.st_size; waited++) {
+        usleep(100000);
+    }
+    return ((int (*)(int))dlsym(RTLD_NEXT, name))(file);
+}
+
+int fsync(int file) { return delayed("fsync", file); }
+
+int fdatasync(int file) { return delayed("fdatasync", file); }

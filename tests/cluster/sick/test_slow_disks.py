@@ -1,0 +1,78 @@
+"""A leader with a bad disk hands over, unless the other disks are as bad."""
+
+from __future__ import annotations
+
+import contextlib
+import shutil
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import grpc
+import pytest
+
+from littlehorse import create_workflow_spec
+from littlehorse.client import Client, TimedOut, Unreachable
+from littlehorse.config import LHConfig
+from littlehorse.connection.server_choice import Health, probe_channel
+from littlehorse.workflow import Workflow
+from tests.cluster.servers import Cluster, cluster
+from tests.support.driver import DEADLINE_SECONDS, eventually
+
+pytestmark = pytest.mark.slow
+
+HANDOVER = "the disk hangs or is very slow"
+
+
+@pytest.fixture
+def servers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
+    """Three servers with a workflow, whose disks `delay` controls."""
+    compiler, library = shutil.which("cc"), tmp_path / "slow_disk.so"
+    assert compiler, "Rust links with it, too"
+    source = Path(__file__).with_name("slow_disk.c")
+    subprocess.run([compiler, "-shared", "-fPIC", "-o", str(library), str(source), "-ldl"], check=True)
+    with cluster(tmp_path) as servers:
+        for server in servers.servers:
+            server.environment = {"LD_PRELOAD": str(library), "SLOW_DISK": f"{server.data_dir}.delay"}
+        servers.start_first()
+        servers.grow()
+        monkeypatch.setenv("LHC_API_HOST", servers.addresses)
+        with LHConfig() as config:
+            create_workflow_spec(Workflow("nap", lambda thread: thread.sleep(3600)), config)
+        yield servers
+
+
+def delay(servers: Cluster, at: int, seconds: float) -> None:
+    """Makes each sync of a server take this long."""
+    Path(f"{servers.servers[at].data_dir}.delay").write_bytes(b"." * round(seconds * 10))
+
+
+def start(client: Client) -> bool:
+    """Starts a run; returns whether that is known to have succeeded."""
+    with contextlib.suppress(TimedOut, Unreachable):
+        return bool(client.start("nap"))
+    return False
+
+
+def test_only_a_leader_with_a_worse_disk_hands_over(servers: Cluster) -> None:
+    """03/E-1335: first all disks are slow, then that of one leader, then that of the next one hangs."""
+    with Client() as client:
+        for at in range(3):
+            delay(servers, at, 0.8)  # from a second on, Raft replaces the leader for lack of replies
+        for _ in range(15):
+            start(client)
+        assert not any(HANDOVER in server.log() for server in servers.servers)
+
+        slow = servers.leader()
+        for at in range(3):
+            delay(servers, at, 1.5 if at == slow else 0)
+        eventually(lambda: start(client) and servers.leader() != slow, "the slow leader hands over")
+        assert HANDOVER in servers.servers[slow].log()
+        delay(servers, slow, 0)
+
+        hanging = servers.leader()
+        delay(servers, hanging, 3600)
+        eventually(lambda: start(client), "another server takes over", 2 * DEADLINE_SECONDS)
+        assert servers.leader() != hanging
+    with grpc.insecure_channel(servers.servers[hanging].address) as channel:  # 03/E-1330
+        eventually(lambda: probe_channel(channel, DEADLINE_SECONDS) is Health.NOT_SERVING, "clients avoid it")
