@@ -23,6 +23,7 @@ from littlehorse.client_interceptors import (
     RetryInterceptor,
 )
 from littlehorse.connection import client_settings, proxies
+from littlehorse.connection.call_watch import CallWatch
 from littlehorse.connection.channel_cache import ChannelCache
 from littlehorse.connection.loopback import is_loopback
 from littlehorse.connection.server_choice import (
@@ -143,6 +144,10 @@ class LHConfig:
         if len(addresses) == 1:
             return addresses[0]
         return self._choice.server(addresses, self._probe)
+
+    def _watch(self, rpc: str) -> CallWatch:
+        """Returns the watch for a call to the bootstrap server."""
+        return CallWatch(rpc, self._choice, self.bootstrap_servers, self._probe)
 
     def _check_server(self, server: str) -> None:
         """Finds out in the background whether to leave a server."""

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import grpc
 
-from littlehorse.client.call_watch import CallWatch
 from littlehorse.client.direct import was_not_sent
 from littlehorse.client.errors import (
     ClientError,
@@ -72,7 +71,7 @@ class Connection:
         """Calls an RPC of the contract concurrently; returns the response or the ClientError of each request."""
         address = self.config.bootstrap_server
         try:
-            results = CallWatch(self.config, rpc).run(partial(self._call_all, rpc, requests, seconds))
+            results = self.config._watch(rpc).run(partial(self._call_all, rpc, requests, seconds))
         except grpc.RpcError as error:
             results = [error] * len(requests)
         answered, outcomes, is_down = time.monotonic(), [], False
@@ -141,7 +140,7 @@ class Connection:
         """Calls an RPC that is no part of the contract, on a channel with this name. Raises ClientError."""
         with as_client_errors(self.config.bootstrap_server):
             call = partial(rpc_on(self.config.channel(name=channel), rpc), request, timeout=seconds)
-            return CallWatch(self.config, rpc).run(call)
+            return self.config._watch(rpc).run(call)
 
     def sleep(self, seconds: float) -> None:
         """Sleeps."""
@@ -189,7 +188,7 @@ class AsyncConnection:
             except ClientError as error:
                 outcomes[position] = error
 
-        outcomes, unsent, watch = [], [], CallWatch(self.config, rpc)
+        outcomes, unsent, watch = [], [], self.config._watch(rpc)
         try:
             for position, call in enumerate(calls):
                 try:
@@ -233,7 +232,7 @@ class AsyncConnection:
         """Calls an RPC that is no part of the contract, on a channel with this name. Raises ClientError."""
         with as_client_errors(self.address):
             call = rpc_on(self.config.channel(name=channel, async_channel=True), rpc)(request, timeout=seconds)
-            return await CallWatch(self.config, rpc).wait(call)
+            return await self.config._watch(rpc).wait(call)
 
     async def sleep(self, seconds: float) -> None:
         """Sleeps."""

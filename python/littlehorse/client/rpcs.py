@@ -10,7 +10,6 @@ from typing import Any
 
 import grpc
 
-from littlehorse.client.call_watch import CallWatch
 from littlehorse.client.direct import PATHS, AsyncDirectChannel, DirectChannel
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import is_admin_rpc, rpc_on
@@ -64,7 +63,7 @@ class Rpcs(_Rpcs):
         def call(request: Any, timeout: float, **options: Any) -> Any:
             deadline, attempts = time.monotonic() + timeout, 1
             while True:
-                watch = CallWatch(self._config, name)
+                watch = self._config._watch(name)
                 try:
                     return watch.run(
                         partial(self._rpc(name), request, timeout=timeout, **call_options(name), **options)
@@ -87,7 +86,7 @@ class AsyncRpcs(_Rpcs):
         async def call(request: Any, timeout: float, **options: Any) -> Any:
             deadline, attempts = time.monotonic() + timeout, 1
             while True:
-                watch = CallWatch(self._config, name)
+                watch = self._config._watch(name)
                 try:
                     return await watch.wait(self._rpc(name)(request, timeout=timeout, **call_options(name), **options))
                 except grpc.RpcError as error:

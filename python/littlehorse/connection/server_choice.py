@@ -98,8 +98,8 @@ def first_available(addresses: Sequence[str]) -> str:
 class ServerChoice:
     """The server that a configuration calls. It needs no lock: a race costs one more probe."""
 
-    def __init__(self) -> None:
-        self._chosen = ""
+    def __init__(self, chosen: str = "") -> None:
+        self._chosen = chosen
         self._next_check = -math.inf
         self.left: dict[str, Health] = {}
         """The servers that a check has replaced, each with the reason, until they are chosen again."""
@@ -149,7 +149,7 @@ class ServerChoice:
 
 def only_reads(rpc: str) -> bool:
     """Returns whether an RPC changes nothing."""
-    return rpc.startswith(("Get", "List", "Search"))
+    return rpc.startswith(("Get", "List", "Search", "Await", "Follow"))
 
 
 def had_no_effect(error: grpc.RpcError) -> bool:

@@ -13,10 +13,10 @@ import pytest
 from google.rpc.error_details_pb2 import RetryInfo
 from google.rpc.status_pb2 import Status
 
-from littlehorse.cli.access.connection import ConnectionSettings
+from littlehorse.cli.access import connection as cli
 from littlehorse.client import AsyncClient, Client, Unreachable
 from littlehorse.client.connection import AsyncConnection, Connection
-from littlehorse.model import RunWfRequest
+from littlehorse.model import RunWfRequest, WfRunId
 from tests.support.driver import DEADLINE_SECONDS, eventually
 
 NO_LEADER = "the shard has no leader at the moment; nothing was done"
@@ -59,7 +59,7 @@ def servers(monkeypatch: pytest.MonkeyPatch) -> Iterator[Servers]:
     """Two servers, which clients know in this order."""
     both = FakeServer(), FakeServer()
     monkeypatch.setenv("LHC_API_HOST", ",".join(each.address for each in both))
-    monkeypatch.setattr("littlehorse.client.call_watch.SLOW_SECONDS", 0.02)
+    monkeypatch.setattr("littlehorse.connection.call_watch.SLOW_SECONDS", 0.02)
     monkeypatch.setattr("littlehorse.connection.server_choice.CHECK_PAUSE_SECONDS", 0.02)
     yield both
     for each in both:
@@ -116,7 +116,19 @@ def test_a_cut_off_server(servers: Servers, call: Call) -> None:
     first.state = "cut off"
     call(lambda client: client.start("job"))
     assert second.calls.count("RunWf") == 1
-    assert ConnectionSettings.read().address == second.address
+    assert cli.ConnectionSettings.read().address == second.address
+
+
+@pytest.mark.parametrize("state", ["frozen", "cut off"])
+def test_a_command_moves_to_another_server(servers: Servers, state: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """03/E-1331: `lh runs wait`, for example, may run for hours."""
+    monkeypatch.setattr("littlehorse.connection.server_choice.SILENCE_SECONDS", 0.1)
+    first, second = servers
+    with cli.Connection(cli.ConnectionSettings.read()) as connection:
+        connection.call("GetWfRun", WfRunId())
+        first.state = state
+        connection.call("GetWfRun", WfRunId())
+        assert connection.settings.address == second.address
 
 
 @pytest.mark.parametrize("known", [1, pytest.param(2, marks=pytest.mark.slow)])

@@ -7,7 +7,7 @@ import os
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from types import TracebackType
 from typing import Any
@@ -21,9 +21,10 @@ from littlehorse.cli.errors import CliError
 from littlehorse.client_interceptors import OAuthCredentialsProvider, retry_delay_seconds
 from littlehorse.connection import proxies
 from littlehorse.connection.admin.client import AdminClient, is_admin_rpc
+from littlehorse.connection.call_watch import CallWatch
 from littlehorse.connection.client_settings import OAUTH_AUDIENCE, OAUTH_SCOPE, ClientSettings
-from littlehorse.connection.server_choice import Health, best_server, probe_channel
-from littlehorse.connection.trouble import check_certificates
+from littlehorse.connection.server_choice import Health, ServerChoice, best_server, can_try_another, probe_channel
+from littlehorse.connection.trouble import check_certificates, has_no_leader
 from littlehorse.model import LittleHorseStub, StructDef, StructDefId
 from littlehorse.runs.fallback.refusals import refusal_reason
 
@@ -47,6 +48,8 @@ class ConnectionSettings:
     """Client id, client secret, token endpoint, scope and audience; None = calls carry no such token."""
     login: LoginStore | None = None
     """The stored login of a person; None = the settings name no provider for logins."""
+    listed: tuple[str, ...] = ()
+    """The servers that may replace `address` if it fails."""
 
     @property
     def has_token(self) -> bool:
@@ -80,8 +83,9 @@ class ConnectionSettings:
                 sources=sources,
                 oauth=oauth if login is None else None,
                 login=login,
+                listed=tuple(settings.addresses()),
             )
-            return replace(found, address=best_server(settings.addresses(), found._probe))
+            return replace(found, address=best_server(found.listed, found._probe))
         except ValueError as error:
             raise CliError(f"{error}.") from error
 
@@ -122,6 +126,7 @@ class Connection:
     def __init__(self, settings: ConnectionSettings) -> None:
         self.settings = settings
         self._metadata = [] if settings.tenant is None else [("tenantid", settings.tenant)]
+        self._choice = ServerChoice(settings.address)
 
     @cached_property
     def _channel(self) -> grpc.Channel:
@@ -150,10 +155,32 @@ class Connection:
     def call(
         self, rpc: str, request: Any, seconds: float = CALL_SECONDS, metadata: tuple[tuple[str, str], ...] = ()
     ) -> Any:
-        """Calls an RPC with this timeout, and one of the contract with further metadata; returns its response."""
+        """Calls an RPC with this timeout, and one of the contract with further metadata; returns its response.
+
+        Calls of the contract move to another server like those of a client (03/E-1331). An administrative one may
+        concern its server.
+        """
         if is_admin_rpc(rpc):
             return self.call_admin(rpc, request, seconds)
-        return getattr(self._stub, rpc)(request, timeout=seconds, metadata=(*self._metadata, *metadata))
+        attempts_left = len(self.settings.listed)
+        while True:
+            attempts_left -= 1
+            watch = CallWatch(rpc, self._choice, self.settings.listed, self.settings._probe)
+            if watch.server not in (None, self.settings.address):
+                self._move_to(str(watch.server))
+            method = getattr(self._stub, rpc)
+            try:
+                return watch.run(partial(method, request, timeout=seconds, metadata=(*self._metadata, *metadata)))
+            except grpc.RpcError as error:
+                if attempts_left <= 0 or not (can_try_another(rpc, error) or has_no_leader(error.details())):
+                    raise
+                self._choice.forget(self.settings.address)
+
+    def _move_to(self, address: str) -> None:
+        """Opens the next channel to this server. The former one ends with its last call."""
+        self.settings = replace(self.settings, address=address)
+        for name in ("_channel", "_stub", "_admin"):
+            vars(self).pop(name, None)
 
     def call_admin(self, rpc: str, request: Message, seconds: float = CALL_SECONDS) -> Any:
         """Calls an administrative RPC with this timeout; returns its response."""

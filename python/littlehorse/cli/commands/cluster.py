@@ -103,7 +103,7 @@ def fetch_cluster(connection: Connection) -> ClusterView:
 
     def fetch_status(address: str) -> ClusterStatusResponse | None:
         try:
-            with Connection(replace(connection.settings, address=address)) as other:
+            with Connection(replace(connection.settings, address=address, listed=())) as other:
                 status: ClusterStatusResponse = other.call_admin("ClusterStatus", ClusterStatusRequest(), CALL_TIMEOUT)
                 return status
         except grpc.RpcError:
@@ -175,7 +175,7 @@ def transfer(connection: Connection, arguments: argparse.Namespace) -> CommandRe
             if cluster.servers
             else "This server is not part of a cluster."
         )
-    settings = replace(connection.settings, address=cluster.servers[leader].addresses[0])
+    settings = replace(connection.settings, address=cluster.servers[leader].addresses[0], listed=())
     with Connection(settings) as at_leader:
         reply: TransferShardResponse = at_leader.call_admin(
             "TransferShard", TransferShardRequest(shard=shard, to=arguments.to)

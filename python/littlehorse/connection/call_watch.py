@@ -9,13 +9,12 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import threading
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import Future, wait
 from typing import TypeVar
 
 from littlehorse.client_interceptors import unavailable
-from littlehorse.config import LHConfig
-from littlehorse.connection.server_choice import Health, only_reads
+from littlehorse.connection.server_choice import Health, Probe, ServerChoice, only_reads
 
 T = TypeVar("T")
 
@@ -26,26 +25,27 @@ _LEFT = "it has stopped responding, so later calls go to another server. This ca
 
 
 class CallWatch:
-    """Watches calls of one RPC to the server that is chosen at present."""
+    """Watches calls of one RPC to the server that is chosen at present, `server`; None if it is the only one."""
 
-    def __init__(self, config: LHConfig, rpc: str) -> None:
-        self._config = config
+    def __init__(self, rpc: str, choice: ServerChoice, addresses: Sequence[str], probe: Probe) -> None:
         self._rpc = rpc
-        self._server = config.bootstrap_server if len(config.bootstrap_servers) > 1 else None
+        self._choice = choice
+        self._addresses = addresses
+        self._probe = probe
+        self.server = choice.server(addresses, probe) if len(addresses) > 1 else None
 
     def _is_lost(self) -> bool:
-        assert self._server is not None
-        self._config._check_server(self._server)
-        health = self._config._choice.left.get(self._server)
-        is_read = only_reads(self._rpc) or self._rpc.startswith(("Await", "Follow"))
-        return health is Health.SILENT or (is_read and health is Health.NOT_SERVING)
+        assert self.server is not None
+        self._choice.check_soon(self.server, self._addresses, self._probe)
+        health = self._choice.left.get(self.server)
+        return health is Health.SILENT or (only_reads(self._rpc) and health is Health.NOT_SERVING)
 
     def run(self, call: Callable[[], T]) -> T:
         """Returns the result of a blocking call. Raises its error, or UNAVAILABLE if it is given up.
 
         A blocking call cannot be interrupted, so it gets a thread, which ends at the call's deadline at the latest.
         """
-        if self._server is None:
+        if self.server is None:
             return call()
         outcome: Future[T] = Future()
 
@@ -66,7 +66,7 @@ class CallWatch:
 
     async def wait(self, call: Awaitable[T]) -> T:
         """Does the same for an asyncio call, which is cancelled if it is given up."""
-        if self._server is None:
+        if self.server is None:
             return await call
         loop = asyncio.get_running_loop()
         timer: asyncio.TimerHandle
@@ -79,7 +79,7 @@ class CallWatch:
                 timer = loop.call_later(SLOW_SECONDS, check)
 
         # The further calls of a batch must not wait a second each.
-        timer = loop.call_later(0 if self._config._choice.has_left(self._server) else SLOW_SECONDS, check)
+        timer = loop.call_later(0 if self._choice.has_left(self.server) else SLOW_SECONDS, check)
         try:
             async with asyncio.timeout(None) as scope:
                 return await call
