@@ -1,7 +1,7 @@
 # All tasks of this repository; `make` alone lists them. Stamp files in .venv/ make repeated calls fast.
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
-.PHONY: help build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python test-rust test-python test-wire test-rust-slow test-python-slow test-wheel test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds kill-walk kill-soak limit-soak worker-soak cluster-soak cluster-flood growth-soak backups docs status clean
+.PHONY: help build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python test-rust test-python test-wire test-rust-slow test-python-slow test-wheel test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds repair-seeds edit-seeds kill-walk kill-soak limit-soak worker-soak cluster-soak cluster-flood growth-soak backups docs status clean
 
 # Python stores its compiled code even if the environment disables that. Otherwise each test server compiles all of it.
 unexport PYTHONDONTWRITEBYTECODE
@@ -177,6 +177,12 @@ control-seeds: $(STAMPS)/requirements ## apply random operations to random runs,
 
 durable-seeds: build ## compare generated Python workflows with CPython (SEEDS=10000 FIRST=0, or SEED=7)
 	$(PY) -m tests.durable.generated $(if $(SEED),--first $(SEED) --seeds 1,--first $(or $(FIRST),0) --seeds $(or $(SEEDS),10000))
+
+repair-seeds: build ## fail and repair generated Python workflows (SEEDS=5000)
+	$(PY) -m tests.durable.generated --repairs --seeds $(or $(SEEDS),5000)
+
+edit-seeds: build ## edit generated Python workflows under open runs (SEEDS=5000)
+	$(PY) -m tests.durable.versions --seeds $(or $(SEEDS),5000)
 
 ##@ Other
 docs: build $(DOCS)/stamp ## build the manual as a website in target/manual/site; a broken link fails the build

@@ -183,7 +183,7 @@ def test_an_early_activation_follows_its_task_in_time_but_not_in_its_context(ser
 
 
 def test_the_server_checks_the_right_and_the_assumptions(server: ServerProcess) -> None:
-    """03/E-1180 to E-1182"""
+    """03/E-1180, E-1181, E-1182"""
     step = "slow-python-step"
     compiled = programs.slow.compile()
 

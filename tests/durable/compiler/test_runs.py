@@ -50,9 +50,8 @@ async def test_arithmetic_and_the_text_of_numbers_are_those_of_cpython(tmp_path:
             for p in pairs
         ]
     """
-    module = module_of(
-        "class Pair(NamedTuple):\n    a: float\n    b: float\n" + main_with(body, "pairs: list[Pair]"), tmp_path
-    )
+    pair = "class Pair(NamedTuple):\n    a: bool | float\n    b: bool | float\n"
+    module = module_of(pair + main_with(body, "pairs: list[Pair]"), tmp_path)
     given = [module.Pair(a, b) for a, b in pairs if b]
     assert await result_of(module.main, given) == await module.main(given)
 

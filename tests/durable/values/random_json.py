@@ -41,7 +41,7 @@ _LEAVES = {
     "int | str": ["5", '"5"', "5.5"],
     "date | Verdict": ['"2027-01-01"', '"fraud"', '"a"'],
 }
-_STRANGERS = ["null", '"a"', "[]", "{}"]
+_OTHER_TYPES = ["null", '"a"', "[]", "{}"]
 _KEYS = {"str": ['"a"', '"b"'], "int": ['"1"', '"-2"', '"a"'], "Verdict": ['"clean"', '"FRAUD"']}
 
 _MEANINGS = {
@@ -84,7 +84,7 @@ class Forms:
         """Returns a form whose records are models if `in_model`, and dataclasses otherwise."""
         inner, draw = self._form(depth, in_model), self._draw
         return Form(
-            inner.annotation, lambda: inner.sample() if draw.random() < 0.95 else Sample(*[draw.choice(_STRANGERS)] * 2)
+            inner.annotation, lambda: inner.sample() if draw.random() < 0.95 else Sample(*[draw.choice(_OTHER_TYPES)] * 2)
         )
 
     def _form(self, depth: int, in_model: bool) -> Form:

@@ -45,7 +45,7 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     """A clock that moves on with each failure that is examined. Its only item is the time."""
     now = [0]
 
-    def failure(_services: Any, _wf_spec: str, record: bytes) -> Failure:
+    def failure(_services: Any, _index: Any, _shard: int, _wf_spec: str, record: bytes) -> Failure:
         now[0] += 1
         return Failure(hash(record), Cause("orders", ERROR, record.decode(), "", ""), record.decode(), 0, "")
 

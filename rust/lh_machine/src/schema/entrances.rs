@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::{
     Schemas,
     data::{Data, quoted},
-    reader::{Mismatch, PathStep, Strictness},
+    reader::{Mismatch, MismatchStep, Strictness},
     rule::{Rule, RuleKind, Schema},
     wire::{self, DeclaredType},
 };
@@ -27,8 +27,8 @@ type Values = BTreeMap<String, VariableValue>;
 /// Returns the refusal of a value. Unless it `shows_keys`, `*` stands for the keys of maps.
 fn refusal(mismatch: Mismatch, shows_keys: bool) -> Rejection {
     let names = mismatch.path.iter().rev().map(|step| match step {
-        PathStep::Key(_) if !shows_keys => "*",
-        PathStep::Key(name) | PathStep::Name(name) => name,
+        MismatchStep::Key(_) if !shows_keys => "*",
+        MismatchStep::Key(name) | MismatchStep::Name(name) => name,
     });
     let path: Vec<&str> = names.collect();
     let place = if path.is_empty() { "the answer".to_owned() } else { path.join(".") };

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::{HistoryIndex, Observation, Violation};
-use crate::history::{Action, CallOutcome, HistoryEvent, is_final};
+use crate::history::{Action, CallOutcome, HistoryEvent, RunView, is_final};
 
 /// Time after which a run whose retention is over must have been deleted.
 const DELETION_DELAY_MAX_MS: i64 = 5_000;
@@ -109,8 +109,14 @@ fn is_expired(index: &HistoryIndex<'_>, run: &str, observation: &Observation<'_>
 /// Checks that runs are deleted when their retention ends.
 fn check_retention(index: &HistoryIndex<'_>, violations: &mut Vec<Violation>) {
     let Some(finished_ms) = index.finished_ms else { return };
-    // A parent may still need its child (03/E-1203).
-    for (run, view) in index.last_views().filter(|(run, _)| !run.contains('_')) {
+    let views: BTreeMap<_, _> = index.last_views().collect();
+    for (run, view) in &views {
+        // A child is kept for a parent that is open or can be rescued, and then examined only now and then (03/E-1203).
+        let parent = run.rsplit_once('_').map(|(parent, _)| views.get(parent));
+        let is_free = |parent: &&RunView| parent.status == "COMPLETED" && parent.end_ms <= view.end_ms;
+        if parent.is_some_and(|parent| !parent.is_some_and(is_free)) {
+            continue;
+        }
         let Some(retention_ms) = index.retention_ms.get(view.spec.as_str()) else { continue };
         if view.end_ms.is_some_and(|end_ms| end_ms + retention_ms + DELETION_DELAY_MAX_MS < finished_ms) {
             let text = format!("WfRun {run} ended at {:?} and is not deleted", view.end_ms);

@@ -26,7 +26,7 @@ const DEPTH_MAX: usize = 256;
 #[derive(Debug)]
 pub struct Mismatch {
     /// The way to the wrong part, the innermost step first.
-    pub path: Vec<PathStep>,
+    pub path: Vec<MismatchStep>,
     /// What follows "it" in a sentence: "must be at least 1".
     pub allowed: String,
     /// Whether Python's converter raises an exception for the value.
@@ -34,7 +34,7 @@ pub struct Mismatch {
 }
 
 #[derive(Debug)]
-pub enum PathStep {
+pub enum MismatchStep {
     /// A field of the schema, or a position.
     Name(String),
     /// A key of a map, which is a part of the value.
@@ -47,7 +47,7 @@ impl Mismatch {
     }
 
     pub fn inside(mut self, name: impl ToString) -> Self {
-        self.path.push(PathStep::Name(name.to_string()));
+        self.path.push(MismatchStep::Name(name.to_string()));
         self
     }
 
@@ -68,7 +68,7 @@ pub enum Strictness {
 }
 
 /// The stored form of a value.
-pub struct Reading {
+pub struct StoredForm {
     pub text: String,
     /// Whether it differs from the value in more than space and the order of fields.
     pub is_changed: bool,
@@ -78,7 +78,7 @@ pub struct Reading {
 
 struct Reader<'a> {
     schema: &'a Schema,
-    reading: Reading,
+    reading: StoredForm,
     /// `None` once they are used up.
     steps: Option<usize>,
     pattern_steps: u64,
@@ -89,10 +89,10 @@ struct Reader<'a> {
 ///
 /// # Errors
 /// The first part that does not fit.
-pub fn read(schema: &Schema, rule: &Rule, data: &Data<'_>, strictness: Strictness) -> Result<Reading, Mismatch> {
+pub fn read(schema: &Schema, rule: &Rule, data: &Data<'_>, strictness: Strictness) -> Result<StoredForm, Mismatch> {
     let mut reader = Reader {
         schema,
-        reading: Reading { text: String::with_capacity(data.raw.len()), is_changed: false, has_long_number: false },
+        reading: StoredForm { text: String::with_capacity(data.raw.len()), is_changed: false, has_long_number: false },
         steps: Some(STEPS_MIN + STEPS_PER_BYTE * data.raw.len()),
         pattern_steps: PATTERN_STEPS_MAX,
         depth: 0,
@@ -224,7 +224,7 @@ impl Reader<'_> {
                 .map_err(|it| Mismatch { allowed: format!("has a key that {}", it.allowed), ..it })?;
             self.write(":");
             self.read(&map.item, item, strictness).map_err(|mut mismatch| {
-                mismatch.path.push(PathStep::Key(key.chars().take(100).collect()));
+                mismatch.path.push(MismatchStep::Key(key.chars().take(100).collect()));
                 mismatch
             })?;
         }
