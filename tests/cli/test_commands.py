@@ -153,7 +153,8 @@ def test_run_waits_for_the_end(canned: CannedServer, lh: Lh, status: int, exit_c
 )
 def test_run_refuses_what_it_cannot_read(canned: CannedServer, lh: Lh, command: str, message: str) -> None:
     """The error is one sentence, and no run is started."""
-    canned.replies = {"GetLatestWfSpec": SPEC, "RunWf": wf_run()}
+    no_run_has_the_key = (grpc.StatusCode.NOT_FOUND, "Couldn't find WfRun")
+    canned.replies = {"GetLatestWfSpec": SPEC, "RunWf": wf_run(), "GetWfRun": no_run_has_the_key}
     result = lh(command)
     assert result.exit_code in (1, 2)
     assert message in result.err

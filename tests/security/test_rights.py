@@ -248,4 +248,6 @@ def test_headers_cannot_set_the_principal(locked: str) -> None:
             with pytest.raises(grpc.RpcError) as refused:
                 call(b"", metadata=[(header, ADMIN)], timeout=30)
             assert refused.value.code() is grpc.StatusCode.UNAUTHENTICATED
-            assert not refused.value.trailing_metadata(), "08/N-8"
+            ((name, reason),) = refused.value.trailing_metadata()
+            assert name == "grpc-status-details-bin", "08/N-8"
+            assert ADMIN.encode() not in reason
