@@ -313,7 +313,7 @@ def test_values_and_branches_are_shown_as_python_has_them(
         "due = 2027-04-03T07:00:00+00:00",
         'mixed = ["2027-04-03T07:00:00+00:00","1.50",[1,"a"],{"2":"<timezone>"}]',
         'data = {"$task":"mine","classes":[1]}',
-        'outcomes = [2, "RoomTaken: no room"]',
+        'outcomes = [2,"RoomTaken: no room"]',
         "kept = ExceptionGroup: unhandled errors in a TaskGroup",
         "thread 1 decline  EXCEPTION",
         "thread 3 book-room  ERROR",
