@@ -183,6 +183,7 @@ def test_a_run_is_found_by_its_key_and_does_not_wait_for_a_handler(client: Clien
     """03/E-1220: a cancellation is one whatever its reason says."""
     run = client.start(failing.claim, key=key)
     eventually(lambda: [it.kind for it in run.waits_for()] == ["condition"], "it waits for its condition only")
+    assert [it.kind for it in run.waits_for("withdraw")] == ["event"]
     assert lh(f"runs cancel {shlex.quote(key)} --reason 'Child WfRun failed: no'").exit_code == 0
     assert run.wait(DEADLINE_SECONDS) == "EXCEPTION"
     assert "it was cancelled at until" in lh(f"runs describe {shlex.quote(key)}").out

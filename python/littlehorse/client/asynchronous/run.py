@@ -79,6 +79,7 @@ from littlehorse.runs.story.failure_trace import failure_traceback
 from littlehorse.runs.story.find_step import find_step
 from littlehorse.runs.story.rescue_target import planned_request, refusal_of_request, rescue_plan
 from littlehorse.runs.story.run_data import fetch_failed_steps
+from littlehorse.runs.story.wait_reasons import handled_events
 from littlehorse.text.run_ids import run_name
 
 T = TypeVar("T")
@@ -135,9 +136,10 @@ class AsyncRun(Generic[R]):
         human-readable text, see `explain`.
 
         Args:
-            subject: Only reasons with this name, such as an event, a form or a task.
+            subject: Only reasons with this name, such as a form, a task, or an event, even one of an `@on` handler.
         """
-        waits = wait_reasons(await self._current_story())
+        story = await self._current_story()
+        waits = (*wait_reasons(story), *(handled_events(story) if subject else ()))
         return tuple(wait for wait in waits if subject in (None, wait.subject))
 
     async def explain(self) -> str:
