@@ -19,7 +19,7 @@ from littlehorse.definitions.workflow_release import set_release
 from littlehorse.durable.activation.bundle import Bundle
 from littlehorse.durable.activation.masks import shown_values
 from littlehorse.durable.activation.program import Program
-from littlehorse.durable.check.findings import Findings
+from littlehorse.durable.check.findings import RETYPED_INPUT, Findings
 from littlehorse.durable.check.names import record_raised
 from littlehorse.durable.compat import BUILT_IN_STEPS, BUILT_IN_TASK, task_of_workflow
 from littlehorse.durable.compiler import CompiledWorkflow
@@ -41,12 +41,14 @@ from littlehorse.model import (
     VariableValue,
     WorkflowEventDefId,
 )
+from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.values.converter import UnsupportedAnnotation
 from littlehorse.values.passing.unions import require_distinct_members
 from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.step_workers import TaskFunctions
 from littlehorse.worker.task import check_declaration
 from littlehorse.worker.task_definition import task_methods
+from littlehorse.worker.task_registration import ExplainedRefusal
 from littlehorse.workflow import Workflow, create_task_def, create_workflow_spec
 from littlehorse.workflow.registration import register_workflow
 
@@ -118,6 +120,8 @@ class _Registration(Workflow):
             put = partial(put_with_code, bundle=code.bundle, config=config, timeout=_CALL_SECONDS)
             register_workflow(self, config, _CALL_SECONDS, put)
         except grpc.RpcError as error:
+            if refusal_reason(error).code == "FROZEN_VARIABLE":
+                raise ExplainedRefusal(error, f"Workflow {self.name}: {error.details()}. {RETYPED_INPUT}") from error
             if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
                 raise
             advice = "a server runs an earlier release. Deploy again after all servers are upgraded"
@@ -222,8 +226,11 @@ class Deployment:
 
     def _record_raised(self, workflow: _Registration) -> None:
         if (code := workflow.compiled.code) is not None:
-            children = [each for each in self.workflows if each is not workflow.definition]
-            called = [each.function for each in (*self.tasks.values(), *children)]
+            family = [workflow]
+            for each in family:
+                family += (it for child in each.compiled.children if (it := self._workflows[child.name]) not in family)
+            called = [self.tasks[task.name].function for each in family for task in each.compiled.tasks]
+            called += (each.definition.function for each in family[1:])
             record_raised(code.bundle, workflow.compiled.exceptions, called, self.package)
 
     def task_functions(self) -> TaskFunctions:

@@ -29,8 +29,8 @@ if TYPE_CHECKING:
     from littlehorse.model.service_pb2_grpc import LittleHorseStub
 
 
-class TaskDefDiffers(grpc.RpcError, grpc.Call):
-    """The server's refusal of a changed signature, with details that describe the differences."""
+class ExplainedRefusal(grpc.RpcError, grpc.Call):
+    """A refusal of the server, with other details."""
 
     def __init__(self, refusal: Any, explanation: str) -> None:
         super().__init__(explanation)
@@ -61,6 +61,10 @@ class TaskDefDiffers(grpc.RpcError, grpc.Call):
 
     def add_callback(self, callback: Any) -> bool:
         return False  # the call has ended
+
+
+class TaskDefDiffers(ExplainedRefusal):
+    """The server's refusal of a changed signature, with details that describe the differences."""
 
 
 def register_task_def(

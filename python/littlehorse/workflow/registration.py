@@ -186,7 +186,8 @@ def _report_registration(stub: LittleHorseStub, release: int | None, stored: WfS
     if earlier is not None:
         _report_log.warning(
             "Workflow %s: the earlier version %s is in force again, as %s. If an old process has registered it, number "
-            "the releases of your program with Workflow(..., release=14) or %s=14: the older one is refused then",
+            "the releases of your program with @workflow(release=14), Workflow(..., release=14) or %s=14: the older "
+            "one is refused then",
             *(stored.id.name, _number(earlier), _number(stored.id), RELEASE_SETTING),
         )
 

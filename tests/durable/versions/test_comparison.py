@@ -7,8 +7,8 @@ import json
 import random
 from datetime import date
 from decimal import Decimal
-from enum import Enum
-from typing import Annotated, Any, Literal, NotRequired, TypedDict
+from enum import Enum, Flag
+from typing import Annotated, Any, Literal, NamedTuple, NotRequired, TypedDict
 
 import jsonschema
 import pytest
@@ -92,6 +92,33 @@ def test_a_reader_without_differences_accepts_every_value(seeds: range) -> None:
             assert not invalid, (seed, writer, reader)
     assert accepted > len(seeds) / 15
     assert shown > 0.7 * refused > len(seeds) / 10
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "fits"),
+    [
+        (Enum("E", "A B"), Enum("E", "A B C"), True),
+        (Enum("E", "A B"), Enum("E", "A C"), False),
+        (Enum("E", "A B"), Enum("E", {"A": 1, "C": 2, "B": 2}), True),
+        (Enum("E", {"A": "a", "B": "b"}), Enum("E", {"A": "a", "C": "b"}), True),
+        (Enum("E", {"A": "a", "B": "b"}), Enum("E", {"A": "b", "B": "a"}), False),
+        (Flag("E", "A B"), Flag("E", "A C B"), False),
+        (Literal[Enum("E", "A B").B], Enum("E", "A C B") | None, False),
+        (dict[Enum("E", "A B"), int], dict[Enum("E", "B A"), int], False),
+    ],
+)
+def test_a_value_must_mean_the_same_member(old: Any, new: Any, fits: bool) -> None:
+    """04/E-1360"""
+    assert (differences(schema_of(old), schema_of(new)) == []) == fits
+
+
+def test_a_named_tuple_can_gain_a_field_with_a_default() -> None:
+    class Price(NamedTuple):
+        amount: int
+        currency: str = "EUR"
+
+    (found,) = differences(schema_of(NamedTuple("Price", [("cents", int)])), schema_of(Price))
+    assert (found.kind, found.path) == (Kind.DEFAULTED, ("currency",))
 
 
 @dataclasses.dataclass

@@ -3,6 +3,7 @@
 import re
 from pathlib import Path
 
+import grpc
 import pytest
 
 from littlehorse.client import AsyncClient
@@ -69,10 +70,150 @@ REFUSED = {
     ),
 }
 
+PARCELS = """
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from typing import NamedTuple
+from pydantic import BaseModel, field_validator
+from littlehorse.durable import receive, send_event, task, workflow
+
+class Speed(Enum):
+    SLOW = auto()
+    FAST = auto()
+
+class Cause(Enum):
+    RAIN = auto()
+    SNOW = auto()
+
+class Point(NamedTuple):
+    lat: float
+    lon: float
+
+class Label(BaseModel):
+    text: str
+
+@dataclass
+class Price:
+    cents: int
+
+@dataclass
+class Weight:
+    grams: int
+
+@dataclass
+class Notice:
+    floor: int = 0
+
+@dataclass(slots=True)
+class Delay:
+    days: int
+    cause: Cause
+
+class Undelivered(Exception):
+    pass
+
+class Absent(Undelivered):
+    pass
+
+class Lost(LookupError):
+    pass
+
+class Late(Exception):
+    def __init__(self, delay: Delay):
+        self.delay = delay
+
+@task
+async def quote_N() -> tuple[Price, Weight]:
+    return Price(500), Weight(20)
+
+@task
+async def ship_N(speed: Speed, to: Point, label: Label) -> None:
+    raise [Late(Delay(2, Cause.SNOW)), Absent(), Lost()][0]
+
+@workflow
+async def depot_N(shelf: int) -> None:
+    await receive("weight-N", Weight)
+    await receive("notice-N", Notice)
+
+@workflow
+async def sale_N(cents: int) -> tuple[Price, str]:
+    price, weight = await quote_N()
+    try:
+        await ship_N(Speed.FAST, Point(52.0, 13.0), Label(text="a"))
+    except Late as error:
+        return price, f"{error.delay.days} {error.delay.cause.name}"
+    except (Undelivered, LookupError):
+        await send_event("weight-N", weight, run_key="depot")
+        await send_event("notice-N", Notice(3), run_key="depot")
+    return price, ""
+"""
+REFUSED_OF_PARCELS = {
+    "Change the values of an enum, as a member inserted between `auto()` does": [
+        ({"    FAST =": "    CHEAP = auto()\n    FAST ="}, "speed has 2 for FAST in the run, but for CHEAP"),
+    ],
+    "Reorder the fields of a named tuple": [
+        ({"lat: float\n    lon": "lon: float\n    lat"}, "to.lat has another position"),
+    ],
+    "Add a field to a class that a run both receives and passes on": [
+        (CURRENCY, "so the reader of its result would get its default"),
+        ({"grams: int": "grams: int\n    tare: int = 0"}, "so the receiver of the event weight-[0-9]+ would get"),
+    ],
+    "Rename, remove or retype a field of an event or a form": [
+        ({"floor": "level"}, "floor is sent by the run, but unknown to the new depot"),
+    ],
+    "Remove a base class or an attribute of an exception that a run uses": [
+        ({"Absent(Undelivered)": "Absent(Exception)"}, "Absent: it no longer inherits from .*Undelivered"),
+        ({"Lost(LookupError)": "Lost(Exception)"}, "Lost: it no longer inherits from LookupError"),
+        ({".delay": ".wait"}, "Late: it no longer has the attribute delay"),
+        ({"days": "nights"}, "Delay in an exception: it no longer has the attribute days"),
+    ],
+}
+RETYPED = "Change the type of a required parameter of a workflow"
+
 
 def test_the_table_has_these_edits() -> None:
     rows = re.findall(r"^\| (.+?) \| (accepted|refused) \|", PAGE.read_text(), re.MULTILINE)
-    assert dict(rows) == dict.fromkeys(ACCEPTED, "accepted") | dict.fromkeys(REFUSED, "refused")
+    assert dict(rows) == dict.fromkeys(ACCEPTED, "accepted") | dict.fromkeys(
+        [*REFUSED, *REFUSED_OF_PARCELS, RETYPED], "refused"
+    )
+
+
+@pytest.mark.anyio
+@pytest.mark.usefixtures("lh_server")
+async def test_positions_sent_values_and_exceptions_are_borders_too(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """04/E-1360, 03/E-1361, E-1362, E-1363"""
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    shop = Shop(tmp_path, monkeypatch)
+    async with AsyncClient() as client:
+        with LHConfig() as config:
+            Deployment(shop.load(text=PARCELS)).register(config)
+            run = await client.start(shop.workflow, inputs={"cents": 100})
+            for edits, expected in (case for cases in REFUSED_OF_PARCELS.values() for case in cases):
+                harms = Deployment(shop.load(edits, PARCELS)).check(config, is_required=True).harms
+                assert re.search(expected, " ".join(map(str, harms))), edits
+            retyped = Deployment(shop.load({"shelf: int": "shelf: str"}, PARCELS))
+            (conflict,) = retyped.check(config, is_required=True).conflicts
+            assert re.search("shelf from INT to STR.* a new name", conflict)
+            with pytest.raises(grpc.RpcError, match=r"shelf must be of type INT.* a new name"):
+                retyped.register(config)
+            edits = {
+                "days": "nights",
+                "nights: int\n    cause: Cause": 'nights: int = field(metadata={"formerly": "days"})\n    cause: Cause',
+                "    SNOW =": "    HAIL = auto()\n    SNOW =",
+                "FAST = auto()": "FAST = auto()\n    CHEAP = auto()",
+                "floor: int = 0": 'level: int = field(default=0, metadata={"formerly": "floor"})',
+                "text: str": 'text: str\n    check = field_validator("text")(lambda text: text)',
+                "shelf: int": "rack: str",
+            }
+            deployment = Deployment(shop.load(edits, PARCELS))
+            findings = deployment.check(config, is_required=True)
+            assert (findings.harms, findings.conflicts) == ([], [])
+            assert re.search("passes Label to the task ship.* without its new validator", str(findings.notes))
+            deployment.register(config)
+        async with Workers(deployment.task_functions()):
+            assert await run.result(timeout=DEADLINE_SECONDS) == [{"cents": 500}, "2 SNOW"]
 
 
 @pytest.mark.anyio

@@ -15,7 +15,7 @@ from littlehorse.model import CountTaskRunRequest, ListTaskRunsRequest, TaskStat
 from littlehorse.testing import Server, async_until
 from littlehorse.worker import Workers
 from littlehorse.worker.calling.misfits import Misfits
-from tests.durable.versions.releases import Shop
+from tests.durable.versions.releases import RESULT, Shop
 from tests.server.notifications.receiver import receiver
 from tests.support.driver import DEADLINE_SECONDS
 
@@ -84,6 +84,27 @@ async def test_a_task_waits_for_a_worker_that_fits_it(
                     assert await results(*runs) == ["5000 JPY"] * 4
                 tasks = config.stub().ListTaskRuns(ListTaskRunsRequest(wf_run_id=runs[0].wf_run_id)).results
     assert [len(each.attempts) for each in tasks if each.task_def_id.name == "pay"] == [1]
+
+
+async def test_a_run_does_not_take_a_default_for_the_answer_of_an_old_worker(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """04/E-1302"""
+    shop = Shop(tmp_path, monkeypatch)
+    old = shop.load()
+    deploy(
+        *(
+            new := shop.load(
+                {"    flagged:": "    is_new: bool = False\n    flagged:", ", order.cents": ", True, order.cents"}
+            )
+        )
+    )
+    async with AsyncClient() as client, Workers([*new[2:], *old[:2]]):
+        run = await client.start(shop.workflow, inputs={"cents": 100})
+        await run.send_event(shop.event, {"is_urgent": True})
+        await until_all_wait([run], "result.is_new is not sent by the worker")
+        async with Workers(new):
+            assert await results(run) == [RESULT]
 
 
 @pytest.mark.slow

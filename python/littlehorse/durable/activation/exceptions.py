@@ -29,6 +29,7 @@ from littlehorse.worker.calling.exception_data import (
     MISSING,
     RECEIVED,
     TEXT_FORMS,
+    former_names,
     is_installed,
     is_record,
 )
@@ -85,6 +86,16 @@ def _set(error: BaseException, name: str, value: Any) -> None:
             object.__setattr__(error, name, (value,) if name == "args" and type(value) is not tuple else value)
     else:
         vars(error)[name] = value
+
+
+def _own_fields(cls: type, attributes: dict[str, Any]) -> dict[str, Any]:
+    """Returns attributes with the names that a class has for its fields, and without those it has no place for."""
+    renamed = former_names(cls)
+    found = {name: attributes[old] for old, name in renamed.items() if old in attributes}
+    found |= {name: it for name, it in attributes.items() if name not in renamed}
+    if cls.__dictoffset__ and not hasattr(cls, "__pydantic_fields_set__"):
+        return found
+    return {name: it for name, it in found.items() if hasattr(cls, name) or name in getattr(cls, "model_fields", ())}
 
 
 class ExceptionReader:
@@ -174,7 +185,10 @@ class ExceptionReader:
                     return self._error(names, text, data, {})
                 case ["enum", owner, name, value, text]:
                     cls, value = self._classes.get(self._known_name(owner)), self._value(value, f"{what}.value")
-                    if isinstance(cls, enum.EnumType):
+                    if isinstance(cls, enum.EnumType) and name in cls.__members__:
+                        return cls.__members__[name]
+                    # `auto()` may have given the number of a known member to a new one.
+                    if isinstance(cls, enum.EnumType) and (type(value) is not int or issubclass(cls, enum.Flag)):
                         return cls(value)
                     return _copy(part, what, name=name, value=value, _lh_text=text)
                 case ["object", owner, parts]:
@@ -189,5 +203,5 @@ class ExceptionReader:
         if cls is None or (is_installed(cls) and not is_record(cls)) or self._program.shape_of(cls) is not INSTANCE:
             return _copy(part, what, **{name: it for name, it in attributes.items() if not name.startswith("_")})
         assert INSTANCE.fill is not None
-        INSTANCE.fill(value := INSTANCE.make(cls), [cls, *flat(attributes)])
+        INSTANCE.fill(value := INSTANCE.make(cls), [cls, *flat(_own_fields(cls, attributes))])
         return value

@@ -6,10 +6,10 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
 from littlehorse.definitions.compatibility import call_problems
-from littlehorse.definitions.spec_extensions import DETACHED, RENEWING
+from littlehorse.definitions.spec_extensions import DETACHED, RENEWING, SENDING
 from littlehorse.durable.check.findings import Problem
 from littlehorse.runs.versions import Version
-from littlehorse.values.converter.json_schema import ALIASES, Schema
+from littlehorse.values.converter.json_schema import ALIASES, OWN_DEFAULTS, Schema
 from littlehorse.values.schemas.comparison import Difference, Kind, differences
 from littlehorse.worker.calling.expected_schemas import result_differences
 
@@ -26,6 +26,35 @@ def defaulted_fields(expected: Mapping[str, Schemas], new: Mapping[str, Schemas]
     """Returns the new fields that a version does not pass to some functions, each with the name of one of these."""
     pairs = ((name, differences(it["inputs"], new[name]["inputs"])) for name, it in expected.items() if name in new)
     return {it.path[-1]: name for name, found in pairs for it in found if it.kind is Kind.DEFAULTED and it.path[1:]}
+
+
+def defaulted_in(found: list[Difference], reader: str) -> dict[str, str]:
+    """Returns the same for a value that a version returns or sends."""
+    return {each.path[-1]: reader for each in found if each.kind is Kind.DEFAULTED}
+
+
+def sent_events(version: Version) -> set[str]:
+    """Returns the names of the events that a version sends to other runs."""
+    sending = (it for it in version.nodes if any(each.specific_failure == SENDING for each in it.failure_handlers))
+    return {node.throw_event.event_def_id.name for node in sending}
+
+
+def sent_differences(old: Schema, new: Schema) -> list[Difference]:
+    """Compares an event as its receiver has read it so far, which stands for what is sent, with how it will read it."""
+    return differences(_without_aliases(old), new)
+
+
+def sent_problems(name: str, receiver: str, found: list[Difference]) -> Iterator[Problem]:
+    """Yields what a new receiver would refuse or lose of an event that a version sends."""
+    for each in found:
+        if each.kind not in (Kind.DEFAULTED, Kind.RENAMED):
+            yield Problem(f"event {name}", each.sentence("", "the run", f"the new {receiver}"), _OF_CONTENT)
+
+
+def newly_validated(old: Schema, new: Schema) -> list[str]:
+    """Returns the models that have got their first validator. What it refuses is in no schema."""
+    plain = {name for name, each in old.get("$defs", {}).items() if not each.get(OWN_DEFAULTS)}
+    return [each["title"] for name, each in new.get("$defs", {}).items() if each.get(OWN_DEFAULTS) and name in plain]
 
 
 def _lost(found: list[Difference], whole: str, defaulted: Mapping[str, str]) -> Iterator[str]:

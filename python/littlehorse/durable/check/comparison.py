@@ -24,14 +24,22 @@ from littlehorse.definitions.workflow_release import is_outdated, release_of
 from littlehorse.durable.activation.bundle import Bundle, digests_in
 from littlehorse.durable.activation.trust import Trust
 from littlehorse.durable.check import borders
-from littlehorse.durable.check.findings import Findings, Harm, Problem
+from littlehorse.durable.check.findings import RETYPED_INPUT, Findings, Harm, Problem
 from littlehorse.durable.check.names import ProgramNames
 from littlehorse.durable.stored_code import waiting_reason
 from littlehorse.durable.task_schemas import function_path
-from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, SearchWfSpecRequest, TaskDefId, WfSpec
+from littlehorse.model import (
+    GetLatestWfSpecRequest,
+    PutWfSpecRequest,
+    SearchWfSpecRequest,
+    TaskDefId,
+    TypeDefinition,
+    WfSpec,
+)
 from littlehorse.runs.fallback.names import is_job_workflow
 from littlehorse.runs.versions import Version, VersionsInUse, counted, find
-from littlehorse.worker.task_registration import fixed_differences
+from littlehorse.values.schemas.comparison import Difference, differences
+from littlehorse.worker.task_registration import fixed_differences, type_text
 
 if TYPE_CHECKING:
     from littlehorse.durable.deployment import Deployment
@@ -49,6 +57,19 @@ def _required(spec: WfSpec | PutWfSpecRequest) -> set[tuple[str, int, bool, bool
     }
 
 
+def _retyped(latest: WfSpec, new: PutWfSpecRequest) -> Iterator[str]:
+    """Yields the variables whose type the server would not let a version change (02/V-6, E-1312)."""
+
+    def text(definition: TypeDefinition) -> str:
+        return type_text(definition).removeprefix("masked ")
+
+    declared = [each.var_def for thread in new.thread_specs.values() for each in thread.variable_defs]
+    for old in (each.var_def for each in latest.frozen_variables if each.var_def.HasField("type_def")):
+        before, now = text(old.type_def), {text(each.type_def) for each in declared if each.name == old.name}
+        if now and before not in now and not {before, *now} <= {"INT", "DOUBLE"}:
+            yield f"{old.name} from {before} to {min(now)}"
+
+
 class DeploymentCheck:
     """The check of one deployment. `served` has the names of further tasks that its workers execute."""
 
@@ -60,6 +81,7 @@ class DeploymentCheck:
         self._bundles = deployment.bundles
         self._tasks = {name: task.schemas() for name, task in deployment.tasks.items() if not task.is_external}
         self._definitions = {name: deployment.tasks[name] for name in self._tasks}
+        self._latest: dict[str, WfSpec | None] = {}
         self._stored: dict[str, dict[str, Any]] = {}
         functions = [each.function for each in (*deployment.tasks.values(), *deployment.workflows)]
         self._names = ProgramNames(self._bundles.values(), functions, deployment.package)
@@ -79,6 +101,9 @@ class DeploymentCheck:
             self._findings.notes.append(f"Other workflows that call these tasks were not checked: {error.details()}")
         for name in sorted(self._tasks):
             self._check_task_def(name)
+        for name, request in self._requests.items():
+            for change in _retyped(latest, request) if (latest := self._replaced(name)) else ():
+                self._findings.conflicts.append(f"The workflow {name} cannot change {change}. {RETYPED_INPUT}.")
         for version in in_use.versions:
             for problem in dict.fromkeys(self._problems(version)):
                 self._findings.harms.append(
@@ -111,12 +136,17 @@ class DeploymentCheck:
             if error.code() not in (grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.PERMISSION_DENIED):
                 raise
 
+    def _replaced(self, name: str) -> WfSpec | None:
+        """Returns the latest version of one of the workflows; None if it has none, or that one stays in force."""
+        if name not in self._latest:
+            latest = find(self._call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=name))
+            stays = latest is None or is_outdated(release_of(self._requests[name]), latest)
+            self._latest[name] = None if stays else latest
+        return self._latest[name]
+
     def _is_replaced(self, request: GetLatestWfSpecRequest) -> bool:
         """Returns whether this deployment adds a version that answers the request."""
-        if (new := self._requests.get(request.name)) is None:
-            return False
-        latest = find(self._call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=request.name))
-        if latest is None or is_outdated(release_of(new), latest):
+        if (new := self._requests.get(request.name)) is None or (latest := self._replaced(request.name)) is None:
             return False
         is_revision = _required(new) == _required(latest) and not breaks_callers(schemas_of(latest), schemas_of(new))
         return not request.HasField("major_version") or (
@@ -130,12 +160,34 @@ class DeploymentCheck:
             family += (parent for parent in each.parents if parent not in family)
         return PYTHON_RULES in version.spec.thread_specs and any(each.workflow in self._workflows for each in family)
 
+    def _sent(self, version: Version) -> Iterator[tuple[str, str, list[Difference]]]:
+        """Yields the events that a version sends, each with a workflow that receives it, and what changes there."""
+        for name in sorted(borders.sent_events(version)):
+            for receiver, new in self._workflows.items():
+                latest = self._replaced(receiver) if name in new.get("events", {}) else None
+                if latest and (old := schemas_of(latest).get("events", {}).get(name)):
+                    yield name, receiver, borders.sent_differences(old, new["events"][name])
+
+    def _note_validators(self, version: Version, name: str, expected: Mapping[str, Any]) -> None:
+        self._findings.notes += (
+            f"Version {version.number} of {version.workflow}, used by {version.use}, passes {model} to the task {name} "
+            "without its new validator. The task fails for a value that the validator refuses"
+            for model in borders.newly_validated(expected["inputs"], self._tasks[name]["inputs"])
+        )
+
     def _problems(self, version: Version) -> Iterator[Problem]:
         expected: Mapping[str, Any] = version.schemas.get("tasks", {})
         own = {name: each for name, each in expected.items() if "external" not in each}
         children = version.schemas.get("children", {})
         defaulted = borders.defaulted_fields(own, self._tasks) | borders.defaulted_fields(children, self._workflows)
+        if version.schemas and (successor := self._workflows.get(version.workflow)):
+            found = differences(version.schemas["result"], successor["result"])
+            defaulted |= borders.defaulted_in(found, "the reader of its result")
+        for name, receiver, found in self._sent(version):
+            defaulted |= borders.defaulted_in(found, f"the receiver of the event {name}")
+            yield from borders.sent_problems(name, receiver, found)
         for name in sorted(expected.keys() & self._tasks.keys()):
+            self._note_validators(version, name, expected[name])
             problems = borders.task_problems(name, expected[name], self._tasks[name], defaulted)
             if name in own:
                 yield from problems
@@ -165,10 +217,13 @@ class DeploymentCheck:
 
     def _code_problems(self, version: Version) -> Iterator[Problem]:
         header, own = activation_header(version.spec), self._bundles.get(version.workflow)
-        if not needs_worker(version.spec) or (own is not None and digests_in(header)[0] == own.code_digest):
+        if not needs_worker(version.spec):
             return
+        # Even the same code may meet other exception classes, because no digest covers those that only tasks name.
+        is_same = own is not None and digests_in(header)[0] == own.code_digest
         try:
-            if reason := waiting_reason(Trust.of(self._config, version.workflow), header, self._signatures(version)):
+            trust = Trust.of(self._config, version.workflow)
+            if not is_same and (reason := waiting_reason(trust, header, self._signatures(version))):
                 runs = counted(version.open_runs, "open run") if version.open_runs else "the runs"
                 self._findings.notes.append(
                     f"Workflow {version.workflow}: {runs} of version {version.number} will wait once all workers have "
@@ -177,6 +232,8 @@ class DeploymentCheck:
             if code := find(self._call, "GetWfSpecCode", version.spec.id):
                 yield from self._names.problems(Bundle.from_bytes(code.bundle))
         except (grpc.RpcError, ValueError) as error:
+            if is_same and isinstance(error, grpc.RpcError) and error.code() is grpc.StatusCode.PERMISSION_DENIED:
+                return  # a program that deploys at each start would warn although nothing has changed
             cause = error.details() if isinstance(error, grpc.RpcError) else error
             where = f"version {version.number} of {version.workflow}"
             self._findings.notes.append(f"The code of {where} cannot be read, so its check is partial: {cause}")

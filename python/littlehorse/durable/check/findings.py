@@ -5,6 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+RETYPED_INPUT = (
+    "A required parameter keeps its type in all versions of a workflow, with or without open runs: give the parameter "
+    "or the workflow a new name"
+)
+
 
 class Problem(NamedTuple):
     """What is wrong at one border of a run, such as `task charge`, and how to avoid it."""
@@ -36,7 +41,7 @@ class Findings:
     harms: list[Harm] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     conflicts: list[str] = field(default_factory=list)
-    """The changes to TaskDefs that the server will refuse, whether or not runs are open."""
+    """The changes to TaskDefs and to inputs of workflows that the server will refuse, whether or not runs are open."""
 
     def refusal(self, override: str) -> str:
         """Returns the lines of an error. `override` says how to deploy in spite of the harms."""

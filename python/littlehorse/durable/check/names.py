@@ -2,20 +2,26 @@
 
 from __future__ import annotations
 
+import dataclasses
+import dis
+import inspect
 import sys
 from collections.abc import Collection, Iterable, Iterator
 from functools import cached_property
 from typing import Any
 
-from littlehorse.definitions.spec_extensions import class_name, other_class_names, stable_module_name
+from littlehorse.definitions.spec_extensions import class_name, class_names, other_class_names, stable_module_name
 from littlehorse.durable.activation.bundle import Bundle
 from littlehorse.durable.check.findings import Problem
 from littlehorse.durable.compiler.live import Reach
 from littlehorse.durable.compiler.origins import Origins
 from littlehorse.durable.compiler.sources import Project
+from littlehorse.worker.calling.exception_data import former_names, is_installed
 
 _RAISED = "raised"
 """Key in the `lines` of a bundle. What tasks may raise is no part of the workflow's code, so no digest covers it."""
+_RELIED_ON = "relied_on"
+"""Key there for the `bases` and `attributes` that the workflow may use of those classes, and of the objects in them."""
 
 
 def reached_classes(functions: Iterable[Any], package: str) -> dict[int, type]:
@@ -24,11 +30,60 @@ def reached_classes(functions: Iterable[Any], package: str) -> dict[int, type]:
     return Reach((getattr(each, "__func__", each) for each in functions), project, Origins(project)).classes
 
 
+def _attributes(cls: type) -> set[str]:
+    """Returns the fields of a class, and the attributes that its methods assign."""
+    found = {*getattr(cls, "__pydantic_fields__", ()), *getattr(cls, "_fields", ())}
+    found |= {each.name for each in dataclasses.fields(cls)} if dataclasses.is_dataclass(cls) else set()
+    methods = (it for each in cls.__mro__ if not is_installed(each) for it in vars(each).values())
+    steps = (
+        step for each in filter(inspect.isfunction, methods) for step in dis.get_instructions(inspect.unwrap(each))
+    )
+    return found | {step.argval for step in steps if step.opname == "STORE_ATTR"}
+
+
+def _words(data: Any) -> set[str]:
+    """Returns the names in frozen code or constants, apart from those that are only assigned."""
+    found, pending = set(), [data]
+    for each in pending:
+        if isinstance(each, str):
+            found.add(each.replace(":", ".").rpartition(".")[2])
+        elif isinstance(each, (list, tuple)):
+            pending += each
+        elif isinstance(each, dict):
+            pending += (it for key, it in each.items() if key != "arg" and not (key == "attr" and "ctx" in each))
+    return found
+
+
 def record_raised(bundle: Bundle, named: Collection[type], functions: Iterable[Any], package: str) -> None:
-    """Notes which of the exception classes that a workflow names are also known to some functions that it calls."""
-    reached = reached_classes(functions, package) if named else {}
+    """Notes what a workflow, which names some exception classes, needs of those known to the functions it calls."""
+    reached = reached_classes(functions, package)
     if raised := sorted(class_name(cls) for cls in named if id(cls) in reached):
         bundle.lines[_RAISED] = raised
+    if errors := [cls for cls in reached.values() if issubclass(cls, BaseException)]:
+        words = _words([bundle.code, bundle.data]) | {cls.__name__ for cls in named}
+        bundle.lines[_RELIED_ON] = {
+            class_name(cls): {
+                "bases": [name for name in class_names(cls)[1:] if name.rpartition(".")[2] in words],
+                "attributes": sorted(_attributes(cls) & words),
+            }
+            for cls in sorted(reached_classes(errors, package).values(), key=class_name)
+        }
+
+
+def _last_names(cls: type) -> set[str]:
+    """Returns the name and the aliases of a class, without its module."""
+    return {name.rpartition(".")[2] for name in (class_name(cls), *other_class_names(cls))}
+
+
+def _class_problems(cls: type, bases: list[str], attributes: list[str]) -> Iterator[tuple[str, str]]:
+    """Yields what a class has lost of its bases and attributes, each with the way out (03/E-1362)."""
+    inherited = {name for each in cls.__mro__ for name in _last_names(each)}
+    for name in (each for each in bases if each.rpartition(".")[2] not in inherited):
+        yield f"it no longer inherits from {name}, so the run would not catch it as one", "Keep that base class"
+    present = _attributes(cls) | (set() if issubclass(cls, BaseException) else set(former_names(cls)))
+    for name in (each for each in attributes if each not in present):
+        alias = "" if issubclass(cls, BaseException) else ", or give a renamed field its old name as an alias"
+        yield f"it no longer has the attribute {name}, which the run may read", f"Keep setting it{alias}"
 
 
 def _namespaces(module: str) -> list[dict[str, Any]]:
@@ -46,15 +101,18 @@ class ProgramNames:
         self._functions, self._package = functions, package
 
     @cached_property
-    def _class_names(self) -> set[str]:
-        """The names and aliases of the classes that the functions know, without their modules."""
-        classes = reached_classes(self._functions, self._package).values()
-        return {name.rpartition(".")[2] for cls in classes for name in (class_name(cls), *other_class_names(cls))}
+    def _classes(self) -> dict[str, list[type]]:
+        """The classes that the functions know, by their names and aliases without modules."""
+        found: dict[str, list[type]] = {}
+        for cls in reached_classes(self._functions, self._package).values():
+            for name in _last_names(cls):
+                found.setdefault(name, []).append(cls)
+        return found
 
     def _has_exception(self, name: str) -> bool:
         """Returns whether a class is still in its module, or has moved."""
         module, _, last = name.rpartition(".")
-        return any(last in each for each in _namespaces(module)) or last in self._class_names
+        return any(last in each for each in _namespaces(module)) or last in self._classes
 
     def _has_variable(self, module: str, name: str) -> bool:
         """Returns False only if it is known to be missing. A worker may import a module that a deployment does not."""
@@ -68,6 +126,11 @@ class ProgramNames:
                 text = "no class has this name any more, so the run would not catch its successor"
                 advice = f"Keep the old name beside the class: `{name.rpartition('.')[2]} = NewName`"
                 yield Problem(f"exception {name}", text, advice)
+        for name, relied_on in bundle.lines.get(_RELIED_ON, {}).items():
+            similar = self._classes.get(name.rpartition(".")[2], [])
+            for cls in [each for each in similar if class_name(each) == name] or similar:
+                subject = f"exception {name}" if issubclass(cls, BaseException) else f"class {name} in an exception"
+                yield from (Problem(subject, *each) for each in _class_problems(cls, **relied_on))
         for unit in bundle.code["units"]:
             if (
                 unit["kind"] == "live"

@@ -34,8 +34,12 @@ AS_SENT = "x-as-sent"
 """Marks a schema whose values are stored as they come, because their readers differ."""
 BOUNDS = "x-bounds"
 """The keyword for the bounds of a decimal: those of numbers, as texts, and `maxDigits` and `decimalPlaces`."""
+FIELDS = "x-fields"
+"""The keyword for the names of the items of a named tuple."""
 LAX = "x-lax"
 """The keyword that says whether Pydantic's conversions, such as "5" to 5, apply in a part and in those inside it."""
+MEMBERS = "x-members"
+"""The keyword for the values of an enum by their names. It is left out if each value only spells its name."""
 MULTILINE = "x-multiline"
 """Marks a text of several lines."""
 OWN_DEFAULTS = "x-own-defaults"
@@ -69,7 +73,8 @@ def key_schema(schema: Schema) -> Schema:
     if schema.get(UNCHECKED):
         return {"type": "string"}
     if "enum" in schema:
-        return {"enum": [each if isinstance(each, str) else json.dumps(each) for each in schema["enum"]]}
+        keys = [each if isinstance(each, str) else json.dumps(each) for each in schema["enum"]]
+        return {"enum": keys} | ({MEMBERS: schema[MEMBERS]} if MEMBERS in schema else {})
     if schema.get("type") == "boolean":
         return {"enum": ["true", "false"]}
     if schema.get("type") == "integer":

@@ -20,8 +20,10 @@ from littlehorse.values.converter import UnsupportedAnnotation, json_text
 from littlehorse.values.converter.codec_builder import aliases_of, hints_of
 from littlehorse.values.converter.json_schema import (
     ALIASES,
+    FIELDS,
     INTEGER,
     LAX,
+    MEMBERS,
     OWN_DEFAULTS,
     PARTIAL,
     UNCHECKED,
@@ -93,7 +95,8 @@ class SchemaBuilder:
         if type(annotation).__name__ == "TypeAliasType":
             return self._alias(annotation)
         if origin is typing.Literal:
-            return _choices([each.value if isinstance(each, Enum) else each for each in arguments])
+            named = {each.name: each for each in arguments if isinstance(each, Enum)}
+            return _with_members(_choices([it.value if isinstance(it, Enum) else it for it in arguments]), named)
         if origin in (typing.Union, types.UnionType):
             members = [self.schema(each) for each in arguments]
             return {} if {} in members else {"anyOf": members}
@@ -176,7 +179,7 @@ class SchemaBuilder:
         if issubclass(cls, tuple):
             row: Any = cls
             annotations = [hints.get(each, Any) for each in row._fields]
-            return self._row(annotations, len(annotations) - len(row._field_defaults))
+            return self._row(annotations, len(annotations) - len(row._field_defaults)) | {FIELDS: list(row._fields)}
         return self._typed_dict(cls, hints) if typing.is_typeddict(cls) else self._dataclass(cls, hints)
 
     def _typed_dict(self, cls: Any, hints: dict[str, Any]) -> Schema:
@@ -251,10 +254,16 @@ def _choices(values: list[Any]) -> Schema:
     return {"enum": values} if all(isinstance(each, (str, int, type(None))) for each in values) else {}
 
 
+def _with_members(schema: Schema, members: abc.Mapping[str, Enum]) -> Schema:
+    values = {name: each.value for name, each in members.items() if isinstance(each.value, (str, int))}
+    is_evident = all(str(value).upper() == name.upper() for name, value in values.items())
+    return schema if is_evident or not schema else schema | {MEMBERS: values}
+
+
 def _enum(cls: Any) -> Schema:
     if issubclass(cls, Flag):
-        return dict(INTEGER)
-    schema = _choices([member.value for member in cls])
+        return _with_members(dict(INTEGER), cls.__members__)
+    schema = _with_members(_choices([member.value for member in cls]), cls.__members__)
     has_own_lookup = any("_missing_" in vars(each) for each in cls.__mro__ if each.__module__ != "enum")
     return schema | ({UNCHECKED: True} if has_own_lookup else {})
 

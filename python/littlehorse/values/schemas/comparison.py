@@ -13,7 +13,16 @@ from decimal import Decimal
 from enum import Enum, auto
 from typing import Any, NamedTuple
 
-from littlehorse.values.converter.json_schema import ALIASES, BOUNDS, PARTIAL, UNCHECKED, WRAPPED, Schema
+from littlehorse.values.converter.json_schema import (
+    ALIASES,
+    BOUNDS,
+    FIELDS,
+    MEMBERS,
+    PARTIAL,
+    UNCHECKED,
+    WRAPPED,
+    Schema,
+)
 from littlehorse.values.schemas import resolved
 
 
@@ -80,6 +89,33 @@ def members_of(schema: Schema, root: Schema) -> Iterator[Schema]:
         yield schema
 
 
+def _member_names(schema: Schema, root: Schema) -> dict[Any, set[str]]:
+    """Returns the names that the enums among the alternatives of a schema have for each value, in capitals."""
+    schema, found = resolved(schema, root), dict[Any, set[str]]()
+    for each in schema.get("anyOf", ()):
+        for value, names in _member_names(each, root).items():
+            found.setdefault(value, set()).update(names)
+    evident = {each: each for each in schema.get("enum", ()) if isinstance(each, str)}
+    for name, value in schema.get(MEMBERS, evident).items():
+        found.setdefault(value, set()).add(name.upper())
+    return found
+
+
+def _misread_members(ours: dict[Any, set[str]], theirs: dict[Any, set[str]]) -> Iterator[Difference]:
+    """Yields the values that mean another member to the reader (04/E-1360).
+
+    A text may get a new name. A number may not, because `auto()` gives that of a removed member to the next one.
+    """
+    written, read = set().union(*ours.values()), set().union(*theirs.values())
+    for value, names in ours.items():
+        others = theirs.get(value, set())
+        if names.isdisjoint(others) and (names & read or others & written or (others and isinstance(value, int))):
+            text = f"has {json.dumps(value)} for {min(names)} in <writer>, but "
+            yield Difference(
+                Kind.REFUSED, (), text + (f"for {min(others)} in <reader>" if others else "not in <reader>")
+            )
+
+
 def _is_any(member: Schema) -> bool:
     return "type" not in member and "const" not in member
 
@@ -101,6 +137,10 @@ def _described(member: Schema) -> str:
 
 def _unaccepted(what: str, kind: Kind = Kind.REFUSED) -> Difference:
     return Difference(kind, (), f"may be {what} in <writer>, which <reader> does not accept")
+
+
+def _defaulted(name: str) -> Difference:
+    return Difference(Kind.DEFAULTED, (name,), "is not sent by <writer>, so <reader> would take its default")
 
 
 def _as_range(member: Schema) -> Schema:
@@ -157,8 +197,8 @@ class Comparison:
             return [Difference(Kind.REFUSED, (), "is a union on one side only, which has another form")]
         found = list(dict.fromkeys(it for each in members for it in self.counterpart(each, accepted)[1]))
         if resolved(reader, self.reader).get(UNCHECKED):  # its code may convert what its type does not allow
-            return [each._replace(kind=Kind.UNTYPED) if each.kind is Kind.REFUSED else each for each in found]
-        return found
+            found = [each._replace(kind=Kind.UNTYPED) if each.kind is Kind.REFUSED else each for each in found]
+        return [*found, *_misread_members(_member_names(writer, self.writer), _member_names(reader, self.reader))]
 
     def counterpart(self, member: Schema, accepted: list[Schema]) -> tuple[Schema, list[Difference]]:
         """Returns the reader's alternative that is closest to one of the writer, with their differences."""
@@ -194,6 +234,11 @@ class Comparison:
         return [Difference(Kind.REFUSED, (), text.format(keyword)) for keyword in _exceeded(writer, reader)]
 
     def _items(self, writer: Schema, reader: Schema) -> Iterator[Difference]:
+        ours, theirs = writer.get(FIELDS, []), reader.get(FIELDS, [])
+        for name in (each for each in ours if each in theirs and ours.index(each) != theirs.index(each)):
+            yield Difference(Kind.REFUSED, (name,), "has another position in <reader> than in <writer>")
+        for name in theirs[max(len(ours), reader["minItems"]) :] if ours and theirs else ():
+            yield _defaulted(name)
         listed = max(len(each.get("prefixItems", ())) for each in (writer, reader))
         for at in range(min(listed + 1, writer.get("maxItems", math.inf))):
             yield from _inside(str(at) if at < listed else "*", self.of(item_of(writer, at), item_of(reader, at)))
@@ -227,4 +272,4 @@ class Comparison:
             if name in required:
                 yield Difference(Kind.REFUSED, (name,), "is required by <reader>, but not sent by <writer>")
             else:
-                yield Difference(Kind.DEFAULTED, (name,), "is not sent by <writer>, so <reader> would take its default")
+                yield _defaulted(name)

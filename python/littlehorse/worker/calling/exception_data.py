@@ -7,7 +7,7 @@ A *part* is a JSON scalar or a list that begins with a tag:
 | `[tag, text]` | a value of `TEXT_FORMS` |
 | `[tag, *parts]` | a container of `CONTAINERS`; a dict has keys and values in turn |
 | `["enum", class, name, value, text]` | a member of an enumeration |
-| `["object", class, attributes]` | a record or any other object |
+| `["object", class, attributes]` | a record or any other object; a renamed field is there under each name |
 | `["content", message]` | a `VariableValue` |
 | `["error", classes, text, data]` | an exception; see `_Writer.data` |
 | `["missing"]` | something that is no data, or does not fit |
@@ -36,6 +36,7 @@ from google.protobuf.json_format import MessageToDict
 from littlehorse.definitions.spec_extensions import class_name, class_names, other_class_names
 from littlehorse.model import VariableValue
 from littlehorse.utils import sendable
+from littlehorse.values.converter.codec_builder import aliases_of
 from littlehorse.worker.reports import truncate_text
 
 RECEIVED = "_lh_received"
@@ -106,6 +107,15 @@ def classes_of(error: BaseException) -> list[str]:
 def is_record(cls: type) -> bool:
     """Returns whether the instances of a class are nothing but their fields."""
     return dataclasses.is_dataclass(cls) or any(hasattr(cls, it) for it in ("_fields", "__pydantic_fields_set__"))
+
+
+def former_names(cls: type) -> dict[str, str]:
+    """Returns the present names of the fields of a record by their former ones, which no field has now."""
+    aliases = {it.name: aliases_of(it) for it in dataclasses.fields(cls)} if dataclasses.is_dataclass(cls) else {}
+    for name, field in getattr(cls, "__pydantic_fields__", {}).items():
+        choices = getattr(field.validation_alias, "choices", [field.validation_alias])
+        aliases[name] = [*aliases.get(name, ()), *(it for it in choices if isinstance(it, str) and it != field.alias)]
+    return {old: name for name, each in aliases.items() for old in each if old not in aliases}
 
 
 def is_installed(cls: type) -> bool:
@@ -256,7 +266,8 @@ def _sent_attributes(value: Any) -> dict[str, Any]:
     if is_record(cls) and isinstance(value, tuple):
         return dict(zip(cls._fields, value, strict=True))
     if is_record(cls) or not is_installed(cls):
-        return _public(_attributes(value))
+        found = _public(_attributes(value))
+        return found | {old: found[name] for old, name in former_names(cls).items() if name in found}
     simple = (int, float, enum.Enum, type(None))
     return {name: it for name, it in _attributes(value).items() if not name.startswith("_") and isinstance(it, simple)}
 

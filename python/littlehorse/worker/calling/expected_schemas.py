@@ -39,12 +39,11 @@ class Caller:
         inputs = differences(expected["inputs"], own["inputs"])
         result = result_differences(own, expected) if self._is_exact else []
         self._unfit = [each for each in inputs if each.kind in (Kind.REFUSED, Kind.DROPPED)]
-        # An older function lacks a new field of the result, and a newer one has one more. Both are a renamed field.
-        parents = {each.path[:-1] for each in result if each.kind is Kind.DROPPED}
+        # The default of a field that an older function lacks is no answer: `flagged=False` would pass a payment.
         self._misread = [
             each.sentence("result", "the worker", "the run")
             for each in result
-            if each.kind is Kind.REFUSED or (each.kind is Kind.DEFAULTED and each.path[:-1] in parents)
+            if each.kind in (Kind.REFUSED, Kind.DEFAULTED)
         ]
         self._inputs = _renaming(expected["inputs"], own["inputs"], inputs)
         self._result = _renaming(own["result"], expected["result"], result)
