@@ -193,6 +193,8 @@ async def test_positions_sent_values_and_exceptions_are_borders_too(
             for edits, expected in (case for cases in REFUSED_OF_PARCELS.values() for case in cases):
                 harms = Deployment(shop.load(edits, PARCELS)).check(config, is_required=True).harms
                 assert re.search(expected, " ".join(map(str, harms))), edits
+            renamed = Deployment(shop.load({"sale_N": "order_N"}, PARCELS)).check(config, is_required=True)
+            assert re.search(f"{shop.workflow}, .* no longer has a workflow of this name", str(renamed.notes))
             retyped = Deployment(shop.load({"shelf: int": "shelf: str"}, PARCELS))
             (conflict,) = retyped.check(config, is_required=True).conflicts
             assert re.search("shelf from INT to STR.* a new name", conflict)

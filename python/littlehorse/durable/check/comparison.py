@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 from collections.abc import Collection, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
@@ -25,7 +26,7 @@ from littlehorse.durable.activation.bundle import Bundle, digests_in
 from littlehorse.durable.activation.trust import Trust
 from littlehorse.durable.check import borders
 from littlehorse.durable.check.findings import RETYPED_INPUT, Findings, Harm, Problem
-from littlehorse.durable.check.names import ProgramNames
+from littlehorse.durable.check.names import ProgramNames, has_left_module
 from littlehorse.durable.stored_code import waiting_reason
 from littlehorse.durable.task_schemas import function_path
 from littlehorse.model import (
@@ -43,6 +44,8 @@ from littlehorse.worker.task_registration import fixed_differences, type_text
 
 if TYPE_CHECKING:
     from littlehorse.durable.deployment import Deployment
+
+_log = logging.getLogger("littlehorse.workflow")
 
 _CALL_SECONDS = 30
 """Deadline of each request."""
@@ -200,6 +203,7 @@ class DeploymentCheck:
             yield from borders.task_problems(name, stored, self._tasks[name], {}, renames_result=False)
         yield from borders.restart_problems(version, {name: it for name, it in self._workflows.items() if it})
         if not self._is_own(version):
+            self._note_renamed(version)
             return
         yield from borders.content_problems(version.schemas, self._workflows.get(version.workflow, {}), defaulted)
         named = own if version.schemas else [it for it in version.queues if COMPUTING_TASK not in it]
@@ -213,6 +217,22 @@ class DeploymentCheck:
                 f"Version {version.number} of {version.workflow}, used by {version.use}, was deployed by an earlier "
                 "release, which stored neither schemas nor code. Its check is partial: its runs use the present "
                 "helper functions and classes, so keep these compatible"
+            )
+
+    def _note_renamed(self, version: Version) -> None:
+        """Warns if the program has a new workflow, and no longer has that of a version which needs a worker."""
+        if all(self._latest.values()) or not (is_resumable(version.spec) and needs_worker(version.spec)):
+            return
+        try:
+            code = find(self._call, "GetWfSpecCode", version.spec.id)
+            has_left = code and has_left_module(version.workflow, Bundle.from_bytes(code.bundle))
+        except (grpc.RpcError, ValueError, LookupError) as error:  # the code of other programs is often not readable
+            _log.debug("The code of %s was not compared: %s", version.workflow, error)
+            return
+        if has_left:
+            self._findings.notes.append(
+                f"Version {version.number} of {version.workflow}, used by {version.use}, needs a worker, but its "
+                "module no longer has a workflow of this name. If you have renamed it, keep the old one for now"
             )
 
     def _code_problems(self, version: Version) -> Iterator[Problem]:

@@ -16,6 +16,7 @@ from littlehorse.durable.check.findings import Problem
 from littlehorse.durable.compiler.live import Reach
 from littlehorse.durable.compiler.origins import Origins
 from littlehorse.durable.compiler.sources import Project
+from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.worker.calling.exception_data import former_names, is_installed
 
 _RAISED = "raised"
@@ -90,6 +91,13 @@ def _namespaces(module: str) -> list[dict[str, Any]]:
     """Returns the variables of a module by its stable name, if it was imported."""
     similar = (key for key in list(sys.modules) if key.rpartition(".")[2] in (module.rpartition(".")[2], "__main__"))
     return [vars(sys.modules[key]) for key in similar if module in (key, stable_module_name(key))]
+
+
+def has_left_module(workflow: str, bundle: Bundle) -> bool:
+    """Returns whether this process has the module of a version's function, without a workflow of its name."""
+    loaded = _namespaces(bundle.code["namespaces"][bundle.code["units"][0]["namespace"]]["module"])
+    found = (it for each in loaded for it in each.values() if issubclass(type(it), WorkflowDefinition))
+    return bool(loaded) and all(each.name != workflow for each in found)
 
 
 class ProgramNames:
