@@ -6,7 +6,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Literal
 
-from littlehorse.client.errors import InvalidRequest
+import grpc
+
+from littlehorse.client.errors import ClientError, InvalidRequest
 from littlehorse.client.values import to_request_value
 from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.model import UserTaskField, UserTaskRun, VariableValue
@@ -48,17 +50,45 @@ def has_answers(task: UserTaskRun, answers: Mapping[str, VariableValue]) -> bool
 
 
 def needs_schema(fields: tuple[Field, ...], answers: Mapping[str, Any]) -> bool:
-    """Returns whether an answer to a text field is no text, so that only the form's schema says how to send it."""
-    texts = {field.name for field in fields if field.type is str}
-    return any(name in texts and not isinstance(it, str | VariableValue | None) for name, it in answers.items())
+    """Returns whether only the form's schema says how to send an answer, because a text field may hold JSON."""
+    types = {field.name: field.type for field in fields}
+    return any(
+        it is None or name not in types or (types[name] is str and not _is_only_text(it))
+        for name, it in answers.items()
+        if not isinstance(it, VariableValue)
+    )
+
+
+def _is_only_text(answer: Any) -> bool:
+    """Returns whether an answer is a text that the server cannot take for JSON."""
+    if not isinstance(answer, str):
+        return False
+    text = answer.strip()
+    return text not in ("true", "false", "null") and not text.startswith(tuple('"[{-0123456789'))
+
+
+def has_no_inbox(error: ClientError) -> bool:
+    """Returns whether a call has failed because the server has only the RPCs of the contract, and so no schemas."""
+    return isinstance(error.__cause__, grpc.RpcError) and error.__cause__.code() is grpc.StatusCode.UNIMPLEMENTED
 
 
 def answers_by_schema(task: InboxTask, answers: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Returns the answers as values of the contract, if their form has a schema. Raises InvalidRequest."""
+    """Returns the answers as values of the contract, if their form has a schema. Raises InvalidRequest.
+
+    Text for a field whose values are never text is their JSON, as in the saved answers.
+    """
+    if not task.form_schema:
+        return answers
     from littlehorse.client.catalog.answers import Answers  # slow to import
 
+    form = Answers(task)
+    ready = {
+        name: it
+        for name, it in answers.items()
+        if isinstance(it, VariableValue) or (isinstance(it, str) and form.takes_no_text(name))
+    }
     try:
-        return Answers(task).read(read_json(json_text(dict(answers)))) if task.form_schema else answers
+        return ready | form.read(read_json(json_text({name: it for name, it in answers.items() if name not in ready})))
     except (TypeError, ValueError, RecursionError) as error:
         raise InvalidRequest(f"The answers cannot be sent: {error}") from error
 

@@ -142,7 +142,8 @@ def _content(connection: Connection, arguments: argparse.Namespace) -> VariableV
         return VariableValue()
     definition: ExternalEventDef = connection.call("GetExternalEventDef", ExternalEventDefId(name=arguments.event))
     declared = TypeDefinition()
-    if not (definition.HasField("type_information") or arguments.type) and (value := _by_schema(connection, arguments)):
+    is_open = arguments.value == "null" or not definition.HasField("type_information")
+    if is_open and not arguments.type and (value := _by_schema(connection, arguments)):
         return value
     if definition.HasField("type_information"):
         if not definition.type_information.HasField("return_type"):

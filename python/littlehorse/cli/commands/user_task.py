@@ -25,6 +25,7 @@ from littlehorse.model import (
     UserTaskDef,
     UserTaskRun,
     UserTaskRunId,
+    VariableType,
     VariableValue,
 )
 from littlehorse.text.run_ids import run_name
@@ -170,7 +171,9 @@ def _results(
             raise CliError(f"--result {text} has no value: write --result {name}=VALUE.", exit_code=2)
         if name not in types:
             raise CliError(f"Form {form.name} has no field {name!r}; it has: {', '.join(types) or 'none'}.")
-        results[name] = parse_value(value, TypeDefinition(primitive_type=types[name]), name, role="field")
+        declared = TypeDefinition(primitive_type=types[name])
+        is_null = value == "null" and types[name] != VariableType.STR  # the server knows whether the field allows it
+        results[name] = VariableValue() if is_null else parse_value(value, declared, name, role="field")
     return results
 
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, cast
 
 from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
-from littlehorse.client.errors import Conflict, NotFound
+from littlehorse.client.errors import ClientError, Conflict, NotFound
 from littlehorse.client.forms import (
     OPEN,
     Field,
@@ -15,6 +15,7 @@ from littlehorse.client.forms import (
     answers_for,
     field_of,
     has_answers,
+    has_no_inbox,
     needs_schema,
 )
 from littlehorse.client.values import moment, read
@@ -105,8 +106,12 @@ class AsyncUserTask:
 
     async def _results(self, answers: Mapping[str, Any]) -> dict[str, VariableValue]:
         if needs_schema(self.fields, answers):
-            task = await self._connection.call_admin("GetInboxTask", self._id, CALL_SECONDS, "default")
-            answers = answers_by_schema(task, answers)
+            try:
+                task = await self._connection.call_admin("GetInboxTask", self._id, CALL_SECONDS, "default")
+                answers = answers_by_schema(task, answers)
+            except ClientError as error:
+                if not has_no_inbox(error):
+                    raise
         return answers_for(self.fields, answers)
 
     async def save(self, user: str, answers: Mapping[str, Any]) -> None:

@@ -9,9 +9,9 @@ from littlehorse.client.catalog.schemas import converted, schema_of, to_json
 from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.model import TypeDefinition, VariableValue
 from littlehorse.values.converter import ValueMismatch
-from littlehorse.values.converter.json_schema import Schema, record_schema
+from littlehorse.values.converter.json_schema import ALIASES, Schema, record_schema
 from littlehorse.values.readers.json_text import read_json
-from littlehorse.values.readers.schema_values import answer_content, answer_value, screened
+from littlehorse.values.readers.schema_values import allows_null, answer_content, answer_value, json_types, screened
 
 
 class Answers:
@@ -41,15 +41,34 @@ class Answers:
         schema = self.schema["properties"].get(name) if self.is_checked else None
         return to_json(value) if schema is None else answer_content(to_json(value), schema, self.schema)
 
+    def takes_null(self, name: str) -> bool:
+        """Returns whether null is an answer to a field, and not the lack of one (03/E-1350)."""
+        return self.is_checked and allows_null(self.schema["properties"][name], self.schema)
+
+    def takes_no_text(self, name: str) -> bool:
+        """Returns whether the form has this field, and text is none of its values."""
+        return not json_types(self.schema["properties"].get(name, {}), self.schema) & {"string", "any"}
+
+    def _by_name(self, answers: dict[str, Any]) -> dict[str, Any]:
+        """Returns answers with the names of their fields in place of aliases. Raises ValueMismatch."""
+        fields, named = self.schema["properties"], dict[str, Any]()
+        names = {path[0]: name for name, it in fields.items() for path in it.get(ALIASES, ()) if len(path) == 1}
+        for key, content in answers.items():
+            if (name := key if key in fields else names.get(key, key)) in named:
+                raise ValueMismatch("is given under two of its names", (name,))
+            named[name] = content
+        return named
+
     def read(self, answers: dict[str, Any]) -> dict[str, VariableValue]:
-        """Converts answers; null leaves a field empty. Raises ValueMismatch."""
+        """Converts answers; null leaves a field empty that cannot be null. Raises ValueMismatch."""
+        answers = self._by_name(answers)
         if unknown := ", ".join(sorted(answers.keys() - self._types.keys())):
             raise ValueMismatch(f"has no field {unknown[:100]}; it has: {', '.join(self._types) or 'none'}")
         answers = screened(answers, [self.schema], self.schema)
         results: dict[str, VariableValue] = {}
         for name, content in answers.items():
             try:
-                results |= {} if content is None else {name: self.value_of(name, content)}
+                results |= {} if content is None and not self.takes_null(name) else {name: self.value_of(name, content)}
             except ValueError as error:
                 raise ValueMismatch(getattr(error, "reason", f"is invalid: {error}"), (name,)) from None
         return results

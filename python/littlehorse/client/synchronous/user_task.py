@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, cast
 
 from littlehorse.client.connection import CALL_SECONDS, Connection
-from littlehorse.client.errors import Conflict, NotFound
+from littlehorse.client.errors import ClientError, Conflict, NotFound
 from littlehorse.client.forms import (
     OPEN,
     Field,
@@ -18,6 +18,7 @@ from littlehorse.client.forms import (
     answers_for,
     field_of,
     has_answers,
+    has_no_inbox,
     needs_schema,
 )
 from littlehorse.client.values import moment, read
@@ -108,8 +109,12 @@ class UserTask:
 
     def _results(self, answers: Mapping[str, Any]) -> dict[str, VariableValue]:
         if needs_schema(self.fields, answers):
-            task = self._connection.call_admin("GetInboxTask", self._id, CALL_SECONDS, "default")
-            answers = answers_by_schema(task, answers)
+            try:
+                task = self._connection.call_admin("GetInboxTask", self._id, CALL_SECONDS, "default")
+                answers = answers_by_schema(task, answers)
+            except ClientError as error:
+                if not has_no_inbox(error):
+                    raise
         return answers_for(self.fields, answers)
 
     def save(self, user: str, answers: Mapping[str, Any]) -> None:

@@ -50,10 +50,14 @@ from littlehorse.values.converter.codec import keeps_integers
 from littlehorse.values.converter.json_values import to_json_value
 from littlehorse.values.converter.type_hints import to_typed_value, type_definition, value_reader, value_writer
 from littlehorse.values.converter.unions import WRAPPER, UnionCodec
+from littlehorse.values.passing.annotations import plain_annotation
 from littlehorse.values.passing.contents import form_name, read_data, recipient
 from littlehorse.values.passing.losses import Unstorable
 from littlehorse.values.passing.passage import Passage, is_checked
 from littlehorse.values.passing.unions import members_of
+
+UNREADABLE = "_lh_unreadable"
+"""Attribute of an exception that the reading of an event has raised: the number of its operation (03/E-1352)."""
 
 _LAST_MILLISECOND = 253_402_300_799_000
 """The end of the year 9999, which stands for any later time."""
@@ -179,6 +183,9 @@ class Borders:
     def __init__(self, program: Program, masks: Masks) -> None:
         self._program, self.masks = program, masks
         self.run_id = ""
+        self.received: list[tuple[int, Any]] = []
+        """The operations that have received events in this activation, with the contents."""
+        self.has_unreadable_event = False
         self.uses_context = bool(program.facts["uses_context"])
 
     def node_of(self, kind: str, target: str | None, place: int | None) -> str:
@@ -266,7 +273,16 @@ class Borders:
 
     def read_content(self, content: Any, annotation: Any, what: str) -> Any:
         """Returns the JSON data of an event or a form as a value of a type. Raises SerdeException."""
-        return content if annotation in (Any, object) else read_data(content, annotation, what.capitalize())
+        try:
+            return content if annotation in (Any, object) else read_data(content, annotation, what.capitalize())
+        except Exception as error:  # the code of a class may raise anything
+            if operations := [number for number, each in self.received if each is content]:
+                vars(error)[UNREADABLE], self.has_unreadable_event = operations[-1], True
+            raise
+
+    def storable_annotation(self, annotation: Any) -> Any:
+        """Returns an annotation without the metadata of `Annotated`, which the server has checked."""
+        return plain_annotation(annotation, {})
 
     def parameter_annotations(self, function: Any) -> tuple[Any, ...]:
         """Returns the annotations of the parameters of a function; Any for one without."""

@@ -9,7 +9,7 @@ from typing import Any
 
 from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
 from littlehorse.definitions.spec_extensions import TASK_FRAMES, WORKFLOW_FRAMES
-from littlehorse.durable.activation.borders import json_data
+from littlehorse.durable.activation.borders import UNREADABLE, json_data
 from littlehorse.durable.activation.exceptions import ExceptionReader
 from littlehorse.durable.activation.masks import MASKED_FAILURE, Masks
 from littlehorse.durable.activation.program import Program
@@ -80,6 +80,8 @@ def _own_failure(error: BaseException) -> dict[str, Any]:
         ]
         if is_rescuable(failure) and not any(map(is_rescuable, members)):
             failure |= {key: members[0][key] for key in ("name", "message", "content") if key in members[0]}
+    if UNREADABLE in vars(error):
+        return failure | {"name": "VAR_SUB_ERROR"}
     return failure | {"name": "cancelled"} if isinstance(error, CancelledError) else failure
 
 

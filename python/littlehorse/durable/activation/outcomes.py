@@ -15,7 +15,7 @@ from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.machine import operations as kinds
 from littlehorse.durable.machine.futures import Task
 from littlehorse.durable.machine.operations import Operation, Renewing
-from littlehorse.durable.machine.scope import Fault
+from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import touch
 from littlehorse.values.passing.contents import form_name
 
@@ -101,6 +101,8 @@ class Delivery:
             self._loop.put_back(node["target"], (outcome.key or None,), content)
         else:
             operation.set_result(content)
+        if node["kind"] == kinds.RECEIVE:
+            scope.host.received.append((outcome.operation, content))
 
     def _settle(self, operation: Operation, outcome: OperationOutcome) -> None:
         if outcome.kind == OperationOutcome.CANCELLED:

@@ -9,12 +9,13 @@ from types import NoneType
 from typing import Any
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, OperationOutcome
+from littlehorse.durable.activation.borders import UNREADABLE
 from littlehorse.durable.activation.failures import is_rescuable, related
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.steps import MAIN_BRANCH, frames_of
 from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.loop import Handle
-from littlehorse.durable.machine.operations import CHILD, DEADLINE, SLEEP, TASK, Call, Operation
+from littlehorse.durable.machine.operations import CHILD, DEADLINE, RECEIVE, SLEEP, TASK, Call, Operation
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import touch
 
@@ -36,11 +37,13 @@ def _renew(timer: Operation) -> None:
     touch(timer).detail = scope.now + due - began, scope.now
 
 
-def _request(timer: Operation) -> None:
-    """Has the server wait for a timer again."""
-    touch(timer).arguments = scope.host.request(Call(timer.kind, None, timer.detail)).arguments
-    if timer.branch == timer.number:
-        scope.moved[timer.branch] = timer
+def _request(operation: Operation, place: int | None = None) -> None:
+    """Has the server wait for a timer or an event again."""
+    call = Call(operation.kind, operation.target, operation.detail)
+    call.place = place
+    touch(operation).arguments = scope.host.request(call).arguments
+    if operation.branch == operation.number:
+        scope.moved[operation.branch] = operation
 
 
 class Repairs:
@@ -99,6 +102,9 @@ class Repairs:
             _renew(operation)
             _request(operation)
             return
+        if operation.kind == RECEIVE and not is_skipped and self._request.is_rescued and not is_corrected:
+            _request(operation, self._program.facts["nodes"][operation.node]["place"])
+            return
         if pc is not None:
             if is_skipped:
                 self._unbind_targets(frames[-1])
@@ -143,11 +149,13 @@ class Repairs:
         if error is not None or not isinstance(waiter, Operation):
             result.assignments.update(scope.assignments)
         if error is None:
-            result.has_timed_out = self._has_timed_out
+            result.has_timed_out = self._has_timed_out or scope.host.has_unreadable_event  # both need a savepoint
         elif self._without_result:
             result.failure.operations.extend(self._without_result)
         elif result.failure.operations:
             result.failure.further_operations.extend(self._unhandled)
+        elif unreadable := [vars(it)[UNREADABLE] for it in related(error, set()) if UNREADABLE in vars(it)]:
+            result.failure.operations.extend(unreadable)
         elif any(type(it) is TimeoutError and isinstance(it.__cause__, CancelledError) for it in related(error, set())):
             result.failure.operations.extend([self._notes["expired"]] if "expired" in self._notes else [])
         return result

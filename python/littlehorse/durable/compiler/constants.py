@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import ast
 import functools
-import inspect
 import re
 import typing
 from collections.abc import Collection
@@ -20,6 +19,7 @@ from littlehorse.durable.state.heap import Heap
 from littlehorse.durable.state.instances import INSTANCE
 from littlehorse.durable.state.shapes import BY_CLASS, NotStorable, Shape
 from littlehorse.durable.state.table import Table
+from littlehorse.values.passing.annotations import plain_annotation
 from littlehorse.worker.calling.task_function import is_coroutine_function
 from littlehorse.worker.task_definition import input_name
 
@@ -80,28 +80,6 @@ def type_expression(statements: list[ast.stmt]) -> ast.AST | None:
     return None
 
 
-def _plain(annotation: Any, known: dict[Any, Any]) -> Any:
-    """Returns an annotation without what conversions ignore, which may not be storable.
-
-    Equal ones are the same object in `known`, since only some versions of Python share them.
-    """
-    origin, arguments = typing.get_origin(annotation), typing.get_args(annotation)
-    if origin is typing.Annotated:
-        return _plain(arguments[0], known)
-    if isinstance(annotation, typing.NewType):
-        return _plain(annotation.__supertype__, known)
-    if type(annotation).__name__ == "TypeAliasType":
-        if annotation not in known:
-            known[annotation] = Any  # where it contains itself
-            known[annotation] = _plain(annotation.__value__, known)
-        return known[annotation]
-    if origin is None or origin is typing.Literal or not arguments:
-        return Any if annotation is inspect.Signature.empty else annotation
-    plain = tuple(_plain(each, known) for each in arguments)
-    origin = typing.Union if origin is type(int | str) else origin
-    return known.setdefault((origin, *map(id, plain)), origin[plain])
-
-
 def stand_in(definition: TaskDefinition[..., Any] | WorkflowDefinition[..., Any]) -> Definition:
     """Returns what frozen code calls in place of a task or a workflow."""
     known: dict[Any, Any] = {}
@@ -110,7 +88,7 @@ def stand_in(definition: TaskDefinition[..., Any] | WorkflowDefinition[..., Any]
             it.name,
             int(it.kind),
             input_name(it),
-            _plain(it.annotation, known),
+            plain_annotation(it.annotation, known),
             *([] if it.default is it.empty else [it.default]),
         )
         for it in definition.signature.parameters.values()
@@ -121,7 +99,7 @@ def stand_in(definition: TaskDefinition[..., Any] | WorkflowDefinition[..., Any]
         and not definition.is_external
         and is_coroutine_function(definition.function)
     )
-    signature = parameters, _plain(definition.signature.return_annotation, known)
+    signature = parameters, plain_annotation(definition.signature.return_annotation, known)
     found = Definition(TASK if is_task else CHILD, (definition.name, definition.__name__), signature, is_interruptible)
     # A node without retries has no backoff, which a call with retries needs.
     needs_backoff = isinstance(definition, TaskDefinition) and not definition.options.retries

@@ -50,11 +50,24 @@ _DISPLAYS = {
 }
 
 
-def evaluated(node: ast.AST | None, unit: Unit) -> Any:
-    """Returns the type that an expression such as `list[Item]` stands for; UNKNOWN if only a run knows it."""
+def _calls_outside_metadata(node: ast.AST) -> bool:
+    """Returns whether an expression calls a function, other than after the first item of an `Annotated`."""
+    match node:
+        case ast.Subscript(value=ast.Name(id="Annotated") | ast.Attribute(attr="Annotated"), slice=ast.Tuple(elts)):
+            return any(map(_calls_outside_metadata, elts[:1]))
+    return isinstance(node, ast.Call) or any(map(_calls_outside_metadata, ast.iter_child_nodes(node)))
+
+
+def evaluated(node: ast.AST | None, unit: Unit, with_bounds: bool = False) -> Any:
+    """Returns the type that an expression such as `list[Item]` stands for; UNKNOWN if only a run knows it.
+
+    `with_bounds` allows calls such as `Field(gt=0)` in an `Annotated`, whose results only a schema can keep.
+    """
     if isinstance(node, ast.Constant) and isinstance(node.value, str):
         node = ast.parse(node.value, mode="eval").body
-    if node is None or any(isinstance(each, (ast.Call, ast.Await)) for each in ast.walk(node)):
+    if node is None or any(isinstance(each, ast.Await) for each in ast.walk(node)):
+        return UNKNOWN
+    if _calls_outside_metadata(node) if with_bounds else any(isinstance(each, ast.Call) for each in ast.walk(node)):
         return UNKNOWN
     known = {it.id: static_value(it) for it in ast.walk(node) if isinstance(it, ast.Name) and hasattr(it, "static_")}
     try:
@@ -103,7 +116,7 @@ class Interfaces:
                 if isinstance(handler, (ast.FunctionDef, ast.AsyncFunctionDef))
                 else None
             )
-        annotation = evaluated(given, place.unit)
+        annotation = evaluated(given, place.unit, with_bounds=True)
         self._contents.setdefault(name, []).append(Any if annotation in (UNKNOWN, None) else annotation)
         if static_value(place.call.func) is on_request:  # its content has an id around it
             self._requested.add(name)
@@ -113,6 +126,10 @@ class Interfaces:
                 request.content_type.return_type.primitive_type = getattr(VariableType, declared)
         if has_key := any(it.arg in ("key", None) and static_value(it.value) is not None for it in place.call.keywords):
             request.correlated_event_config.SetInParent()
+        others = [it for it in self.requests if type(it) is type(request) and it.name == name]
+        if any(it.content_type != request.content_type for it in others):  # only the schema can allow several types
+            for each in (*others, request):
+                each.ClearField("content_type")
         self._add(request)
         return has_key
 

@@ -18,6 +18,7 @@ def _call(kind: str, target: Any, arguments: tuple[Any, ...], place: Any) -> Any
 
 
 async def receive(name: str, annotation: Any = None, /, *, key: str | None = None, _place_: Any = None) -> Any:
+    annotation = scope.host.storable_annotation(annotation)
     unread = scope.loop.take_unread(name, key)
     content = unread[0] if unread else await _call("receive", name, (key,), _place_)
     return None if annotation is None else scope.host.read_content(content, annotation, f"The event {name}")
@@ -143,8 +144,9 @@ async def ask(
             prefill = await _call("ask", form, (user, group, shown, reassign_after, reassign_to, prefill), _place_)
             try:
                 return scope.host.read_content(prefill, form, "The previous answer")
-            except SerdeException as error:  # only the form's own code knows all of its rules
-                shown = f"{notes}\n\n{error}" if notes else str(error)
+            except Exception as error:  # only the form's own code knows all of its rules, and it may raise anything
+                reason = error if isinstance(error, SerdeException) else f"The previous answer was refused: {error!r}"
+                shown = f"{notes}\n\n{reason}" if notes else str(reason)
     finally:
         if reminding is not None:
             reminding.cancel()

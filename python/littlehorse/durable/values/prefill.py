@@ -9,7 +9,7 @@ from typing import Any
 from littlehorse.model import VariableValue
 from littlehorse.values.converter.json_values import json_text, to_json_value
 from littlehorse.values.readers.json_text import read_json
-from littlehorse.values.readers.schema_values import answer_value
+from littlehorse.values.readers.schema_values import allows_null, answer_value
 from littlehorse.values.schemas import record_schema_of
 
 _schema_of = functools.lru_cache(maxsize=256)(record_schema_of)
@@ -26,7 +26,7 @@ def prefilled_results(form: Any, prefill: Any) -> dict[str, VariableValue]:
     for name, value in (prefill if isinstance(prefill, Mapping) else to_json_value(prefill)).items():
         if name not in fields:
             raise TypeError(f"The form {form.__name__} has no field {name!r}; it has: {', '.join(fields) or 'none'}")
-        if value is None:
+        if value is None and not allows_null(fields[name], schema):
             continue
         try:
             results[name] = answer_value(read_json(json_text(value)), fields[name], schema)

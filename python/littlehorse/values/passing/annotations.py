@@ -5,6 +5,7 @@ from __future__ import annotations
 import collections.abc as abc
 import dataclasses
 import functools
+import inspect
 import operator
 import types
 import typing
@@ -195,3 +196,25 @@ _CLASSES |= {Kind.ROW: tuple, Kind.DICT: dict, Kind.BOOL: bool, Kind.INT: int, K
 def class_of(type: Type) -> Any:
     """Returns the class of the values that are not None; None if there is not one."""
     return type.cls or _CLASSES.get(type.kind)
+
+
+def plain_annotation(annotation: Any, known: dict[Any, Any]) -> Any:
+    """Returns an annotation without what conversions ignore, which may not be storable.
+
+    Equal ones are the same object in `known`, since only some versions of Python share them.
+    """
+    origin, arguments = typing.get_origin(annotation), typing.get_args(annotation)
+    if origin is typing.Annotated:
+        return plain_annotation(arguments[0], known)
+    if isinstance(annotation, typing.NewType):
+        return plain_annotation(annotation.__supertype__, known)
+    if type(annotation).__name__ == "TypeAliasType":
+        if annotation not in known:
+            known[annotation] = Any  # where it contains itself
+            known[annotation] = plain_annotation(annotation.__value__, known)
+        return known[annotation]
+    if origin is None or origin is typing.Literal or not arguments:
+        return Any if annotation is inspect.Signature.empty else annotation
+    plain = tuple(plain_annotation(each, known) for each in arguments)
+    origin = typing.Union if origin is type(int | str) else origin
+    return known.setdefault((origin, *map(id, plain)), origin[plain])

@@ -36,7 +36,8 @@ def read_data(data: Any, annotation: Any, what: str) -> Any:
     try:
         value = None if data is None else codec_for(annotation).from_json(data)
         _require_type(value, expected, "it")
-        return passed(value)  # the sender may have called the constructor, too
+        # The sender may have called the constructor, too. A default need not have the class that is read back.
+        return passed(value, must_be_equal=False)
     except ValueError as error:
         raise SerdeException(f"{what} is not a valid {expected}: {error}") from error
 

@@ -155,17 +155,17 @@ def _misfits(value: Any, written: VariableValue, definition: TypeDefinition) -> 
         yield type(value)
 
 
-def passed(value: Any) -> Any:
+def passed(value: Any, must_be_equal: bool = True) -> Any:
     """Returns a value that leaves a run. Raises Unstorable if the converter would read a record in it differently."""
     if is_record(value):
-        checked_json(value, type(value))
+        checked_json(value, type(value), must_be_equal)
     elif isinstance(value, (dict, *_CONTAINERS)):
         for item in value.values() if isinstance(value, dict) else value:
-            passed(item)
+            passed(item, must_be_equal)
     return value
 
 
-def checked_json(value: Any, annotation: Any) -> Any:
+def checked_json(value: Any, annotation: Any, must_be_equal: bool = True) -> Any:
     """Returns the form that the converter gives a value, if it reads that as the same value. Raises Unstorable."""
     what = f"a value of {type(value).__qualname__}"
     try:
@@ -173,7 +173,7 @@ def checked_json(value: Any, annotation: Any) -> Any:
         again = codec_for(annotation).from_json(data)
     except (TypeError, ValueError) as error:
         raise Unstorable(f"{what} cannot be stored: {error}") from error
-    require_no_loss(value, again, annotation, what, must_be_equal=True)
+    require_no_loss(value, again, annotation, what, must_be_equal)
     require_stored_fields(again, classes_with_validators(annotation), what)
     return data
 

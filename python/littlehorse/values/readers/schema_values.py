@@ -43,6 +43,11 @@ def is_text(schema: Schema, root: Schema) -> bool:
     return json_types(schema, root) <= {"string", "null"}
 
 
+def allows_null(schema: Schema, root: Schema) -> bool:
+    """Returns whether null is one of the values."""
+    return bool(json_types(schema, root) & {"null", "any"})
+
+
 def is_wrapper(content: Any) -> bool:
     """Returns whether JSON may be the stored form of a union without a common type."""
     return isinstance(content, dict) and content.keys() == {WRAPPER}
@@ -68,13 +73,18 @@ def sent_value(content: Any, schema: Schema, root: Schema) -> VariableValue:
             content = int(content.exact)
     if isinstance(content, float) and not math.isfinite(content):
         return VariableValue(double=content)
+    text = _supported_json(content)
+    if isinstance(content, dict | list):
+        return VariableValue(json_obj=text) if isinstance(content, dict) else VariableValue(json_arr=text)
+    return VariableValue(**{"double" if isinstance(content, float) else type(content).__name__: content})
+
+
+def _supported_json(content: Any) -> str:
     try:
         require_supported(text := write_json(content))
     except ValueError:
         raise ValueMismatch("must have whole numbers of at most 64 bits, and no lone surrogate") from None
-    if isinstance(content, dict | list):
-        return VariableValue(json_obj=text) if isinstance(content, dict) else VariableValue(json_arr=text)
-    return VariableValue(**{"double" if isinstance(content, float) else type(content).__name__: content})
+    return text
 
 
 def typed_content(text: str, schema: Schema, root: Schema) -> Any:
@@ -129,7 +139,8 @@ def _parts_at(container: Schema, name: str | int) -> list[Schema]:
     if name in container["properties"]:
         return [container["properties"][name]]
     fields = container["properties"].values()
-    return [each if len(path) == 1 else {} for each in fields for path in each.get(ALIASES, ()) if path[0] == name]
+    found = [each if len(path) == 1 else {} for each in fields for path in each.get(ALIASES, ()) if path[0] == name]
+    return found or ([{}] if container.get("additionalProperties") == {} else [])
 
 
 def field_type(schema: Schema, root: Schema) -> VariableType:
@@ -140,9 +151,11 @@ def field_type(schema: Schema, root: Schema) -> VariableType:
 
 def answer_value(content: Any, schema: Schema, root: Schema) -> VariableValue:
     """Returns JSON as the result of a field of a form. Raises ValueMismatch."""
+    if content is None and allows_null(schema, root):
+        return VariableValue()
     kind = field_type(schema, root)
     if kind == VariableType.STR and not is_text(schema, root):
-        return VariableValue(str=write_json(content))
+        return VariableValue(str=_supported_json(content))
     if kind == VariableType.INT and isinstance(content, WrittenFloat) and content.exact == int(content.exact):
         content = int(content.exact)
     is_decimal = type(content) is float and kind == VariableType.STR

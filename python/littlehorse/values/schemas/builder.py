@@ -205,6 +205,7 @@ class SchemaBuilder:
             schema = self.field(hints[each.name], default) | texts
             properties[each.name] = {key: it for key, it in schema.items() if each.init or key != "default"}
             properties[each.name] |= {ALIASES: [[it] for it in aliases]} if (aliases := aliases_of(each)) else {}
+            properties[each.name] |= {} if each.init else {"readOnly": True}
             required += [each.name] if each.init and not has_value and factory is dataclasses.MISSING else []
         return _record(properties, required)
 
@@ -234,6 +235,7 @@ class SchemaBuilder:
         )
         marks = {UNCHECKED: has_own_form or has_swap, OWN_DEFAULTS: has_validators(cls)}
         closed = {"additionalProperties": False} if self._config.get("extra") == "forbid" else {}
+        schema = schema | {"additionalProperties": {}} if self._config.get("extra") == "allow" else schema
         return schema | closed | {LAX: not self._config.get("strict")} | {key: True for key, it in marks.items() if it}
 
     def _names_of(self, name: str, field: Any) -> tuple[str, list[list[str | int]]]:

@@ -136,6 +136,11 @@ pub fn claimed_event(spec: &CompiledWfSpec, name: &str, content: VariableValue) 
     }
 }
 
+/// Returns whether [`answer`] checks the results of a form.
+pub fn has_form(spec: &CompiledWfSpec, form: &str) -> bool {
+    spec.schemas().is_some_and(|it| it.forms.contains_key(form))
+}
+
 /// Returns the output of a user task with these results; `None` if its form has no schema. A text in a field that is no
 /// text is JSON.
 ///

@@ -22,14 +22,17 @@ from littlehorse.model import (
     VariableDef,
     VariableValue,
     WfRun,
+    WfRunId,
 )
 from littlehorse.runs.story.copies import open_copies
 from littlehorse.runs.story.corrections import describe_tasks, latest_correction, unreached
 from littlehorse.runs.story.declared_variables import declared_variables
+from littlehorse.runs.story.event_schema import fetch_variable_schema
 from littlehorse.runs.story.find_step import find_step
 from littlehorse.runs.story.rescue_target import rescue_plan
 from littlehorse.runs.story.run_data import fetch_source
 from littlehorse.text.run_ids import run_name
+from littlehorse.text.typed_text import quoted
 
 # Maximum number of copies of a variable that are named. A run may have thousands of child runs.
 COPIES_MAX = 5
@@ -87,7 +90,7 @@ def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResul
         name, mark, value = text.partition("=")
         if not mark:
             raise CliError(f"--var {text} has no value: write --var {name}=VALUE.", exit_code=2)
-        request.variables[name].CopyFrom(_parse(connection, declared, name, value))
+        request.variables[name].CopyFrom(_parse(connection, wf_run_id, declared, name, value))
     wf_run: WfRun = connection.call_admin("RerunWfRun", request)
     note = f"Next: lh runs describe {run_name(wf_run.id)}"
     if if_permitted(lambda: connection.call("GetWfRun", wf_run_id).status, otherwise=None) in (RUNNING, HALTED):
@@ -137,11 +140,23 @@ def _copies(connection: Connection, wf_run: WfRun, name: str) -> list[str]:
 
 def _value(connection: Connection, wf_run: WfRun, arguments: argparse.Namespace) -> VariableValue:
     declared = declared_variables(connection.call, wf_run.id, arguments.thread)
-    return _parse(connection, declared, arguments.name, arguments.value)
+    return _parse(connection, wf_run.id, declared, arguments.name, arguments.value)
 
 
-def _parse(connection: Connection, declared: dict[str, VariableDef], name: str, value: str) -> VariableValue:
-    """Parses a value by its declared type. Raises CliError that lists the variables."""
+def _parse(
+    connection: Connection, run: WfRunId, declared: dict[str, VariableDef], name: str, value: str
+) -> VariableValue:
+    """Parses a value by its schema if it may have several types, or else by the declared one. Raises CliError."""
     if name not in declared:
         raise CliError(f"The run has no variable {name!r}; it has: {', '.join(declared) or 'none'}.")
+    from littlehorse.values.converter.json_schema import WRAPPED  # these are slow to import
+    from littlehorse.values.readers.schema_values import json_types, sent_value, typed_content, unwrapped
+
+    schema = fetch_variable_schema(connection.call, run, name)
+    if schema and (schema.get(WRAPPED) or len(json_types(schema, schema) - {"null"}) > 1):
+        try:
+            content = typed_content(value, schema, schema)
+            return sent_value(unwrapped(content) if schema.get(WRAPPED) else content, schema, schema)
+        except ValueError as error:
+            raise CliError(f"{quoted(value)} is not a value for variable {name!r}: {error}.") from error
     return parse_value(value, declared[name].type_def, name, struct_defs=connection.struct_def)

@@ -16,14 +16,15 @@ from littlehorse.durable.compiler.graph import Graph, Step
 from littlehorse.durable.compiler.interfaces import evaluated
 from littlehorse.durable.compiler.names import static_value
 from littlehorse.durable.compiler.shortcuts import terms
+from littlehorse.durable.compiler.shortcuts.annotations import is_json, plain
 from littlehorse.durable.compiler.shortcuts.conversions import Value
 from littlehorse.durable.compiler.shortcuts.expressions import bound_arguments
 from littlehorse.durable.compiler.shortcuts.paths import Locals, Path, Point
 from littlehorse.durable.compiler.shortcuts.terms import Term, Unsupported, is_present, leaves, message, term, variable
 from littlehorse.durable.machine.operations import ASK, CHILD, EMIT, RECEIVE, SLEEP, TASK
 from littlehorse.model.wf_spec_pb2 import Node, ThreadSpec
-from littlehorse.values.passing.annotations import classes_in, type_of
-from littlehorse.values.passing.unions import field_annotations, has_validators
+from littlehorse.values.converter.json_values import is_pydantic_model
+from littlehorse.values.passing.unions import field_annotations
 from littlehorse.worker.task_definition import input_name
 
 _SECONDS_MAX = 1e10
@@ -43,13 +44,20 @@ def is_plain(step: Step) -> bool:
     if any(isinstance(each, ast.Starred) for each in call.args):
         return False
     if kind == ASK:
-        # `ask` repeats a task whose answers the code of a class refuses.
-        has_code = any(map(has_validators, classes_in(type_of(step.target))))
         is_assigned = len(call.args) == 1 and bool(keywords & {"user", "group"})
-        return is_assigned and keywords <= _OPTIONS_OF_ASK and not has_code
+        return is_assigned and keywords <= _OPTIONS_OF_ASK and _is_always_readable(step.target)
     if kind in (SLEEP, EMIT):
         return len(call.args) in (1, 2 if kind == EMIT else 1) and not keywords
     return keywords <= {"key"} and result_of(step) in terms.SCALARS
+
+
+def _is_always_readable(form: Any) -> bool:
+    """Returns whether a worker reads every answer that the server accepts. Only `ask` itself can repeat its task."""
+    try:
+        fields = map(plain, field_annotations(plain(form)).values())
+        return not is_pydantic_model(form) and all(each is float or is_json(each) for each in fields)
+    except Unsupported:
+        return False
 
 
 def result_of(step: Step) -> Any:

@@ -155,7 +155,7 @@ def _answer(client: ServerClient, rpc: str, request: Any, given: FormInput) -> A
         id=request.user_task_run_id,
         action=ChangeInboxTaskRequest.COMPLETE if is_complete else ChangeInboxTaskRequest.SAVE,
         user_id=request.user_id,
-        results={name: it for name, it in reading.values.items() if it.WhichOneof("value") is not None},
+        results={name: it for name, it in reading.values.items() if it.WhichOneof("value") or found.form_schema},
     )
     try:
         with reading.refusals():

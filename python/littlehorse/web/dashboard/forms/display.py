@@ -16,7 +16,7 @@ from littlehorse.web.dashboard.json_view import value_text
 _ITEMS_MAX = 100
 """A value with a longer list is edited as JSON, because its fields would make the page slow."""
 
-_CONTAINERS = {"ROW": "RECORD", "MAP": "LIST"}
+_DRAWN_AS = {"ROW": "RECORD", "MAP": "LIST", "LOCAL_TIME": "LINE"}
 """The page draws these alike."""
 
 
@@ -47,7 +47,7 @@ def _describe(field: FormField) -> dict[str, Any]:
         "name": field.name,
         "title": field.title,
         "help": field.help,
-        "type": _CONTAINERS.get(field.type, field.type),
+        "type": _DRAWN_AS.get(field.type, field.type),
         "isRequired": field.is_needed,
     }
     if field.default not in (ABSENT, None):

@@ -22,6 +22,7 @@ _KINDS = {
     "BOOL": "Yes or no", "BYTES": "Bytes", "CHOICE": "Choice", "DATE": "Date", "DECIMAL": "Decimal number",
     "DOUBLE": "Number", "DURATION": "Duration", "ID": "UUID", "INT": "Whole number", "JSON_ARR": "List", "LIST": "List",
     "JSON_OBJ": "Object", "MAP": "Entries", "ROW": "Row", "TIME": "Time of day", "TIMESTAMP": "Date and time",
+    "LOCAL_TIME": "Date and time",
 }  # fmt: skip
 """The titles of the members of a union."""
 _LIMITS = {
@@ -151,6 +152,8 @@ class _FieldBuilder:
                 return replace(found, type="BOOL")
             texts = values if all(isinstance(each, str) for each in values) else map(_choice_text, values)
             return replace(found, type="CHOICE", choices=dict(zip(texts, values, strict=True)))
+        if schema.get("format") == "date-time" and schema.get("x-format-bounds", {}).get("hasZone") is False:
+            return replace(found, type="LOCAL_TIME", help="A date and a time without a zone, e.g. 2026-12-20 14:30.")
         if kind == "string":
             is_line = "pattern" in schema or schema.get("maxLength", _LINE_LENGTH_MAX + 1) <= _LINE_LENGTH_MAX
             text = "LINES" if is_multiline or schema.get(MULTILINE) else "LINE" if is_line else "STR"
@@ -163,7 +166,8 @@ class _FieldBuilder:
     def _parts(self, schema: Schema, outer: tuple[int, ...]) -> tuple[str, list[FormField]]:
         """Returns the type and the parts of a container; no type if its contents may be anything."""
         if "properties" in schema:
-            required, properties = schema.get("required", ()), schema["properties"].items()
+            required = schema.get("required", ())
+            properties = [(name, it) for name, it in schema["properties"].items() if not it.get("readOnly")]
             return "RECORD", [self.field(name, _title(name), it, outer, name in required) for name, it in properties]
         if "prefixItems" in schema:
             positions, least = enumerate(schema["prefixItems"]), schema.get("minItems", 0)

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
-from datetime import UTC, time, timedelta
+from datetime import UTC, time, timedelta, timezone
 from typing import Any
 from zoneinfo import ZoneInfo
 
@@ -82,7 +82,7 @@ class Reading:
             if path not in form.fields and path.partition("/")[0] not in form.fields:
                 raise RequestError(409, "no field", f"There is no field “{path[:100]}” any more: reload the page.")
         for name, field in form.fields.items():
-            self._read_value(form, field, saved.get(name, VariableValue()))
+            self._read_value(form, field, saved.get(name))
         if self._problems:
             raise self._error()
 
@@ -98,17 +98,18 @@ class Reading:
             self._refuse(mismatch)
             raise self._error() from error
 
-    def _read_value(self, form: Form, field: FormField, saved: VariableValue) -> None:
+    def _read_value(self, form: Form, field: FormField, saved: VariableValue | None) -> None:
         name, count = field.name, len(self._problems)
-        before = ABSENT if saved.WhichOneof("value") is None else form.content_of(name, saved)
+        saved = saved if saved is not None and (saved.WhichOneof("value") or field.is_nullable) else None
+        before = ABSENT if saved is None else form.content_of(name, saved)
         content = self._read(field, name, (name,), before)
         if content is ABSENT or len(self._problems) > count:
             return
         try:
-            is_kept = name not in self._changed and before is not ABSENT
+            kept = None if name in self._changed else saved
             # JSON for a type of the contract may have times as people write them.
             with local_zone(self._time_zone(UTC)):
-                self.values[name] = saved if is_kept else form.value_of(name, content)
+                self.values[name] = form.value_of(name, content) if kept is None else kept
         except ValueMismatch as mismatch:
             self._refuse(mismatch.inside(name))
         except ValueError as error:
@@ -205,6 +206,8 @@ class Reading:
             case "TIMESTAMP":
                 with local_zone(self._time_zone()):
                     return parse_time(text).ToJsonString()
+            case "LOCAL_TIME":
+                return _local_time(text)
             case "TIME":
                 return _time_of_day(plain(text))
             case "DURATION":
@@ -261,6 +264,16 @@ def _json(text: str, field: FormField) -> Any:
         if "any" not in field.json_types or trimmed(text)[:1] in '{["':
             raise
         return text
+
+
+def _local_time(text: str) -> str:
+    """Returns a date and a time as they were typed. A text that means the same moment in any zone has its own."""
+    with local_zone(UTC):
+        moment = parse_time(text)
+    with local_zone(timezone(timedelta(hours=1))):
+        if parse_time(text) == moment:
+            raise ValueError("write it without a time zone")
+    return moment.ToDatetime().isoformat()
 
 
 def _time_of_day(text: str) -> str:

@@ -55,9 +55,11 @@ def start_form(workflow: Workflow) -> Form:
 
 
 def answer_form(task: InboxTask) -> Form:
-    """Returns the form of a user task. Its results cannot be null."""
+    """Returns the form of a user task. Its results can be null only if it has a schema."""
     answers = Answers(task)
-    fields = {name: replace(each, is_nullable=False) for name, each in fields_of(answers.schema).items()}
+    fields = {
+        name: replace(each, is_nullable=answers.takes_null(name)) for name, each in fields_of(answers.schema).items()
+    }
 
     def value_of(name: str, content: Any) -> VariableValue:
         content = screened(content, [answers.schema["properties"][name]], answers.schema)

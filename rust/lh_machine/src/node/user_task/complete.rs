@@ -38,10 +38,11 @@ pub fn complete(
             format!("UserTaskDef {}/{} was deleted.", id.name, id.version),
         )
     })?;
-    check(&definition, &request.results)?;
+    let has_schema = crate::schema::entrances::has_form(run.spec_of(node_ref.thread), &id.name);
+    check(&definition, &request.results, has_schema)?;
     let mut results = task.results.clone();
     // Saved results were not checked when they were saved (06/U-38).
-    results.retain(|name, value| type_mismatch(&definition, name, value).is_none());
+    results.retain(|name, value| type_mismatch(&definition, name, value, has_schema).is_none());
     results.extend(request.results.clone());
     let output = match crate::schema::entrances::answer(run.spec_of(node_ref.thread), &id.name, &results)? {
         Some(output) => output,
@@ -70,8 +71,9 @@ fn may_complete(task: &pb::UserTaskRun) -> bool {
     is_open(task) || mutants::is_on(Mutant::CompletedAgain)
 }
 
-fn check(definition: &pb::UserTaskDef, results: &Results) -> Result<(), Rejection> {
-    if let Some(mismatch) = results.iter().find_map(|(name, value)| type_mismatch(definition, name, value)) {
+fn check(definition: &pb::UserTaskDef, results: &Results, has_schema: bool) -> Result<(), Rejection> {
+    if let Some(mismatch) = results.iter().find_map(|(name, value)| type_mismatch(definition, name, value, has_schema))
+    {
         return Err(Rejection::invalid(mismatch));
     }
     let missing: Vec<&str> = definition
@@ -87,12 +89,18 @@ fn check(definition: &pb::UserTaskDef, results: &Results) -> Result<(), Rejectio
     }
 }
 
-/// Returns why a value cannot be the result of a field. Values are not converted, and NULL is invalid (06/U-31).
-fn type_mismatch(definition: &pb::UserTaskDef, name: &str, value: &pb::VariableValue) -> Option<String> {
+/// Returns why a value cannot be the result of a field. Values are not converted, and NULL is invalid (06/U-31)
+/// unless the form has a schema, which then decides (03/E-1350).
+fn type_mismatch(
+    definition: &pb::UserTaskDef,
+    name: &str,
+    value: &pb::VariableValue,
+    has_schema: bool,
+) -> Option<String> {
     let Some(field) = definition.fields.iter().find(|field| field.name == name) else {
         return Some(format!("UserTaskDef {} has no field {name}", definition.name));
     };
-    let fits = types::primitive_of_value(value) == Some(field.r#type());
+    let fits = types::primitive_of_value(value) == Some(field.r#type()) || (has_schema && value.value.is_none());
     (!fits).then(|| {
         let (expected, given) = (field.r#type().as_str_name(), types::value_name(value));
         format!("Field {name} has type {expected}, but the value is {given}")
