@@ -15,6 +15,7 @@ from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.connection.trouble import is_connection_failure
 from littlehorse.definitions.spec_extensions import PYTHON_RULES, is_resumable, needs_worker
+from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.definitions.workflow_release import set_release
 from littlehorse.durable.activation.bundle import Bundle
 from littlehorse.durable.activation.masks import shown_values
@@ -255,8 +256,9 @@ class Deployment:
             else:
                 put_with_schemas(task, config, _CALL_SECONDS)
         for workflow in self._workflows.values():
+            events = schemas_of(workflow.compiled.request).get("events", {})
             for request in workflow.compiled.definitions:
-                _register_event_or_form(request, config)
+                _register_event_or_form(request, config, request.name in events)
             workflow.register(config)
         for limit in self.limits:
             rpc_on(config.channel(), "PutLimit")(limit.to_message(), timeout=_CALL_SECONDS)
@@ -320,7 +322,7 @@ def _find(rpc: Callable[..., Any], id: Message) -> Any:
         return None
 
 
-def _register_event_or_form(request: Any, config: LHConfig) -> None:
+def _register_event_or_form(request: Any, config: LHConfig, has_schema: bool) -> None:
     """Registers a definition. Other workflows may use the same event, so what they need of it is kept."""
     stub = config.stub()
     if isinstance(request, PutUserTaskDefRequest):
@@ -329,11 +331,16 @@ def _register_event_or_form(request: Any, config: LHConfig) -> None:
         if _find(stub.GetWorkflowEventDef, WorkflowEventDefId(name=request.name)) is None:  # it cannot be changed
             stub.PutWorkflowEventDef(request, timeout=_CALL_SECONDS)
     else:
-        stub.PutExternalEventDef(_merged_event(request, config), timeout=_CALL_SECONDS)
+        stub.PutExternalEventDef(_merged_event(request, config, has_schema), timeout=_CALL_SECONDS)
 
 
-def _merged_event(request: PutExternalEventDefRequest, config: LHConfig) -> PutExternalEventDefRequest:
-    """Returns the request with the settings of the stored definition, and without a type if theirs differ."""
+def _merged_event(
+    request: PutExternalEventDefRequest, config: LHConfig, has_schema: bool
+) -> PutExternalEventDefRequest:
+    """Returns the request with the settings of the stored definition, and without a type if theirs differ.
+
+    An event that `has_schema` but no type has one that the contract cannot declare.
+    """
     stored = _find(config.stub().GetExternalEventDef, ExternalEventDefId(name=request.name))
     if stored is None:
         return request
@@ -341,7 +348,8 @@ def _merged_event(request: PutExternalEventDefRequest, config: LHConfig) -> PutE
     for source in (request, stored):
         if source.HasField("correlated_event_config"):
             merged.correlated_event_config.CopyFrom(source.correlated_event_config)
-    has_same_type = not request.HasField("content_type") or request.content_type == stored.type_information
+    is_typed = request.HasField("content_type")
+    has_same_type = request.content_type == stored.type_information if is_typed else not has_schema
     if stored.HasField("type_information") and has_same_type:
         merged.content_type.CopyFrom(stored.type_information)
     return merged

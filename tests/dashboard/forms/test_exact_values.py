@@ -16,10 +16,11 @@ from littlehorse.client import Client, InvalidRequest, Run, RunFailed
 from littlehorse.client.catalog.answers import Answers
 from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.durable import ask, deploy, on, receive, until, workflow
+from littlehorse.model import PutExternalEventDefRequest
 from littlehorse.values.converter import ValueMismatch
+from littlehorse.values.converter.json_schema import record_schema
 from littlehorse.values.readers.schema_values import answer_value, screened, sent_value
 from littlehorse.values.schemas import schema_of
-from littlehorse.values.converter.json_schema import record_schema
 from littlehorse.web.dashboard.forms.fields import fields_of
 from littlehorse.web.dashboard.forms.reading import FormInput, Reading
 from littlehorse.web.dashboard.forms.sources import Form
@@ -128,6 +129,8 @@ async def confirm_account(iban: str) -> None:
 @pytest.fixture(scope="module")
 def client(shop: driver.Client) -> Iterator[Client]:
     """A client of the server."""
+    as_earlier = PutExternalEventDefRequest(name="step", content_type={"return_type": {"primitive_type": "INT"}})
+    shop.stub.PutExternalEventDef(as_earlier)
     serve(shop, [grant, ask_twice, receive_even, wizard, bounded, corrected])
     with Client(shop.config) as opened:
         yield opened
