@@ -19,7 +19,7 @@ def fetch_event_schema(call: Callable[[str, Any], Any], run: WfRunId, event: str
 
 def fetch_variable_schema(call: Callable[[str, Any], Any], run: WfRunId, name: str) -> dict[str, Any] | None:
     """Like `fetch_event_schema`, for an input or a local."""
-    schemas = _fetch_schemas(call, run)
+    schemas: dict[str, dict[str, dict[str, Any]]] = _fetch_schemas(call, run)
     inputs = schemas.get("inputs", {})
     own = inputs.get("properties", {}).get(name)
     return schemas.get("variables", {}).get(name) if own is None else own | {"$defs": inputs.get("$defs", {})}
