@@ -53,22 +53,23 @@ def version(client: Client, server: Server, tmp_path: Path) -> Iterator[Version]
 
     Only that version has workers.
     """
-    name, modules = f"edited-{next(_NUMBERS)}", list[str]()
+    name, modules = f"edited-{next(_NUMBERS)}", set[str]()
     loop, stack = EventLoopThread(), contextlib.AsyncExitStack()
 
-    def write(*statements: str, parameters: str = "", definitions: str = "") -> Any:
-        path = tmp_path / f"edited_{next(_NUMBERS)}.py"
+    def write(*statements: str, parameters: str = "", definitions: str = "", module: str = "") -> Any:
+        path = tmp_path / str(number := next(_NUMBERS)) / f"{module or f'edited_{number}'}.py"
+        path.parent.mkdir()
         body = textwrap.indent("\n".join(statements), "    ")
         path.write_text(f"{HEAD.format(name=name, parameters=parameters)}{body}\n{textwrap.dedent(definitions)}\n")
         spec = importlib.util.spec_from_file_location(path.stem, path)
         assert spec is not None
         assert spec.loader is not None
-        module = sys.modules[path.stem] = importlib.util.module_from_spec(spec)
-        modules.append(path.stem)
-        spec.loader.exec_module(module)
+        loaded = sys.modules[path.stem] = importlib.util.module_from_spec(spec)
+        modules.add(path.stem)
+        spec.loader.exec_module(loaded)
         loop.run(stack.aclose())
-        loop.run(stack.enter_async_context(server.workers(module.program)))
-        return module.program
+        loop.run(stack.enter_async_context(server.workers(loaded.program)))
+        return loaded.program
 
     yield write
     loop.run(stack.aclose())
@@ -323,12 +324,14 @@ class Order(pydantic.BaseModel):
 
 
 def test_records_get_the_defaults_of_new_fields(version: Version, client: Client) -> None:
-    """They stay shared. A new field without a default has no value."""
+    """They stay shared. A new field without a default has no value. Old fields go first, or they might be renamed."""
     first = "line = Line('a')", "order = Order(lines=[])", "order.lines.append(line)", WAIT, "line.item = 'b'"
-    run = advance(client.start(version(*first, definitions=RECORDS.format("", "old: int = 1"))))
-    version(*first, definitions=RECORDS.format("count: int", ""))
+    run = advance(client.start(version(*first, definitions=RECORDS.format("old: int = 1", "old: int = 1"))))
+    version(*first, definitions=RECORDS.format("count: int\n    old: int = 1", ""))
     with pytest.raises(Conflict, match=r"It would lack a value for Line\.count\."):
         run.migrate()
+    version(*first, definitions=RECORDS.format("", ""))
+    assert run.migrate()
     records = RECORDS.format("count: int = 2", "notes: list[str] = pydantic.Field(default_factory=list)")
     version(*first, "await reserve(order.model_dump_json())", definitions=records)
     assert run.migrate()

@@ -15,6 +15,8 @@ from littlehorse.durable.activation.bundle import FUNCTION_LINE, Bundle, tree_of
 
 T = TypeVar("T")
 ENTRY = re.compile(r"\bu:\d+")
+_TEMPORARY = re.compile(r"_t\d+_")
+_FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
 _BEFORE, _WITHIN, _AFTER = range(3)
 
 
@@ -70,6 +72,43 @@ class Site:
             and not re.search(r"\b(pop|popleft|popitem|next)\(", self.text)
         )
 
+    @functools.cached_property
+    def readable(self) -> set[str]:
+        """The variables that may be read after it, also by inner functions."""
+        inner = (
+            it for it in ast.walk(self.function.tree) if isinstance(it, _FUNCTIONS) and it is not self.function.tree
+        )
+        return {*self.facts["live"], *(it.id for each in inner for it in ast.walk(each) if isinstance(it, ast.Name))}
+
+    @functools.cached_property
+    def bindings(self) -> dict[tuple[Site | str, int], set[str]]:
+        """The variables that may be assigned before it, by their await or expression and their place in a tuple."""
+        found: dict[tuple[Site | str, int], set[str]] = defaultdict(set)
+        temporaries: dict[str, Site | str] = {}
+        for node in _own_nodes(self.function.tree):
+            match node:
+                case ast.If(ast.Compare(ast.Attribute(ast.Name("_f_"), "pc"), [ast.Eq()], [ast.Constant(pc)])):
+                    temporaries["_v_"] = next((it for it in self.function.sites if it.pc == pc), "")
+            if isinstance(node, ast.Assign):
+                text = re.sub(r"\bu:\d+|_place_=\d+", "", ast.unparse(node.value))
+                source = temporaries.get(text, text)
+                is_computed = any(isinstance(it, ast.Name) for it in ast.walk(node.value))
+                for target in node.targets:
+                    for position, item in enumerate(getattr(target, "elts", [target]), hasattr(target, "elts")):
+                        if _TEMPORARY.fullmatch(name := getattr(item, "id", "")):
+                            temporaries[name] = source
+                        elif name and source and is_computed and (node.lineno < self.line or self.around):
+                            found[source, position].add(name)
+        return dict(found)
+
+
+def _own_nodes(node: ast.AST) -> Iterator[ast.AST]:
+    """Yields the statements of a function in their order, without those of inner functions and classes."""
+    for child in ast.iter_child_nodes(node):
+        if not isinstance(child, (*_FUNCTIONS, ast.ClassDef, ast.expr)):
+            yield child
+            yield from _own_nodes(child)
+
 
 class Version:
     """The functions and awaits in a bundle."""
@@ -89,7 +128,7 @@ class Version:
     def _add(self, node: Any, unit: str, path: tuple[str, ...], parent: Function | None) -> None:
         if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda, ast.ClassDef)):
             path += (getattr(node, "name", "<lambda>"),)
-        if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)):
+        if isinstance(node, _FUNCTIONS):
             number = node.lineno - FUNCTION_LINE
             parent = self.functions[number] = Function(number, unit, path, node, parent)
             parent.sites = [self._site(parent, *each) for each in self.bundle.lines["awaits"][number]]
@@ -114,6 +153,25 @@ class Version:
         is_lambda = name.endswith("<lambda>")
         texts = (it.text for it in self.functions.values() if is_lambda and it.unit == entry)
         return unit["kind"], module, name, next(texts, "")
+
+    def class_name(self, entry: str) -> str:
+        """Returns the name of a class in failures; nothing for another definition."""
+        unit = self.units[entry]
+        if unit["kind"] != "class":
+            return ""
+        return f"{self.bundle.code['namespaces'][unit['namespace']]['module']}.{unit['qualname'].rpartition('.')[2]}"
+
+    def record_key(self, entry: str) -> Hashable:
+        """Returns the statement of a class with fields and the lines that use it, without its name; else nothing."""
+        if not (name := self.class_name(entry).rpartition(".")[2]):
+            return None
+        tree = tree_of(self.units[entry]["tree"], iter(self.bundle.lines["units"][entry]["lines"]))
+        if not any(isinstance(it, ast.AnnAssign) for it in ast.walk(tree)):
+            return None
+        pattern = re.compile(rf"\b{name}\b")
+        lines = (line.strip() for it in self.functions.values() for line in it.text.splitlines())
+        uses = frozenset(pattern.sub("", it) for it in lines if pattern.search(it))
+        return pattern.sub("", ENTRY.sub("", ast.unparse(tree))), uses
 
     def handled_before(self, site: Site) -> set[str]:
         """Returns the events for which the lines above an await register handlers, also in functions that they name."""
@@ -197,6 +255,8 @@ class Pairs:
             lambda is_new, entry: entry == versions[is_new].bundle.code["main"] or (is_new, entry),
             lambda is_new, entry: versions[is_new].unit_key(entry, True),
             lambda is_new, entry: versions[is_new].unit_key(entry, False),
+            self._alias_key,
+            lambda is_new, entry: versions[is_new].record_key(entry) or (is_new, entry),
         )
 
         def place(is_new: bool, function: Function) -> Hashable:
@@ -211,6 +271,12 @@ class Pairs:
         self.sites: dict[Site, Site] = {}
         for before, after in self.functions.items():
             self.sites |= _paired(before.sites, after.sites, self._site_key)
+
+    def _alias_key(self, is_new: bool, entry: str) -> Hashable:
+        """Returns the new name of an exception class whose old name is kept as an alias (03/E-1367)."""
+        if is_new:
+            return self.new.class_name(entry) or (is_new, entry)
+        return self.new.bundle.code.get("aliases", {}).get(self.old.class_name(entry)) or (is_new, entry)
 
     def _site_key(self, is_new: bool, site: Site) -> Hashable:
         if not site.is_operation:
@@ -239,6 +305,8 @@ class Pairs:
             return "the try statement around it has changed"
         if events := self.new.handled_before(new) - self.old.handled_before(site):
             return f"it would lack the handler of {min(events)}, which is registered on an earlier line"
+        if rebound := self._rebound(site, new):
+            return f"the variable {min(rebound)} would keep a value that now has another name"
         before, after = _positions(self.old, site), _positions(self.new, new)
         for each, ours in before.items() if site.facts["place"] is not None else ():
             theirs = after.get(self.plan.get(each) if isinstance(each, str) else self.sites.get(each))
@@ -249,6 +317,16 @@ class Pairs:
                         f"it would {'repeat' if min(ours) < min(theirs) else 'skip'} {node['target'] or node['kind']}"
                     )
         return ""
+
+    def _rebound(self, site: Site, new: Site) -> set[str]:
+        """Returns the variables that have exchanged their statement with another one (03/E-1369)."""
+        ours = {
+            (self.sites.get(source) if isinstance(source, Site) else source, position): names
+            for (source, position), names in site.bindings.items()
+        }
+        moved = (ours[it] ^ names for it, names in new.bindings.items() if it in ours and ours[it].isdisjoint(names))
+        before, after = (set[str]().union(*it.values()) for it in (ours, new.bindings))
+        return set[str]().union(*moved) & before & after & new.readable
 
     def obstacles(self, defaults: set[str]) -> dict[str, str]:
         """Returns, by the old node, why runs cannot move there. `defaults` are the new parameters that have one."""

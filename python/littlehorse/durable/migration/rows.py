@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 import functools
 import gc
 from types import CellType, FunctionType
@@ -14,18 +13,23 @@ from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.steps import frames_of
 from littlehorse.durable.machine.frames import Frame
-from littlehorse.durable.machine.futures import Task
+from littlehorse.durable.machine.futures import Future, Task
 from littlehorse.durable.machine.operations import TASK, Call, Definition, Operation
 from littlehorse.durable.machine.scope import Fault, scope
-from littlehorse.durable.migration.pairs import ENTRY, Function, Pairs, Site
+from littlehorse.durable.migration.objects import (
+    CannotMove,
+    ClassChange,
+    Layout,
+    require_classes,
+    require_fit,
+    require_no_rename,
+)
+from littlehorse.durable.migration.pairs import ENTRY, Function, Pairs, Site, Version
 from littlehorse.durable.state import loading
 from littlehorse.durable.state.heap import Heap
+from littlehorse.durable.state.instances import INSTANCE, is_local_class
 from littlehorse.durable.state.shapes import Shape
 from littlehorse.durable.state.table import Table
-
-
-class _CannotMove(Exception):
-    """The text says why."""
 
 
 @functools.lru_cache(maxsize=4)
@@ -42,13 +46,13 @@ def migrate(state: RunState, request: ActivationRequest, program: Program) -> Ac
         heap = Heap(translation := _Translation(state, program, pairs))
         rows = heap.write_all(state.loop)
         if heap.lost:
-            raise _CannotMove(f"It holds {min(heap.lost.values())}, which has no counterpart")
+            raise CannotMove(f"It holds {min(heap.lost.values())}, which has no counterpart")
         moved.loop = loading.load(moved.heap, rows)
-        for entry in moved.heap.by_number.values():
-            _complete(entry.value)
+        for number, entry in moved.heap.by_number.items():
+            translation.complete(heap.by_number[number].value, entry.value)
         moved.notes = state.notes
         change = moved.change(moved.write())
-    except (_CannotMove, Fault) as error:
+    except (CannotMove, Fault) as error:
         return refusal(str(error))
     except loading.DamagedRows as error:
         return refusal(f"Its objects do not fit their new classes: {error}")
@@ -64,7 +68,7 @@ def migrate(state: RunState, request: ActivationRequest, program: Program) -> Ac
 
 
 def _is_outdated(state: RunState, number: int, pairs: Pairs) -> bool:
-    """Returns whether the retry of a task needs new arguments (03/E-1204). Raises _CannotMove if it cannot get them."""
+    """Returns whether the retry of a task needs new arguments (03/E-1204). Raises CannotMove if it cannot get them."""
     operation = state.loop.operations.get(number)
     if operation is None or operation.kind != TASK or (node := pairs.plan.get(operation.node)) is None:
         return False
@@ -77,7 +81,7 @@ def _is_outdated(state: RunState, number: int, pairs: Pairs) -> bool:
     ]
     if any(it.pc == frames[-1].pc and it.is_repeatable and pairs.sites[it].is_repeatable for it in sites):
         return True
-    raise _CannotMove(
+    raise CannotMove(
         f"The new version computes the arguments of {operation.target.name} in another way, but the run has already "
         "made that call. Skip the step, or start a new run"
     )
@@ -88,6 +92,23 @@ def refusal(reason: str) -> ActivationResult:
     return ActivationResult(migration={"refusal": f"{reason}."})
 
 
+def _definitions(program: Program) -> dict[tuple[str, str], Definition]:
+    values = (program.entry(f"u:{at}") for at, unit in enumerate(program.facts["units"]) if unit["kind"] == "value")
+    return {(it.kind, it.name): it for it in values if isinstance(it, Definition)}
+
+
+def _annotations(program: Program, site: Site, version: Version, definitions: dict[Any, Definition]) -> dict[str, Any]:
+    """Returns the types of the variables at an await: the declared ones, and those of the results that they hold."""
+    found: dict[str, Any] = {}
+    for (source, position), names in site.bindings.items():
+        node = version.nodes[source.nodes[0]] if isinstance(source, Site) and source.is_operation else None
+        if node and not position and (called := definitions.get((node["kind"], node["target"]))):
+            found |= dict.fromkeys(names, called.result)
+    if site.function.number == program.facts["main_step"]:
+        found |= program.types | {it[0]: it[3] for it in program.signature.parameters}
+    return found
+
+
 class _Translation(Table):
     """Names the objects of the old version as the new one does. A constant without a counterpart keeps its value."""
 
@@ -96,8 +117,10 @@ class _Translation(Table):
         self._old, self._new, self._pairs, self._main = state.program, new, pairs, state.loop.frame
         self._added: dict[tuple[int, str], CellType] = {}
         """The new variables, by the id of the step of their frame."""
-        values = (new.entry(entry) for entry, unit in pairs.new.units.items() if unit["kind"] == "value")
-        self._definitions = {(it.kind, it.name): it for it in values if isinstance(it, Definition)}
+        self._changes: dict[type, ClassChange] = {}
+        self._sites: dict[int, Site] = {}
+        """The awaits of the old version at which frames were, by the ids of those."""
+        self._old_definitions, self._definitions = _definitions(self._old), _definitions(new)
         places = [(old.facts["place"], new.facts["place"]) for old, new in pairs.sites.items()]
         places += [(pairs.old.nodes[old]["place"], pairs.new.nodes[new]["place"]) for old, new in pairs.plan.items()]
         self.places = {old: new for old, new in places if None not in (old, new)}
@@ -110,6 +133,8 @@ class _Translation(Table):
         try:
             self._new.entry(name := ENTRY.sub(lambda found: self._pairs.units[found[0]], name))
         except LookupError:
+            if isinstance(value, type) and self._pairs.old.units.get(name.partition(".")[0], {}).get("kind") == "class":
+                raise CannotMove(f"It holds the class {value.__name__}, which has no counterpart") from None
             return None
         return name
 
@@ -128,7 +153,44 @@ class _Translation(Table):
             return shape._replace(parts=lambda it: self._moved_function(it, shape.parts(it)))
         if issubclass(cls, (Frame, Operation, Task, Call)):
             return shape._replace(parts=lambda it: shape.parts(self._moved(it)))
+        if (name := self.own_name(cls)) is not None and (new := self._new.entry(name)) is not cls:
+            change = self._change(cls, new)
+            return shape._replace(parts=lambda it: change.parts(it, shape.parts(it)))
         return shape
+
+    def shape_for(self, value: Any) -> Shape:
+        is_shared = super().shape_of(type(value)) is INSTANCE and self.original_of(value)
+        return self._shared if is_shared else self.shape_of(type(value))
+
+    def _change(self, old: type, new: type) -> ClassChange:
+        if old not in self._changes:
+            layouts = Layout(old, self._old, self._pairs.old), Layout(new, self._new, self._pairs.new)
+            self._changes[old] = ClassChange(*layouts)
+        return self._changes[old]
+
+    def complete(self, old: Any, new: Any) -> None:
+        """Completes the copy of an object in the new version. Raises CannotMove if it means something else there."""
+        if id(old) in self._sites:
+            self._require_types(self._sites[id(old)], old, new)
+        if isinstance(old, Future) and old.value is not None:  # a finished branch does not say what it has called
+            for key in sorted(self._old_definitions.keys() & self._definitions.keys()):
+                before, after = self._old_definitions[key].result, self._definitions[key].result
+                require_fit(f"a possible result of {key[1]}", (old.value, before), (new.value, after))
+        if isinstance(new, BaseException):
+            require_classes(new, self._new)
+        if type(old) in self._changes or is_local_class(type(old)):
+            self._change(type(old), type(new)).complete(old, new)
+
+    def _require_types(self, site: Site, old: Frame, new: Frame) -> None:
+        """Also tests variables that it reads no more, because a function without annotations may have their values."""
+        before = _annotations(self._old, site, self._pairs.old, self._old_definitions)
+        after = _annotations(self._new, self._pairs.sites[site], self._pairs.new, self._definitions)
+        ours, theirs = old.cells(), new.cells()
+        for name in sorted(after.keys() & ours.keys() & theirs.keys()):
+            if gc.get_referents(ours[name]):
+                require_fit(
+                    name, (ours[name].cell_contents, before.get(name)), (theirs[name].cell_contents, after[name])
+                )
 
     def _functions_of(self, value: FunctionType) -> tuple[Function, Function]:
         old = self._pairs.old.functions[self._old.code_number(value.__code__) or 0]
@@ -136,7 +198,7 @@ class _Translation(Table):
             changed = (
                 "a lambda that has changed" if old.name == "<lambda>" else f"{old.name}(), which has no counterpart"
             )
-            raise _CannotMove(f"It holds {changed}")
+            raise CannotMove(f"It holds {changed}")
         return old, self._pairs.functions[old]
 
     def _moved_function(self, value: FunctionType, parts: list[Any]) -> list[Any]:
@@ -155,9 +217,12 @@ class _Translation(Table):
         if self._main is not None and main is not None and owner is main.parent:
             known = self._main.cells().get(name)
             default = [it[4:] for it in self._new.signature.parameters if it[0] == name]
+            if known is None and default:
+                before, after = ({it[0] for it in each.signature.parameters} for each in (self._old, self._new))
+                require_no_rename(before - after, {name}, "The workflow")
             return known or self._added.setdefault((id(self._main.step), name), CellType(*next(iter(default), ())))
         if function.path[-1] != "_step_" or owner is not function.parent:
-            raise _CannotMove(f"{function.name}() now uses {name} of an outer function")
+            raise CannotMove(f"{function.name}() now uses {name} of an outer function")
         return self._added.setdefault((id(value), name), CellType())
 
     def _moved(self, value: Any) -> Any:
@@ -169,7 +234,7 @@ class _Translation(Table):
         elif value.node in self._pairs.old.nodes:
             node = self._pairs.node_of(value.node)
             if node is None and isinstance(value, Operation) and not value.done():
-                raise _CannotMove(f"The step {self._pairs.old.nodes[value.node]['target']} has no counterpart")
+                raise CannotMove(f"The step {self._pairs.old.nodes[value.node]['target']} has no counterpart")
             value.node = node or value.node
         return value
 
@@ -180,15 +245,17 @@ class _Translation(Table):
         if frame.pc is None or (old.text == new.text and not is_own):
             return
         if site is None and frame.pc:  # shortcuts were passing a loop
-            raise _CannotMove("It was between two steps: migrate it again")
+            raise CannotMove("It was between two steps: migrate it again")
         if site is not None and (obstacle := self._pairs.obstacle(site)):
             step = site.nodes and self._pairs.old.nodes[site.nodes[0]]["target"]
-            raise _CannotMove(f"From {f'step {step}' if step else f'line {site.line}'} on, {obstacle}")
+            raise CannotMove(f"From {f'step {step}' if step else f'line {site.line}'} on, {obstacle}")
+        if site is not None:
+            self._sites[id(frame)] = site
         needed = new.parameters() - old.parameters() if site is None else self._pairs.newly_read(site)
         cells = frame.cells()
         lacking = [it for it in needed if not gc.get_referents(cells.get(it) or self._cell(frame.step, new, it))]
         if lacking:
-            raise _CannotMove(f"It would lack a value for {', '.join(sorted(lacking))}")
+            raise CannotMove(f"It would lack a value for {', '.join(sorted(lacking))}")
         if site is not None and old.text != new.text:
             frame.pc, frame.blocks = self._pairs.sites[site].pc, _blocks(frame, self._pairs.sites[site])
 
@@ -197,25 +264,5 @@ def _blocks(frame: Frame, site: Site) -> tuple[tuple[str, Any], ...]:
     """Returns the open `try` statements of a frame in the new version, with what its handlers have interrupted."""
     interrupted = [block for block in frame.blocks if block[0] == "interrupted"]
     if any(action[0] == "jump" for _, action in interrupted):
-        raise _CannotMove(f"It is in a finally block of {site.function.name}(), which has changed")
+        raise CannotMove(f"It is in a finally block of {site.function.name}(), which has changed")
     return tuple(interrupted.pop(0) if label is None else (kind, label) for kind, label in site.facts["handlers"])
-
-
-def _complete(record: Any) -> None:
-    """Gives an instance of a dataclass or a model the defaults of its new fields."""
-    cls, missing = type(record), dataclasses.MISSING
-    defaults: dict[str, Any] = {}
-    if dataclasses.is_dataclass(cls):
-        fields = (each for each in dataclasses.fields(cls) if each.init)
-        defaults = {it.name: it.default_factory if it.default is missing else lambda it=it: it.default for it in fields}
-    elif hasattr(cls, "model_fields"):
-        for name, it in cls.model_fields.items():
-            defaults[name] = (
-                missing if it.is_required() else functools.partial(it.get_default, call_default_factory=True)
-            )
-        for name in vars(record).keys() - defaults.keys():
-            del vars(record)[name]
-    for name in (each for each in defaults if not hasattr(record, each)):
-        if defaults[name] is missing:
-            raise _CannotMove(f"It would lack a value for {cls.__name__}.{name}")
-        object.__setattr__(record, name, defaults[name]())
