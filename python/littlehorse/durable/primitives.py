@@ -236,6 +236,8 @@ async def _remind(remind: Any, delays: list[float]) -> None:
                 await result
         except Exception:  # the user can answer without it
             logging.getLogger("littlehorse.workflow").exception("A reminder of a user task failed")
+        if (task := asyncio.current_task()) and task.cancelling():  # a failure may have hidden the cancellation
+            return
 
 
 async def emit(name: str, content: object = None, /) -> None:

@@ -118,6 +118,8 @@ async def _remind(remind: Any, times: list[float]) -> None:
                 await result
         except Exception:  # the user can answer without it
             logging.getLogger("littlehorse.workflow").exception("A reminder of a user task failed")
+        if scope.task is not None and scope.task.cancelling():  # a failure has taken the place of the cancellation
+            return
 
 
 async def ask(
