@@ -17,6 +17,7 @@ from littlehorse.durable.options import TaskOptions, whole_seconds
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TaskDef, VariableDef, VariableType, VariableValue
 from littlehorse.values.converter.type_hints import value_writer
+from littlehorse.values.passing.booleans import written_with_numbers
 from littlehorse.values.passing.passage import is_checked
 from littlehorse.worker.task_arguments import in_order_of
 from littlehorse.worker.task_definition import (
@@ -198,6 +199,6 @@ def _to_value(value: Any, annotation: Any, input: VariableDef) -> VariableValue:
     if annotation is Any or isinstance(value, VariableValue):
         return to_request_value(value, input.name, declared)
     try:
-        return value_writer(annotation, declared)(value)
+        return written_with_numbers(value_writer(annotation, declared), value, annotation)
     except (SerdeException, ValueError, TypeError) as error:
         raise InvalidRequest(f"{input.name} cannot be sent: {error}") from error

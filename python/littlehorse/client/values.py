@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
@@ -13,6 +14,7 @@ from littlehorse.exceptions import SerdeException
 from littlehorse.model import TypeDefinition, VariableValue, WfSpec
 from littlehorse.utils import with_escaped_json
 from littlehorse.values.converter.type_hints import from_typed_value, to_typed_value
+from littlehorse.values.passing.booleans import written_with_numbers
 
 _ANY_TYPE = TypeDefinition()
 
@@ -20,7 +22,7 @@ _ANY_TYPE = TypeDefinition()
 def to_request_value(value: Any, name: str, definition: TypeDefinition = _ANY_TYPE) -> VariableValue:
     """Converts a value for a request; raises InvalidRequest that contains `name`."""
     try:
-        return to_typed_value(value, definition)
+        return written_with_numbers(partial(to_typed_value, definition=definition), value)
     except (SerdeException, ValueError, TypeError) as error:
         raise InvalidRequest(f"{name} cannot be sent: {error}") from error
 

@@ -11,6 +11,7 @@ from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableValue
 from littlehorse.utils import to_variable_value
 from littlehorse.values.converter.type_hints import type_definition, value_writer
+from littlehorse.values.passing.booleans import written_with_numbers
 from littlehorse.values.passing.passage import Passage, is_checked
 from littlehorse.worker.task_definition import input_name
 
@@ -52,7 +53,7 @@ def checked_input(value: Any, annotation: Any, name: str) -> VariableValue:
         if type(value) is annotation and annotation in (str, int, bool):
             return to_variable_value(value)
         if is_checked(annotation):
-            return Passage(annotation, "the argument").send(value)
+            return written_with_numbers(Passage(annotation, "the argument").send, value, annotation)
         return value_writer(annotation, type_definition(annotation))(value)
     except (SerdeException, ValueError, TypeError) as error:
         raise InvalidRequest(f"{name} cannot be sent: {error}") from error

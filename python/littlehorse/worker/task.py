@@ -76,7 +76,7 @@ class LHTask:
         schemas = getattr(callable, "_lh_schemas", None)
         _check_inputs(task_def, in_order_of(task_def, inputs), converts_numbers=schemas is not None)
         _check_result(task_def, signature.return_annotation)
-        self.inputs = TaskArguments(inputs, task_def)
+        self.inputs = TaskArguments(inputs, task_def, checks_conditions=schemas is not None)
         self.schemas = None if schemas is None else OwnSchemas(schemas(), self.inputs.names)
         """Those of a function with the decorator `littlehorse.durable.task`."""
         # `littlehorse.durable.task` sets a writer that also checks each result.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from inspect import Parameter
 from typing import TYPE_CHECKING, Any
 
@@ -15,8 +15,11 @@ from littlehorse.model.common_wfspec_pb2 import VariableDef
 from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.model.task_run_pb2 import VarNameAndVal
+from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.utils import extract_value
+from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.type_hints import value_reader
+from littlehorse.values.passing.conditions import has_conditions, require_conditions
 from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.task_definition import input_name
 
@@ -47,10 +50,10 @@ def in_order_of(task_def: TaskDef, parameters: Sequence[Parameter]) -> list[Para
 class TaskArguments:
     """The parameters of a function, without its context, for the tasks of a TaskDef that matches them (PY-33a)."""
 
-    def __init__(self, parameters: Sequence[Parameter], task_def: TaskDef) -> None:
+    def __init__(self, parameters: Sequence[Parameter], task_def: TaskDef, checks_conditions: bool = False) -> None:
         self._parameters = ordered = in_order_of(task_def, parameters)
         self._positions = None if ordered == list(parameters) else [ordered.index(each) for each in parameters]
-        self._readers = [value_reader(parameter.annotation) for parameter in ordered]
+        self._readers = [_reader(parameter, checks_conditions) for parameter in ordered]
         self.names = {input_name(each): it.name for each, it in zip(ordered, task_def.input_vars, strict=False)}
         """The TaskDef's names of the inputs, by those of the function."""
         self._task_def = task_def
@@ -124,6 +127,19 @@ class TaskArguments:
         if not declared or not declared[0].HasField("default_value"):
             raise ValueError(f"The task has no input for the parameter {parameter.name}")
         return self._readers[position](declared[0].default_value)
+
+
+def _reader(parameter: Parameter, checks_conditions: bool) -> Callable[[VariableValue], Any]:
+    read = value_reader(parameter.annotation)
+
+    def read_checked(value: VariableValue) -> Any:
+        try:
+            require_conditions(argument := read(value), parameter)
+        except ValueMismatch as mismatch:
+            raise SerdeException(f"Invalid value of {mismatch}") from mismatch
+        return argument
+
+    return read_checked if checks_conditions and has_conditions(parameter) else read
 
 
 def _is_default(variable: VarNameAndVal, declared: VariableDef) -> bool:

@@ -8,11 +8,12 @@ import inspect
 import json
 import math
 import typing
+from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from types import CodeType, NoneType, TracebackType
 from typing import Any, NamedTuple
 
-from littlehorse.connection.admin.workflow_activation_pb2 import UserTaskPrefill
+from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable, UserTaskPrefill
 from littlehorse.definitions.spec_extensions import REPLY_PREFIX
 from littlehorse.durable.activation.masks import MASK, Masks
 from littlehorse.durable.activation.program import Program
@@ -51,10 +52,13 @@ from littlehorse.values.converter.json_values import to_json_value
 from littlehorse.values.converter.type_hints import to_typed_value, type_definition, value_reader, value_writer
 from littlehorse.values.converter.unions import WRAPPER, UnionCodec
 from littlehorse.values.passing.annotations import plain_annotation
+from littlehorse.values.passing.booleans import written_with_numbers
+from littlehorse.values.passing.conditions import require_conditions
 from littlehorse.values.passing.contents import form_name, read_data, recipient
 from littlehorse.values.passing.losses import Unstorable
 from littlehorse.values.passing.passage import Passage, is_checked
 from littlehorse.values.passing.unions import members_of
+from littlehorse.worker.task_definition import input_name
 
 UNREADABLE = "_lh_unreadable"
 """Attribute of an exception that the reading of an event has raised: the number of its operation (03/E-1352)."""
@@ -115,6 +119,15 @@ def read_value(value: VariableValue, annotation: Any, what: str, is_masked: bool
         context = contextvars.copy_context()
         context.run(keeps_integers.set, True)
         return context.run(codec_for(annotation).read if is_checked(annotation) else _reader(annotation), value)
+
+
+def validate_inputs(variables: Iterable[ActivationVariable], parameters: Sequence[inspect.Parameter]) -> None:
+    """Raises Fault for an input that a validator in the annotation of its parameter refuses."""
+    for parameter in parameters:
+        for each in (it for it in variables if it.name == input_name(parameter)):
+            value = read_value(each.value, parameter.annotation, f"the input {parameter.name}", each.is_masked)
+            with _Converting("Invalid input", each.is_masked):
+                require_conditions(value, parameter)
 
 
 def result_argument(value: Any, definition: Definition, is_masked: bool) -> VariableAssignment:
@@ -228,7 +241,8 @@ class Borders:
             is_masked = self.masks.hides_argument(node, "content", given[0])
             with _Converting(f"the event {name} cannot be stored", is_masked):
                 is_native = isinstance(given[0], (bytes, datetime))
-                content = to_typed_value(given[0], TypeDefinition()) if is_native else json_value(given[0])
+                write = functools.partial(to_typed_value, definition=TypeDefinition()) if is_native else json_value
+                content = written_with_numbers(write, given[0]) if call.kind == SEND else write(given[0])
             arguments = Node(throw_event={"content": argument(content, is_masked)})
             if call.kind == SEND:
                 id, text = recipient(*given[1:])

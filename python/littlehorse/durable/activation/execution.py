@@ -7,6 +7,8 @@ import decimal
 import json
 import logging
 import time
+from collections.abc import Sequence
+from inspect import Parameter
 from types import CellType, NoneType
 
 from littlehorse.connection.admin.workflow_activation_pb2 import (
@@ -18,7 +20,7 @@ from littlehorse.connection.admin.workflow_activation_pb2 import (
 )
 from littlehorse.definitions.spec_extensions import RAISE, RETURN_NODE
 from littlehorse.durable.activation import failures
-from littlehorse.durable.activation.borders import Borders, json_value, result_argument
+from littlehorse.durable.activation.borders import Borders, json_value, result_argument, validate_inputs
 from littlehorse.durable.activation.live import MissingVariable
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.outcomes import Delivery
@@ -46,11 +48,14 @@ _INSPECTED_MAX = 64
 _log = logging.getLogger("littlehorse.workflow")
 
 
-def activate(state: RunState, request: ActivationRequest) -> ActivationResult:
-    """Executes an activation in the current thread. Unless the result has a change, the state must be discarded."""
+def activate(state: RunState, request: ActivationRequest, validated: Sequence[Parameter] = ()) -> ActivationResult:
+    """Executes an activation in the current thread. Unless the result has a change, the state must be discarded.
+
+    `validated` has the parameters whose validators the inputs must pass first.
+    """
     scope.reset()
     try:
-        return contextvars.copy_context().run(_Activation(state, request).run)
+        return contextvars.copy_context().run(_Activation(state, request).run, validated)
     finally:
         scope.reset()
 
@@ -83,19 +88,20 @@ class _Activation:
         self._shortcuts.catch_up(self._delivery.start)
         self._repairs.still_postponed()
 
-    def run(self) -> ActivationResult:
+    def run(self, validated: Sequence[Parameter]) -> ActivationResult:
         self._enter()
         try:
-            result = self._attempt()
+            result = self._attempt(validated)
             if result.HasField("change"):
                 scope.entered.clear()
             return result
         finally:
             leave_contexts()
 
-    def _attempt(self) -> ActivationResult:
+    def _attempt(self, validated: Sequence[Parameter]) -> ActivationResult:
         try:
             require_present(self._state)
+            validate_inputs(self._request.variables, validated)
             self._bind_variables()
             self._repairs.restart_timeouts()
             self._delivery.deliver_all(self._shortcuts.outcomes(self._delivery.start))

@@ -8,7 +8,7 @@ from typing import Any
 
 from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
 from littlehorse.durable.activation import failures
-from littlehorse.durable.activation.borders import json_data, read_value
+from littlehorse.durable.activation.borders import json_data, read_value, writer_of
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.repairs import Repairs
 from littlehorse.durable.activation.run_state import RunState
@@ -61,6 +61,11 @@ class Delivery:
         """Calls the workflow function."""
         loop, parameters = touch(self._loop), self._program.signature.parameters
         inputs, loop.inputs = touch(loop.inputs) or {}, None
+        for name, _, _, annotation, *default in parameters:
+            # Only the stored code has such a default (03/E-1357).
+            if default and inputs.get(name) is None and name in self._program.facts.get("hidden_defaults", ()):
+                self._masks.on_variable(name, value := writer_of(annotation)(default[0]))
+                inputs[name] = read_value(value, annotation, f"the default of {name}", is_masked=True)
         by_position = [inputs.get(it[0]) for it in parameters if it[1] <= inspect.Parameter.POSITIONAL_OR_KEYWORD]
         call = self._program.main(*by_position, **{it[0]: inputs.get(it[0]) for it in parameters[len(by_position) :]})
         loop.main = Task(call)

@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import OrderedDict
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from inspect import Parameter
 from typing import TYPE_CHECKING, Any
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, StateChange
@@ -20,6 +21,7 @@ from littlehorse.durable.activation.trust import Trust
 from littlehorse.durable.activation.versions import Versions
 from littlehorse.durable.migration.rows import migrate, refusal
 from littlehorse.durable.state.loading import DamagedRows
+from littlehorse.values.passing.conditions import has_own_code
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.activations import ActivationCall, CannotExecute
 
@@ -68,7 +70,9 @@ class _Cache:
 class Activations:
     """Executes the activations of one workflow, in any of its versions."""
 
-    def __init__(self, own: OwnCode) -> None:
+    def __init__(self, own: OwnCode, validated: Sequence[Parameter] = ()) -> None:
+        self._validated = validated
+        """The parameters with validators, which the stored code does not have."""
         self.versions, self.cache, self._previews = Versions(own), _Cache(), Previews(self)
         self._resumed_nodes: set[str | None] = set()
         """The nodes at which the workflow function was in the states that had to be loaded."""
@@ -96,7 +100,8 @@ class Activations:
         self, call: ActivationCall, state: RunState, request: ActivationRequest
     ) -> asyncio.Future[ActivationResult]:
         """Begins an activation. `keep` must follow."""
-        return call.in_hooks(activate, state, request)
+        is_checked = self._validated and not request.state and self.versions.is_own(state.program)
+        return call.in_hooks(activate, state, request, *([self._validated] if is_checked else []))
 
     def keep(self, call: ActivationCall, state: RunState, request: ActivationRequest, result: ActivationResult) -> None:
         """Signs the rows of a result, and keeps the state for the next activation."""
@@ -188,5 +193,7 @@ def _trust(call: ActivationCall) -> Trust:
 def step_functions(definition: WorkflowDefinition[..., Any], own: OwnCode) -> dict[str, Callable[..., Any]]:
     """Returns the task function of a workflow by the name of its TaskDef. It also serves runs of earlier releases."""
     function = compat.step_function(definition)
-    vars(function)["_lh_activate"] = Activations(own)
+    vars(function)["_lh_activate"] = Activations(
+        own, list(filter(has_own_code, definition.signature.parameters.values()))
+    )
     return {compat.task_of_workflow(definition.name): function}

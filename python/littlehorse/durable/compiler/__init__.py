@@ -7,7 +7,7 @@
 | `places.py` | finds the calls and awaits that become nodes |
 | `flow.py` | finds which of them can follow which, for the diagram |
 | `derivation.py`, `derived_calls.py`, `library_effects.py` | find which values derive from which, for masks |
-| `masked_sources.py` | masks the operations from which masked variables derive |
+| `masked_sources.py`, `masked_defaults.py` | mask the sources of masked variables, and hide their defaults |
 | `lowering/` | rewrites coroutines and generators into blocks |
 | `graph.py`, `interfaces.py`, `source_map.py` | build the WfSpec with its interfaces and source |
 | `shortcuts/` | adds the edges by which the server continues without a worker |
@@ -45,6 +45,7 @@ from littlehorse.durable.compiler.interfaces import (
 )
 from littlehorse.durable.compiler.lowering.assembly import Lowering
 from littlehorse.durable.compiler.lowering.blocks import Blocks
+from littlehorse.durable.compiler.masked_defaults import hidden_defaults
 from littlehorse.durable.compiler.masked_sources import MaskedSources
 from littlehorse.durable.compiler.names import UNKNOWN, local_names, own_nodes
 from littlehorse.durable.compiler.places import Place, Places
@@ -55,6 +56,8 @@ from littlehorse.durable.compiler.source_map import source_map
 from littlehorse.durable.compiler.sources import Project
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.model.service_pb2 import PutWfSpecRequest
+from littlehorse.values.passing.annotations import type_of
+from littlehorse.values.passing.conditions import has_own_code
 from littlehorse.values.passing.unset_fields import unset_fields_refusal
 from littlehorse.worker.task_definition import input_name
 
@@ -117,7 +120,7 @@ def _compile(definition: WorkflowDefinition[..., Any], location: Location, may_e
     freezer.refusals.check()
     flows = derivation.data()
     masked_sources = MaskedSources(graph, definition, flows, derivation.returned_sources())
-    has_no_shortcuts = is_wrapped or masked_sources.spares_result
+    has_no_shortcuts = is_wrapped or masked_sources.spares_result or _starts_in_worker(definition)
     if expansion and has_no_shortcuts:
         raise NeedsWorker(location.line)
     facts["shortcuts"] = {} if has_no_shortcuts else shortcuts.add_to(graph, facts["variables"], annotations)
@@ -177,6 +180,11 @@ def _freeze(
             return freezer, annotations, facts
 
 
+def _starts_in_worker(definition: WorkflowDefinition[..., Any]) -> bool:
+    """Returns whether only a worker can complete or check the inputs."""
+    return bool(hidden_defaults(definition)) or any(map(has_own_code, definition.signature.parameters.values()))
+
+
 def _require_no_unset_fields(definition: WorkflowDefinition[..., Any], freezer: Freezer, location: Location) -> None:
     """Refuses tasks, and code of the workflow, that would ask an arriving model which of its fields were set."""
     used = list(freezer.definitions.values())
@@ -205,7 +213,10 @@ def _facts(
             name: name for name in local_names(main.tree) if name not in {*parameters, *variables, *hidden, "_"}
         }
     table = ConstantTable(freezer, Unit("", None))
+    # For any other parameter, the caller passes the default, since None is one of its values.
+    supplied = [name for name in hidden_defaults(definition) if not type_of(parameters[name].annotation).is_optional]
     return {
+        **({"hidden_defaults": supplied} if supplied else {}),
         "workflow": definition.name,
         "signature": table.signature_rows(stand_in(definition)),
         "variables": variables,
@@ -245,7 +256,7 @@ def _declare_variables(
     for name in variables.values():
         is_searchable = name in options.searchable
         declared = (
-            interfaces.input_of(parameters[name], location)
+            interfaces.input_of(parameters[name], location, name in hidden_defaults(definition))
             if name in parameters
             else local_of(name, annotations.get(name, UNKNOWN), is_searchable)
         )

@@ -8,6 +8,7 @@ import inspect
 from typing import Any
 
 from littlehorse.durable.compiler.freezing import Freezer, Unit
+from littlehorse.durable.compiler.masked_defaults import hidden_defaults
 from littlehorse.durable.compiler.names import UNKNOWN, static_value
 from littlehorse.durable.compiler.places import Place
 from littlehorse.durable.compiler.refusal import Location
@@ -27,6 +28,7 @@ from littlehorse.values.converter import UnsupportedAnnotation
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.converter.type_hints import type_definition, value_writer
 from littlehorse.values.passing.annotations import fields_of, type_of
+from littlehorse.values.passing.conditions import is_field_info
 from littlehorse.values.passing.contents import form_name
 from littlehorse.values.passing.losses import Unstorable
 from littlehorse.values.passing.types import Kind, Type
@@ -166,6 +168,8 @@ class Interfaces:
     def schemas(self, definition: WorkflowDefinition[..., Any], variables: dict[str, Any]) -> dict[str, Any]:
         """Returns the schemas of a workflow whose events and forms were added. `variables` has annotations."""
         schemas = function_schemas(definition.signature, input_name) | {"tasks": {}, "children": {}}
+        for name in hidden_defaults(definition):
+            schemas["inputs"]["properties"][input_name(definition.signature.parameters[name])].pop("default", None)
         for each in sorted(self._freezer.definitions.values(), key=lambda it: it.name):
             expected = function_schemas(each.signature, input_name, has_defaults=False)
             if getattr(each, "is_external", False):
@@ -216,7 +220,7 @@ class Interfaces:
         result = Any if signature.return_annotation is signature.empty else signature.return_annotation
         return self.require_type(result, f"the result of {definition.__name__}", location) and is_valid
 
-    def input_of(self, parameter: inspect.Parameter, location: Location) -> ThreadVarDef:
+    def input_of(self, parameter: inspect.Parameter, location: Location, hides_default: bool) -> ThreadVarDef:
         """Returns the variable of a parameter of the workflow."""
         declared = ThreadVarDef(
             access_level=WfRunVariableAccessLevel.PRIVATE_VAR, var_def={"name": input_name(parameter)}
@@ -229,13 +233,18 @@ class Interfaces:
         declared.required = parameter.default is parameter.empty or is_ambiguous
         if not declared.required:
             declared.var_def.default_value.SetInParent()  # the explicit null distinguishes it from a local variable
-        if not declared.required and parameter.default is not None:
+        if is_field_info(parameter.default):
+            advice = f"write `{parameter.name}: Annotated[TYPE, Field(...)] = DEFAULT`"
+            self._freezer.refusals.add(f"the default of {parameter.name} is a Field: {advice}", location)
+        elif not declared.required and parameter.default is not None:
             try:
                 declared.var_def.default_value.CopyFrom(
                     value_writer(parameter.annotation, declared.var_def.type_def)(parameter.default)
                 )
             except (SerdeException, TypeError, ValueError) as error:
                 self._freezer.refusals.add(f"the default of {parameter.name} cannot be stored: {error}", location)
+            if hides_default:
+                declared.var_def.default_value.Clear()
         return declared
 
 

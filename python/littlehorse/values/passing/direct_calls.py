@@ -7,10 +7,13 @@ import sys
 from collections.abc import Iterator, Mapping
 from contextvars import ContextVar
 from functools import partial
-from inspect import Signature
+from inspect import Parameter, Signature
 from typing import Any
 
+from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_values import is_record
+from littlehorse.values.passing.arguments import Floats, received
+from littlehorse.values.passing.conditions import has_conditions, require_conditions
 from littlehorse.values.passing.differences import SEQUENCES, SETS, field_names
 from littlehorse.values.passing.losses import Unstorable
 from littlehorse.values.passing.passage import Passage, is_checked
@@ -61,6 +64,16 @@ def check_arguments(call: partial[Any], signature: Signature, name: str) -> None
         if is_single and is_checked(parameter.annotation) and not _has_mock(value, set()):
             with _ending_the_run():
                 Passage(parameter.annotation, f"the parameter {key} of {name}").send(value)
+                check_conditions(value, parameter, name)
+
+
+def check_conditions(value: Any, parameter: Parameter, name: str) -> None:
+    """Raises Unstorable for an argument of a function that breaks a bound or a validator in its annotation."""
+    try:
+        if has_conditions(parameter):
+            require_conditions(received(value, parameter.annotation, Floats.OUTSIDE_JSON), parameter)
+    except ValueMismatch as mismatch:
+        raise Unstorable(f"Invalid argument of {name}: {mismatch}") from mismatch
 
 
 def check_task_result(value: Any, annotation: Any, name: str) -> None:

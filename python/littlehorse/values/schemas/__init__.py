@@ -12,7 +12,7 @@ from inspect import Parameter, Signature
 from typing import Any
 
 from littlehorse.values.converter import ValueMismatch, codec_for
-from littlehorse.values.converter.json_schema import AS_SENT, WRAPPED, Schema
+from littlehorse.values.converter.json_schema import AS_SENT, FORMAT_BOUNDS, WRAPPED, Schema
 from littlehorse.values.converter.unions import UnionCodec
 from littlehorse.values.passing.passage import is_checked
 from littlehorse.values.schemas.builder import SchemaBuilder
@@ -32,7 +32,8 @@ def any_schema(annotations: Iterable[Any], field: str | None = None) -> Schema:
     """Returns the schema of a value that is read by one of these annotations. It may be a `field` of an object."""
     builder, members = SchemaBuilder(), list[Schema]()
     for annotation in annotations:
-        if (schema := builder.schema(annotation)) not in members:
+        schema = builder.schema(annotation)
+        if (schema := _with_zone(schema) if field is None else schema) not in members:
             members.append(schema)
     if {} in members:
         return {}
@@ -40,6 +41,14 @@ def any_schema(annotations: Iterable[Any], field: str | None = None) -> Schema:
     if field is not None:
         schema = {"type": "object", "properties": {field: schema}, "required": [field]}
     return builder.complete(schema | ({AS_SENT: True} if len(members) > 1 else {}))
+
+
+def _with_zone(schema: Schema) -> Schema:
+    """Returns the schema of a whole content, in which a time is an instant, as it is in an input."""
+    if "anyOf" in schema:
+        return schema | {"anyOf": [_with_zone(each) for each in schema["anyOf"]]}
+    is_time = schema.get("format") == "date-time"
+    return schema | ({FORMAT_BOUNDS: {"hasZone": True} | schema.get(FORMAT_BOUNDS, {})} if is_time else {})
 
 
 def record_schema_of(cls: Any) -> Schema:

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import collections.abc as abc
 import dataclasses
+import functools
 import json
+import operator
 import re
 import types
 import typing
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
-from enum import Enum, Flag
+from enum import STRICT, Enum, Flag
 from inspect import Parameter
 from typing import Any, get_args, get_origin
 from uuid import UUID
@@ -21,19 +23,22 @@ from littlehorse.values.converter.codec_builder import aliases_of, hints_of
 from littlehorse.values.converter.json_schema import (
     ALIASES,
     FIELDS,
+    FORMAT_BOUNDS,
     INTEGER,
     LAX,
     MEMBERS,
     OWN_DEFAULTS,
     PARTIAL,
+    STRIPPED,
     UNCHECKED,
     Schema,
     key_schema,
     text_schema,
 )
 from littlehorse.values.converter.json_values import is_pydantic_model
+from littlehorse.values.passing.conditions import flattened, is_field_info
 from littlehorse.values.passing.unions import has_validators
-from littlehorse.values.schemas.constraints import constrained, flattened, is_field_info, notes
+from littlehorse.values.schemas.constraints import constrained, notes
 
 _FORMATS = {
     bytes: "byte",
@@ -54,7 +59,9 @@ _SINGLE: dict[Any, Schema] = {
     **{cls: text_schema(format) for cls, format in _FORMATS.items()},
 }
 _PYDANTIC_TYPES: dict[str, Schema] = {
-    **dict.fromkeys(("AwareDatetime", "FutureDatetime", "NaiveDatetime", "PastDatetime"), _SINGLE[datetime]),
+    "AwareDatetime": _SINGLE[datetime] | {FORMAT_BOUNDS: {"hasZone": True}},
+    "NaiveDatetime": _SINGLE[datetime] | {FORMAT_BOUNDS: {"hasZone": False}},
+    **dict.fromkeys(("FutureDatetime", "PastDatetime"), _SINGLE[datetime]),
     **dict.fromkeys(("FutureDate", "PastDate"), _SINGLE[date]),
     **dict.fromkeys(("AnyHttpUrl", "AnyUrl", "EmailStr", "HttpUrl"), _SINGLE[str]),
 }
@@ -142,7 +149,10 @@ class SchemaBuilder:
             timedelta: self._config.get("strict"),  # it writes years, which the server reads only in lax models
             float: self._config.get("ser_json_inf_nan", "null") != "null",
         }
-        return _SINGLE[cls] | ({UNCHECKED: True} if has_own_form.get(cls) else {})
+        options = {"minLength": "str_min_length", "maxLength": "str_max_length"} if cls is str else {}
+        lengths = {keyword: self._config[it] for keyword, it in options.items() if self._config.get(it) is not None}
+        lengths |= {STRIPPED: True} if lengths and self._config.get("str_strip_whitespace") else {}
+        return _SINGLE[cls] | lengths | ({UNCHECKED: True} if has_own_form.get(cls) else {})
 
     def _row(self, annotations: abc.Sequence[Any], required: int) -> Schema:
         items = [self.schema(each) for each in annotations]
@@ -264,7 +274,9 @@ def _with_members(schema: Schema, members: abc.Mapping[str, Enum]) -> Schema:
 
 def _enum(cls: Any) -> Schema:
     if issubclass(cls, Flag):
-        return _with_members(dict(INTEGER), cls.__members__)
+        bits = functools.reduce(operator.or_, (member.value for member in cls.__members__.values()), 0)
+        bounds = {"minimum": ~bits, "maximum": bits} if cls._boundary_ is STRICT and bits > 0 else {}
+        return _with_members(INTEGER | bounds, cls.__members__)
     schema = _with_members(_choices([member.value for member in cls]), cls.__members__)
     has_own_lookup = any("_missing_" in vars(each) for each in cls.__mro__ if each.__module__ != "enum")
     return schema | ({UNCHECKED: True} if has_own_lookup else {})

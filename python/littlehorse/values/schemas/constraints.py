@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator, Mapping
+import re
+from collections.abc import Mapping
+from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from typing import Any
 
-from littlehorse.values.converter.json_schema import BOUNDS, LAX, MULTILINE, UNCHECKED, Schema
+from littlehorse.values.converter.json_schema import BOUNDS, FORMAT_BOUNDS, LAX, MULTILINE, STRIPPED, UNCHECKED, Schema
+from littlehorse.values.converter.json_values import to_json_step
+from littlehorse.values.passing.conditions import is_field_info
 
 _NUMBERS = {
     "ge": "minimum",
@@ -26,23 +30,11 @@ _KEYWORDS = {
 }
 """Keywords for the attributes of constraints, by type."""
 
+_ORDERED = {"date": date, "date-time": datetime, "day-duration": timedelta, "time-of-day": time}
+"""The classes of the bounds of formats."""
+
 _NARROWING = ("AfterValidator", "Discriminator", "PlainSerializer", "Tag", "UuidVersion", "WrapSerializer")
 """Metadata that changes a schema of Pydantic without making it accept more."""
-
-
-def flattened(metadata: Iterable[Any]) -> Iterator[Any]:
-    """Yields the metadata, each followed by the constraints that it contains."""
-    for each in metadata:
-        if getattr(each, "__is_annotated_types_grouped_metadata__", False):
-            yield from flattened(each)
-        else:
-            yield each
-            yield from flattened(each.metadata if is_field_info(each) else ())
-
-
-def is_field_info(value: Any) -> bool:
-    """Returns whether this is the result of Pydantic's `Field`."""
-    return any(cls.__name__ == "FieldInfo" for cls in type(value).__mro__)
 
 
 def constrained(schema: Schema, metadata: list[Any], config: Mapping[str, Any]) -> Schema:
@@ -75,17 +67,29 @@ def _bounded(schema: Schema, metadata: list[Any], strips: bool, has_patterns: bo
     if "anyOf" in schema:
         return {**schema, "anyOf": [_bounded(each, metadata, strips, has_patterns) for each in schema["anyOf"]]}
     kind = schema.get("format", "string") if schema.get("type") == "string" else schema.get("type", "")
-    if kind == "string" and strips:  # the bounds apply to a shorter text
-        keywords = {"min_length": "minLength"}
-    else:
-        keywords = _KEYWORDS.get(kind, {})
-    bounds: Schema = {}
+    if kind in _ORDERED or kind == "uuid":
+        limits = schema.get(FORMAT_BOUNDS, {}) | _format_bounds(kind, metadata)
+        return schema | ({FORMAT_BOUNDS: limits} if limits else {})
+    bounds: Schema = {STRIPPED: True} if kind == "string" and strips else {}
     for each in metadata:
-        for attribute, keyword in keywords.items():
+        for attribute, keyword in _KEYWORDS.get(kind, {}).items():
             bound = getattr(each, attribute, None)
             if keyword == "pattern":
+                is_compiled = isinstance(bound, re.Pattern) and bound.flags == re.UNICODE  # without further flags
                 bounds |= {keyword: bound} if isinstance(bound, str) and has_patterns else {}
+                bounds |= {keyword: getattr(bound, "pattern", "")} if is_compiled else {}
             elif isinstance(bound, (int, float, Decimal)) and math.isfinite(bound):
                 is_text = kind == "decimal" and attribute in _NUMBERS
                 bounds[keyword] = str(bound) if is_text else float(bound) if type(bound) is Decimal else bound
     return schema | ({BOUNDS: schema.get(BOUNDS, {}) | bounds} if kind == "decimal" and bounds else bounds)
+
+
+def _format_bounds(format: str, metadata: list[Any]) -> Schema:
+    if format == "uuid":
+        return next(({"version": each.uuid_version} for each in metadata if hasattr(each, "uuid_version")), {})
+    return {
+        keyword: to_json_step(bound)
+        for each in metadata
+        for attribute, keyword in _NUMBERS.items()
+        if type(bound := getattr(each, attribute, None)) is _ORDERED[format]
+    }

@@ -60,7 +60,9 @@ fn checked_inputs(
     let inputs = start::evaluate_inputs(run, thread, (&spec, entrypoint), &node.inputs, context).map_err(invalid)?;
     let shown = shown_inputs(&inputs, &spec, context);
     let values = match inputs.values {
-        values if run.spec_of(thread).has_python_rules => Ok(values), // Python passes its own values unchecked
+        values if run.spec_of(thread).has_python_rules => {
+            crate::schema::entrances::require_bounds(&spec, &values).map(|()| values)
+        }
         values => crate::schema::entrances::inputs(&spec, values, context.definitions, &run.tenant),
     };
     let values = values

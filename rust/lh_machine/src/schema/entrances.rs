@@ -78,6 +78,23 @@ pub fn inputs(
     Ok(values)
 }
 
+/// Checks the inputs that a Python workflow gives to a child. Their classes are free, as in a call (03/E-1355).
+///
+/// # Errors
+/// As [`inputs`], for a broken bound or pattern.
+pub fn require_bounds(spec: &CompiledWfSpec, values: &Values) -> Result<(), Rejection> {
+    let Some(schema) = spec.schemas().and_then(|it| it.inputs.as_ref()) else { return Ok(()) };
+    for field in schema.fields() {
+        let Some(value) = values.get(&field.name) else { continue };
+        let Err(mismatch) = wire::read((schema, &field.rule), value, None, Strictness::Bounds) else { continue };
+        // Python checks no default.
+        if mismatch.is_out_of_bounds && wire::text_of(value).as_deref() != field.default.as_deref() {
+            return Err(refusal(mismatch.inside(&field.name), false));
+        }
+    }
+    Ok(())
+}
+
 /// Returns the corrected value of an input or a local in its stored form. Only an input has a `declared` type.
 ///
 /// # Errors
@@ -119,7 +136,7 @@ pub fn event<'a>(
     let fits = |schema: &&&Schema| wire::read((schema, &schema.root), &content, None, Strictness::Strict).is_ok();
     match (schemas.first(), if schemas.len() > 1 { schemas.iter().find(fits) } else { None }) {
         (_, Some(schema)) if wire::has_long_number(schema, &content) => {
-            Err(refusal(wire::long_number().inside("content"), false))
+            Err(refusal(Mismatch::long_number().inside("content"), false))
         }
         (Some(schema), None) => read_named((schema, &schema.root), "content", content, declared, false),
         _ => Ok(content),
@@ -156,7 +173,7 @@ pub fn answer(spec: &CompiledWfSpec, form: &str, results: &Values) -> Result<Opt
                 text.into()
             }
             (Some(Value::Str(text)), Some(field))
-                if field.is_required && matches!(field.rule.kind, RuleKind::Text(..)) && text.trim().is_empty() =>
+                if field.is_required && matches!(field.rule.kind, RuleKind::Text { .. }) && text.trim().is_empty() =>
             {
                 return Err(refusal(Mismatch::new("must not be blank").inside(name), true));
             }

@@ -3,7 +3,11 @@
 use std::sync::LazyLock;
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
-use jiff::{Timestamp, civil::Time, fmt::temporal::Pieces};
+use jiff::{
+    Timestamp,
+    civil::{DateTime, Time},
+    fmt::temporal::Pieces,
+};
 use regex_lite::Regex;
 
 use super::{data::Data, decimal::ExactNumber};
@@ -13,6 +17,9 @@ const MILLISECONDS_MIN: f64 = 2e10;
 
 /// Maximum number of days of Python's `timedelta`.
 const DAYS_MAX: u64 = 999_999_999;
+
+/// Number of nanoseconds in a second.
+const NANOSECONDS: i128 = 1_000_000_000;
 
 static DURATION: LazyLock<Option<Regex>> = LazyLock::new(|| {
     Regex::new(r"^([-+]?)P(?:(\d+)W)?(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+)(?:[.,](\d{1,6})\d*)?S)?)?$").ok()
@@ -101,6 +108,25 @@ impl TextFormat {
             _ => None,
         }
     }
+
+    /// Returns the nanoseconds by which a stored text of a time or a duration is ordered, and whether it has a zone.
+    pub fn position(self, text: &str) -> Option<(i128, bool)> {
+        match self {
+            Self::Date | Self::DateTime => {
+                let pieces = Pieces::parse(text).ok()?;
+                let local = pieces.date().to_datetime(pieces.time().unwrap_or(Time::midnight()));
+                let offset = pieces.to_numeric_offset().map(|it| i128::from(it.seconds()) * NANOSECONDS);
+                Some((local.duration_since(DateTime::MIN).as_nanos() - offset.unwrap_or(0), offset.is_some()))
+            }
+            Self::TimeOfDay => Self::DateTime.position(&format!("2000-01-01T{text}")),
+            Self::Duration => {
+                let (is_negative, seconds, fraction) = duration_parts(text)?;
+                let size = i128::from(seconds) * NANOSECONDS + format!("{fraction:0<9}").parse::<i128>().ok()?;
+                Some((if is_negative { -size } else { size }, false))
+            }
+            Self::Bytes | Self::Integer | Self::Uuid => None,
+        }
+    }
 }
 
 fn instant_text(number: f64) -> Option<String> {
@@ -133,15 +159,20 @@ pub fn date_time_text(text: &str, utc: &str) -> Option<String> {
     Some(format!("{}T{:02}:{:02}:{:02}{fraction}{zone}", pieces.date(), time.hour(), time.minute(), time.second()))
 }
 
-fn duration_text(text: &str) -> Option<String> {
+/// Returns whether a duration has a minus sign, its whole seconds, and the digits of its fraction.
+fn duration_parts(text: &str) -> Option<(bool, u64, &str)> {
     let parts = DURATION.as_ref()?.captures(text).filter(|_| !text.ends_with(['P', 'T']))?;
     let mut seconds = 0_u64;
     for (group, unit) in [(2, 604_800), (3, 86_400), (4, 3600), (5, 60), (6, 1)] {
         let count: u64 = parts.get(group).map_or("0", |it| it.as_str()).parse().ok()?;
         seconds = seconds.checked_add(count.checked_mul(unit)?)?;
     }
-    let fraction = parts.get(7).map_or("", |it| it.as_str()).trim_end_matches('0');
-    let sign = if &parts[1] == "-" && (seconds > 0 || !fraction.is_empty()) { "-" } else { "" };
+    Some((&parts[1] == "-", seconds, parts.get(7).map_or("", |it| it.as_str()).trim_end_matches('0')))
+}
+
+fn duration_text(text: &str) -> Option<String> {
+    let (is_negative, seconds, fraction) = duration_parts(text)?;
+    let sign = if is_negative && (seconds > 0 || !fraction.is_empty()) { "-" } else { "" };
     let (days, seconds, point) = (seconds / 86_400, seconds % 86_400, if fraction.is_empty() { "" } else { "." });
     (days <= DAYS_MAX).then(|| match (days, seconds, fraction) {
         (0, ..) => format!("{sign}PT{seconds}{point}{fraction}S"),

@@ -51,8 +51,13 @@ pub enum RuleKind {
     Integer(NumberBounds),
     Double(NumberBounds),
     Decimal(NumberBounds),
-    Text(LengthBounds, Option<TextPattern>),
-    Formatted(TextFormat),
+    Text {
+        length: LengthBounds,
+        pattern: Option<TextPattern>,
+        /// Whether they apply to the text without the spaces around it.
+        is_stripped: bool,
+    },
+    Formatted(TextFormat, FormatBounds),
     Choice(Vec<Json>),
     Union(Vec<Rule>),
     /// The index of a definition.
@@ -64,15 +69,22 @@ pub enum RuleKind {
 
 #[derive(Debug)]
 pub struct NumberBounds {
-    pub limits: Vec<NumberLimit>,
+    pub limits: Vec<ValueLimit<ExactNumber>>,
     pub step: Option<ExactNumber>,
     pub digits_max: Option<u64>,
     pub places_max: Option<u64>,
 }
 
 #[derive(Debug)]
-pub struct NumberLimit {
-    pub bound: ExactNumber,
+pub struct FormatBounds {
+    pub limits: Vec<ValueLimit<String>>,
+    pub has_zone: Option<bool>,
+    pub uuid_version: Option<u64>,
+}
+
+#[derive(Debug)]
+pub struct ValueLimit<T> {
+    pub bound: T,
     pub allows: Comparison,
     pub words: &'static str,
 }
@@ -187,7 +199,7 @@ impl Rule {
     /// Returns whether all its values other than null are strings.
     pub fn is_textual(&self) -> bool {
         match &self.kind {
-            RuleKind::Null | RuleKind::Text(..) | RuleKind::Formatted(_) | RuleKind::Decimal(_) => true,
+            RuleKind::Null | RuleKind::Text { .. } | RuleKind::Formatted(..) | RuleKind::Decimal(_) => true,
             RuleKind::Choice(choices) => choices.iter().all(|it| it.is_string() || it.is_null()),
             RuleKind::Union(members) => members.iter().all(Self::is_textual),
             _ => false,
@@ -198,7 +210,7 @@ impl Rule {
     fn is_plain(&self) -> bool {
         match &self.kind {
             RuleKind::Any | RuleKind::Null | RuleKind::Bool => true,
-            RuleKind::Integer(_) | RuleKind::Double(_) | RuleKind::Text(..) => true,
+            RuleKind::Integer(_) | RuleKind::Double(_) | RuleKind::Text { .. } => true,
             RuleKind::Union(members) => members.iter().all(Self::is_plain),
             RuleKind::List(list) => list.first.is_empty() && list.other.is_plain(),
             RuleKind::Map(map) => map.key.is_plain() && map.item.is_plain(),
@@ -232,8 +244,12 @@ fn kind_of(schema: &Json, names: &[&str]) -> Result<RuleKind, String> {
         "number" => RuleKind::Double(bounds_of(schema)),
         "string" if format == "decimal" => RuleKind::Decimal(bounds_of(&schema["x-bounds"])),
         "string" => match TextFormat::from_name(format) {
-            Some(format) => RuleKind::Formatted(format),
-            None => RuleKind::Text(length("Length"), schema["pattern"].as_str().and_then(pattern_of)),
+            Some(format) => RuleKind::Formatted(format, format_bounds_of(&schema["x-format-bounds"])),
+            None => RuleKind::Text {
+                length: length("Length"),
+                pattern: schema["pattern"].as_str().and_then(pattern_of),
+                is_stripped: schema["x-stripped"] == true,
+            },
         },
         "array" => RuleKind::List(Box::new(ListRule {
             first: parts("prefixItems")?,
@@ -276,13 +292,24 @@ fn record_of(schema: &Json, names: &[&str]) -> Result<RecordRule, String> {
 fn bounds_of(schema: &Json) -> NumberBounds {
     let number = |keyword: &str| ExactNumber::parse(schema[keyword].to_string().trim_matches('"'));
     let limits =
-        LIMITS.iter().filter_map(|&(name, allows, words)| Some(NumberLimit { bound: number(name)?, allows, words }));
+        LIMITS.iter().filter_map(|&(name, allows, words)| Some(ValueLimit { bound: number(name)?, allows, words }));
     NumberBounds {
         // The limits of 64 bits hold for every integer that is read.
         limits: limits.filter(|it| !matches!(it.bound.to_integer(), Some(i64::MIN | i64::MAX))).collect(),
         step: number("multipleOf"),
         digits_max: schema["maxDigits"].as_u64(),
         places_max: schema["decimalPlaces"].as_u64(),
+    }
+}
+
+fn format_bounds_of(schema: &Json) -> FormatBounds {
+    let limits = LIMITS.iter().filter_map(|&(name, allows, words)| {
+        Some(ValueLimit { bound: schema[name].as_str()?.to_owned(), allows, words })
+    });
+    FormatBounds {
+        limits: limits.collect(),
+        has_zone: schema["hasZone"].as_bool(),
+        uuid_version: schema["version"].as_u64(),
     }
 }
 

@@ -50,11 +50,11 @@ pub fn read(
         None => reader::read(schema, rule, wrapped.unwrap_or(&data), strictness)?,
     };
     // Only a Struct can say which of its fields are masked.
-    if strictness == Strictness::Python || has_struct(value) {
+    if matches!(strictness, Strictness::Python | Strictness::Bounds) || has_struct(value) {
         return Ok(None);
     }
     if rule.is_as_sent {
-        return if reading.has_long_number { Err(long_number()) } else { Ok(None) };
+        return if reading.has_long_number { Err(Mismatch::long_number()) } else { Ok(None) };
     }
     if rule.is_wrapped && reading.text != "null" {
         reading.text = format!("{{\"{WRAPPER}\":{}}}", reading.text);
@@ -65,11 +65,6 @@ pub fn read(
         return Ok(None);
     }
     value_of(&reading.text, declared).map(Some)
-}
-
-/// Returns the refusal of a decimal that the server would round, because it cannot rewrite the value.
-pub fn long_number() -> Mismatch {
-    Mismatch::new("must have decimal numbers of more than 15 digits as text")
 }
 
 /// Returns whether a value has a decimal that a double would round.
@@ -155,7 +150,7 @@ pub fn value_of(text: &str, declared: DeclaredType<'_>) -> Result<VariableValue,
 
 /// Returns the result of a run in the one form of its type, which published clients can read; `None` if it has that.
 pub fn result_of(rule: &Rule, value: &VariableValue) -> Option<VariableValue> {
-    let is = |format| rule.present_members().all(|it| matches!(it.kind, RuleKind::Formatted(own) if own == format));
+    let is = |format| rule.present_members().all(|it| matches!(it.kind, RuleKind::Formatted(own, _) if own == format));
     match value.value.as_ref()? {
         Value::Array(_) | Value::Map(_) if !has_struct(value) => value_of(&text_of(value)?, None).ok(),
         // A TIMESTAMP would lose any other zone.

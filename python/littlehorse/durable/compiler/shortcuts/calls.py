@@ -14,6 +14,7 @@ from littlehorse.definitions.spec_extensions import NOW
 from littlehorse.durable.activation.borders import user_task_node
 from littlehorse.durable.compiler.graph import Graph, Step
 from littlehorse.durable.compiler.interfaces import evaluated
+from littlehorse.durable.compiler.masked_defaults import hidden_defaults
 from littlehorse.durable.compiler.names import static_value
 from littlehorse.durable.compiler.shortcuts import terms
 from littlehorse.durable.compiler.shortcuts.annotations import is_json, plain
@@ -109,7 +110,15 @@ def inputs_of(step: Step) -> dict[str, tuple[Any, Operand]]:
     assert call is not None
     given = bound_arguments(signature, call)
     nodes = [(each, given.get(name) or ast.Constant(each.default)) for name, each in signature.parameters.items()]
-    return {input_name(each): (node, partial(passed, node, each.annotation)) for each, node in nodes}
+    hidden = set(hidden_defaults(step.target)) - given.keys()
+    return {
+        input_name(each): (node, _left_to_worker if each.name in hidden else partial(passed, node, each.annotation))
+        for each, node in nodes
+    }
+
+
+def _left_to_worker(path: Path) -> Term:
+    raise Unsupported
 
 
 def filled(node: Node, inputs: dict[str, Term]) -> Node:

@@ -31,6 +31,8 @@ pub struct Mismatch {
     pub allowed: String,
     /// Whether Python's converter raises an exception for the value.
     is_unreadable: bool,
+    /// Whether the value has the right type, but breaks a bound or a pattern.
+    pub is_out_of_bounds: bool,
 }
 
 #[derive(Debug)]
@@ -43,7 +45,16 @@ pub enum MismatchStep {
 
 impl Mismatch {
     pub fn new(allowed: impl Into<String>) -> Self {
-        Self { path: Vec::new(), allowed: allowed.into(), is_unreadable: false }
+        Self { path: Vec::new(), allowed: allowed.into(), is_unreadable: false, is_out_of_bounds: false }
+    }
+
+    fn out_of_bounds(allowed: impl Into<String>) -> Self {
+        Self { is_out_of_bounds: true, ..Self::new(allowed) }
+    }
+
+    /// Returns the refusal of a decimal that the server would round, because it cannot rewrite the value.
+    pub fn long_number() -> Self {
+        Self::new("must have decimal numbers of more than 15 digits as text")
     }
 
     pub fn inside(mut self, name: impl ToString) -> Self {
@@ -65,9 +76,12 @@ pub enum Strictness {
     Lax,
     /// As Python passes its own values: nothing is checked that the converter does not convert.
     Python,
+    /// Only the bounds and patterns of the parts that have their declared type.
+    Bounds,
 }
 
 /// The stored form of a value.
+#[derive(Default)]
 pub struct StoredForm {
     pub text: String,
     /// Whether it differs from the value in more than space and the order of fields.
@@ -147,6 +161,7 @@ impl Reader<'_> {
         self.reading.text.truncate(start);
         match strictness {
             Strictness::Python if !mismatch.is_unreadable => self.copy(data),
+            Strictness::Bounds if !mismatch.is_out_of_bounds => self.copy(data),
             _ => Err(mismatch.unreadable()),
         }
     }
@@ -157,36 +172,82 @@ impl Reader<'_> {
         if is_single && members.iter().any(|member| self.takes_unchanged(member, data)) {
             return Ok(());
         }
+        let mut present = members.iter().filter(|it| !matches!(it.kind, RuleKind::Null));
+        let only = present.next().filter(|_| present.next().is_none());
+        if strictness == Strictness::Bounds {
+            return match only {
+                Some(member) => self.read(member, data, strictness),
+                None => self.read_union(members, data, Strictness::Strict),
+            };
+        }
+        let may_be_ambiguous = only.is_none() && (is_single || strictness == Strictness::Lax);
         let mut ranked = Vec::with_capacity(members.len());
         for member in members {
             ranked.push((self.distance(member, data)?, member));
         }
         ranked.sort_by_key(|(distance, _)| *distance);
         let mut reasons: Vec<String> = Vec::new();
-        let mut inner = None;
-        for (distance, member) in ranked {
+        let (mut inner, mut is_out_of_bounds) = (None, false);
+        for (position, &(distance, member)) in ranked.iter().enumerate() {
             // The converter tries only the closest record, and Pydantic all that have the right tags and fields.
             if inner.is_some() && (strictness != Strictness::Lax || !distance.is_possible()) {
                 break;
             }
-            match self.read(member, data, strictness) {
-                Ok(()) => return Ok(()),
+            let outcome = self.read_apart(member, data, strictness);
+            is_out_of_bounds |= outcome.as_ref().is_err_and(|it| it.is_out_of_bounds);
+            match outcome {
+                Ok(form) => {
+                    let others = ranked.iter().enumerate().filter(|(at, it)| *at != position && it.0.is_possible());
+                    let rivals = others.filter(|_| may_be_ambiguous).map(|(at, it)| (it.1, at > position));
+                    return self.write_member(&form, data, rivals, strictness);
+                }
                 Err(mismatch) if !mismatch.path.is_empty() => inner = inner.or(Some(mismatch)),
                 Err(mismatch) if !reasons.contains(&mismatch.allowed) => reasons.push(mismatch.allowed),
                 Err(_) => {}
             }
         }
-        Err(inner
-            .unwrap_or_else(|| Mismatch::new(reasons.join(", or ").replace(", or must be ", ", or ")).unreadable()))
+        let allowed = reasons.join(", or ").replace(", or must be ", ", or ");
+        Err(inner.unwrap_or(Mismatch { path: Vec::new(), allowed, is_unreadable: true, is_out_of_bounds }))
+    }
+
+    /// Returns the stored form of a part without writing it.
+    fn read_apart(&mut self, rule: &Rule, data: &Data<'_>, strictness: Strictness) -> Result<StoredForm, Mismatch> {
+        let outer = std::mem::take(&mut self.reading);
+        let outcome = self.read(rule, data, strictness);
+        let form = std::mem::replace(&mut self.reading, outer);
+        outcome.map(|()| form)
+    }
+
+    /// Writes the form that a member of a union gives to data. If another member takes the data or that form, the
+    /// change could decide which one the worker reads, so the data stays as it came (03/E-1356). Each of the `rivals`
+    /// says whether it has yet to be tried with the data.
+    fn write_member<'r>(
+        &mut self,
+        form: &StoredForm,
+        data: &Data<'_>,
+        mut rivals: impl Iterator<Item = (&'r Rule, bool)>,
+        strictness: Strictness,
+    ) -> Result<(), Mismatch> {
+        let is_ambiguous = form.is_changed
+            && strictness != Strictness::Python
+            && rivals.any(|(rival, is_untried)| {
+                (is_untried && self.read_apart(rival, data, strictness).is_ok())
+                    || Data::parse(&form.text).is_some_and(|it| self.read_apart(rival, &it, strictness).is_ok())
+            });
+        if is_ambiguous {
+            return if form.has_long_number { Err(Mismatch::long_number()) } else { self.copy(data) };
+        }
+        self.write(&form.text);
+        self.reading.is_changed |= form.is_changed;
+        self.reading.has_long_number |= form.has_long_number;
+        Ok(())
     }
 
     /// Copies a single value if a rule needs no conversion for it, and returns whether it has.
     fn takes_unchanged(&mut self, rule: &Rule, data: &Data<'_>) -> bool {
-        let (start, was_changed) = (self.reading.text.len(), self.reading.is_changed);
-        let is_taken = self.read(rule, data, Strictness::Strict).is_ok() && self.reading.text[start..] == *data.raw;
-        self.reading.is_changed = was_changed;
-        if !is_taken {
-            self.reading.text.truncate(start);
+        let is_taken = self.read_apart(rule, data, Strictness::Strict).is_ok_and(|it| it.text == data.raw);
+        if is_taken {
+            self.write(data.raw);
         }
         is_taken
     }
@@ -239,5 +300,5 @@ fn check_length(length: usize, bounds: LengthBounds, noun: &str) -> Result<(), M
         length if length > bounds.max => ("at most", bounds.max),
         _ => return Ok(()),
     };
-    Err(Mismatch::new(format!("must have {words} {bound} {noun}{}", if bound == 1 { "" } else { "s" })))
+    Err(Mismatch::out_of_bounds(format!("must have {words} {bound} {noun}{}", if bound == 1 { "" } else { "s" })))
 }

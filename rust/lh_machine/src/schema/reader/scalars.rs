@@ -6,7 +6,8 @@ use super::{Mismatch, Reader, Strictness, check_length};
 use crate::schema::{
     data::{Content, Data, quoted},
     decimal::ExactNumber,
-    rule::{NumberBounds, RuleKind, TextPattern},
+    formats::TextFormat,
+    rule::{FormatBounds, NumberBounds, RuleKind, TextPattern},
 };
 
 /// Maximum number of choices that a refusal lists.
@@ -47,14 +48,17 @@ impl Reader<'_> {
                 if is_lax { text } else { data.raw.to_owned() }
             }
             (RuleKind::Decimal(bounds), _) => return self.read_decimal(bounds, data, strictness),
-            (RuleKind::Text(length, pattern), Content::Text(text)) => {
+            (RuleKind::Text { length, pattern, is_stripped }, Content::Text(text)) => {
+                let text: &str = if *is_stripped { text.trim() } else { text };
                 check_length(text.chars().count(), *length, "character")?;
                 pattern.iter().try_for_each(|pattern| self.check_pattern(pattern, text))?;
                 return self.copy(data);
             }
-            (RuleKind::Text(..), _) => return Err(must_be("text")),
-            (RuleKind::Formatted(format), _) => {
-                quoted(&format.read(data, is_lax).ok_or_else(|| must_be(format.description()).unreadable())?)
+            (RuleKind::Text { .. }, _) => return Err(must_be("text")),
+            (RuleKind::Formatted(format, bounds), _) => {
+                let text = format.read(data, is_lax).ok_or_else(|| must_be(format.description()).unreadable())?;
+                check_format(&text, *format, bounds)?;
+                quoted(&text)
             }
             (RuleKind::Choice(choices), _) => {
                 self.spend(choices.len() / 64)?;
@@ -92,7 +96,11 @@ impl Reader<'_> {
         let steps = pattern.size.saturating_mul(text.len() as u64 + 1);
         let too_long = || Mismatch::new(format!("must be shorter to be compared with {}", pattern.regex));
         self.pattern_steps = self.pattern_steps.checked_sub(steps).ok_or_else(too_long)?;
-        if pattern.regex.is_match(text) { Ok(()) } else { Err(Mismatch::new(format!("must match {}", pattern.regex))) }
+        if pattern.regex.is_match(text) {
+            Ok(())
+        } else {
+            Err(Mismatch::out_of_bounds(format!("must match {}", pattern.regex)))
+        }
     }
 }
 
@@ -160,5 +168,25 @@ fn check_bounds(number: &ExactNumber, bounds: &NumberBounds, is_double: bool) ->
     } else {
         return Ok(());
     };
-    Err(Mismatch::new(allowed))
+    Err(Mismatch::out_of_bounds(allowed))
+}
+
+/// Checks the stored text of a value. A bound that cannot be compared with it is left to the worker.
+fn check_format(text: &str, format: TextFormat, bounds: &FormatBounds) -> Result<(), Mismatch> {
+    let has_zone = || format.position(text).is_some_and(|(_, has_zone)| has_zone);
+    let version = || text.chars().nth(14)?.to_digit(16).map(u64::from);
+    let broken = bounds.limits.iter().find(|limit| {
+        let positions = format.position(text).zip(format.position(&limit.bound));
+        positions.is_some_and(|(own, bound)| own.1 == bound.1 && !(limit.allows)(own.0.cmp(&bound.0)))
+    });
+    let allowed = if let Some(needs_zone) = bounds.has_zone.filter(|it| *it != has_zone()) {
+        format!("must have {} time zone", if needs_zone { "a" } else { "no" })
+    } else if let Some(needed) = bounds.uuid_version.filter(|it| Some(*it) != version()) {
+        format!("must be a UUID of version {needed}")
+    } else if let Some(limit) = broken {
+        format!("must be {} {}", limit.words, limit.bound)
+    } else {
+        return Ok(());
+    };
+    Err(Mismatch::out_of_bounds(allowed))
 }

@@ -1,0 +1,62 @@
+"""Sends `True` as 1 where a field is declared as a number: type checkers allow it, but the server refuses `true`."""
+
+from __future__ import annotations
+
+import copy
+import dataclasses
+from collections.abc import Callable
+from typing import Any
+
+from littlehorse.model.type_definition_pb2 import VariableValue
+from littlehorse.values.converter import TypeCodec, UnsupportedAnnotation, codec_for
+from littlehorse.values.converter.codec import JsonCodec
+from littlehorse.values.converter.containers import DictCodec, ListCodec, TupleCodec
+from littlehorse.values.converter.records import RecordCodec
+from littlehorse.values.converter.unions import UnionCodec
+
+
+def written_with_numbers(write: Callable[[Any], VariableValue], value: Any, annotation: Any = Any) -> VariableValue:
+    """Writes a value for the server's check (03/E-1359). Only one whose JSON has a boolean is examined."""
+    written = write(value)
+    if written.WhichOneof("value") not in ("json_obj", "json_arr", "array", "map"):
+        return written
+    data = written.SerializeToString()
+    if b"true" not in data and b"false" not in data:
+        return written
+    converted = _with_numbers(value, _codec(annotation))
+    return written if converted is value else write(converted)
+
+
+def _codec(annotation: Any) -> TypeCodec:
+    try:
+        return codec_for(annotation)
+    except UnsupportedAnnotation:  # its values are written by their own types
+        return codec_for(Any)
+
+
+def _with_numbers(value: Any, codec: TypeCodec | None) -> Any:
+    """Returns the same object if nothing changes. A record brings its own annotations."""
+    members = codec.members if isinstance(codec, UnionCodec) else [codec] if codec else []
+    if isinstance(value, bool):
+        is_number = any(isinstance(it, JsonCodec) and {int, float} & set(it.kinds) for it in members)
+        return int(value) if is_number and not any(it.matches(value) for it in members) else value
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+        record = value
+        for name, field in getattr(_codec(type(value)), "fields", {}).items():
+            if (part := _with_numbers(getattr(value, name), field)) is not getattr(value, name):
+                object.__setattr__(record := copy.copy(record), name, part)
+        return record
+    if isinstance(value, dict):
+        owner = next((it for it in members if isinstance(it, (DictCodec, RecordCodec))), None)
+        fields, item = getattr(owner, "fields", {}), getattr(owner, "value", None)
+        entries = {key: _with_numbers(it, fields.get(key, item)) for key, it in value.items()}
+        return value if all(entries[key] is it for key, it in value.items()) else entries
+    if not isinstance(value, (list, tuple, set, frozenset)):
+        return value
+    members = [_codec(type(value))] if hasattr(value, "_fields") else members
+    row = next((it for it in members if isinstance(it, (ListCodec, TupleCodec))), None)
+    codecs, item = dict(enumerate(getattr(row, "elements", ()))), getattr(row, "element", None)
+    items = [_with_numbers(it, codecs.get(position, item)) for position, it in enumerate(value)]
+    if all(new is old for new, old in zip(items, value, strict=True)):
+        return value
+    return getattr(value, "_make", list)(items)

@@ -1,0 +1,189 @@
+"""Checks the bounds and validators in `Annotated` outside a model, with Pydantic. No value is changed (03/E-1355)."""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+import importlib.util
+import types
+import typing
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from inspect import Parameter
+from typing import Any, get_args, get_origin
+
+from littlehorse.values.converter import UnsupportedAnnotation, ValueMismatch
+from littlehorse.values.converter.codec_builder import hints_of, unwrapped
+
+Check = Callable[[Any], None]
+
+_CODE = ("AfterValidator", "Not", "Predicate")
+"""The conditions that the server cannot check."""
+_OF_PYDANTIC = ("AfterValidator", "AllowInfNan", "UuidVersion", "_PydanticGeneralMetadata")
+_CONVERTING = ("BeforeValidator", "PlainValidator", "SkipValidation", "WrapValidator")
+"""Metadata that expects another value than the converted one, so that the conditions beside it cannot be applied."""
+_QUALIFIERS = (typing.Final, typing.Required, typing.NotRequired)
+
+
+def flattened(metadata: Iterable[Any]) -> Iterator[Any]:
+    """Yields the metadata, each followed by the constraints that it contains."""
+    for each in metadata:
+        if getattr(each, "__is_annotated_types_grouped_metadata__", False):
+            yield from flattened(each)
+        else:
+            yield each
+            yield from flattened(each.metadata if is_field_info(each) else ())
+
+
+def is_field_info(value: Any) -> bool:
+    """Returns whether this is the result of Pydantic's `Field`."""
+    return any(cls.__name__ == "FieldInfo" for cls in type(value).__mro__)
+
+
+class _Conditions:
+    """The conditions at any depth of an annotation."""
+
+    def __init__(self, annotation: Any) -> None:
+        self.names: set[str] = set()
+        self._known: dict[Any, Check] = {}
+        self.check = self._of(annotation)
+
+    def _of(self, annotation: Any) -> Check:
+        origin, arguments = get_origin(annotation), get_args(annotation)
+        if origin is typing.Annotated:
+            return self._annotated(arguments[0], list(flattened(arguments[1:])))
+        if origin in _QUALIFIERS:
+            return self._of(arguments[0])
+        if isinstance(annotation, typing.NewType):
+            return self._of(annotation.__supertype__)
+        if origin in (typing.Union, types.UnionType):
+            members = [(_class_of(each), self._of(each)) for each in arguments]
+            return functools.partial(_check_union, members)
+        if origin is tuple and arguments and arguments[-1] is not Ellipsis:
+            return functools.partial(_check_fields, dict(enumerate(map(self._of, arguments))))
+        if isinstance(origin, type) and issubclass(origin, Iterable) and arguments:
+            return functools.partial(_check_items, [self._of(each) for each in arguments])
+        named = origin or annotation
+        if not (isinstance(named, type) or type(named).__name__ == "TypeAliasType"):
+            return _accept
+        if named not in self._known:
+            self._known[named] = lambda value: self._known[named](value)  # it may contain itself
+            self._known[named] = self._record(named) if isinstance(named, type) else self._of(named.__value__)
+        return self._known[named]
+
+    def _record(self, cls: type) -> Check:
+        is_record = dataclasses.is_dataclass(cls) or typing.is_typeddict(cls) or hasattr(cls, "_fields")
+        try:
+            hints = hints_of(cls) if is_record and not hasattr(cls, "__pydantic_validator__") else {}
+        except UnsupportedAnnotation:  # the converter reports it
+            hints = {}
+        return functools.partial(_check_fields, {name: self._of(each) for name, each in hints.items()})
+
+    def _annotated(self, plain: Any, metadata: list[Any]) -> Check:
+        inner = self._of(plain)
+        own = [it for it in metadata if type(it).__module__ == "annotated_types" or type(it).__name__ in _OF_PYDANTIC]
+        if not own or any(type(it).__name__ in _CONVERTING for it in metadata):
+            return inner
+        if importlib.util.find_spec("pydantic") is None:  # `annotated_types` works without it, for the server's check
+            return inner
+        from pydantic import TypeAdapter, ValidationError
+
+        self.names |= {type(it).__name__ for it in own}
+        row = types.GenericAlias(tuple, typing.Annotated[(plain, *own)])  # a record would refuse the configuration
+        adapter = functools.cache(lambda: TypeAdapter[Any](row, config={"arbitrary_types_allowed": True}))
+
+        def check(value: Any) -> None:
+            inner(value)
+            try:
+                if value is not None:
+                    adapter().validate_python((value,))
+            except ValidationError as error:
+                raise ValueMismatch(error.errors()[0]["msg"]) from None
+            except Exception as error:  # a validator may raise anything
+                raise ValueMismatch(f"its check has raised {error!r}") from error
+
+        return check
+
+
+def _accept(value: Any) -> None:
+    pass
+
+
+def _class_of(annotation: Any) -> Any:
+    plain = unwrapped(annotation)
+    cls = dict if typing.is_typeddict(plain) else get_origin(plain) or plain
+    return (int, float) if cls is float else cls if isinstance(cls, type) and cls is not Any else ()
+
+
+def _check_union(members: list[tuple[Any, Check]], value: Any) -> None:
+    mismatches = []
+    for cls, check in members:
+        try:
+            if isinstance(value, cls):
+                return check(value)
+        except ValueMismatch as mismatch:
+            mismatches.append(mismatch)
+    if mismatches:
+        raise mismatches[0]
+    return None
+
+
+def _check_part(check: Check, value: Any, name: object) -> None:
+    try:
+        check(value)
+    except ValueMismatch as mismatch:
+        raise mismatch.inside(name) from mismatch.__cause__
+
+
+def _check_items(checks: list[Check], value: Any) -> None:
+    if isinstance(value, Collection) and not isinstance(value, (str, bytes)):
+        for position, item in enumerate(value):
+            _check_part(checks[0], item, position)
+            if isinstance(value, Mapping):
+                _check_part(checks[-1], value[item], item)
+
+
+def _check_fields(checks: dict[Any, Check], value: Any) -> None:
+    for name, check in checks.items():
+        if isinstance(name, int):
+            part = value[name] if isinstance(value, (list, tuple)) and name < len(value) else None
+        else:
+            part = value.get(name) if isinstance(value, dict) else getattr(value, name, None)
+        if part is not None and not _is_default(part, _default_of(value, name)):
+            _check_part(check, part, name)
+
+
+def _default_of(record: Any, name: Any) -> Any:
+    field = getattr(record, "__dataclass_fields__", {}).get(name)
+    return getattr(record, "_field_defaults", {}).get(name) if field is None else field.default
+
+
+def _is_default(value: Any, default: Any) -> bool:
+    """Returns whether a value is a default, which Pydantic does not check either."""
+    return type(value) is type(default) and bool(value == default)
+
+
+_cached = functools.lru_cache(maxsize=1024)(_Conditions)
+
+
+def _conditions_of(annotation: Any) -> _Conditions:
+    try:
+        return _cached(annotation)
+    except TypeError:  # the metadata of Annotated is not hashable
+        return _Conditions(annotation)
+
+
+def has_conditions(parameter: Parameter) -> bool:
+    """Returns whether `require_conditions` can refuse a value."""
+    return bool(_conditions_of(parameter.annotation).names)
+
+
+def has_own_code(parameter: Parameter) -> bool:
+    """Returns whether a parameter has a condition that only a worker can check."""
+    return not _conditions_of(parameter.annotation).names.isdisjoint(_CODE)
+
+
+def require_conditions(value: Any, parameter: Parameter) -> None:
+    """Raises ValueMismatch if a converted argument breaks a condition. Its path begins with the parameter."""
+    conditions = _conditions_of(parameter.annotation)
+    if conditions.names and not _is_default(value, parameter.default):
+        _check_part(conditions.check, value, parameter.name)
