@@ -88,7 +88,7 @@ class _Conditions:
         from pydantic import TypeAdapter, ValidationError
 
         self.names |= {type(it).__name__ for it in own}
-        row = types.GenericAlias(tuple, typing.Annotated[(plain, *own)])  # a record would refuse the configuration
+        row: Any = types.GenericAlias(tuple, typing.Annotated[(plain, *own)])  # a record would refuse the `config`
         adapter = functools.cache(lambda: TypeAdapter[Any](row, config={"arbitrary_types_allowed": True}))
 
         def check(value: Any) -> None:

@@ -97,6 +97,8 @@ struct Reader<'a> {
     steps: Option<usize>,
     pattern_steps: u64,
     depth: usize,
+    /// Whether it only matters if a part fits. Comparing inner members would double the work at each level.
+    is_probing: bool,
 }
 
 /// Returns the stored form of data under a rule of a schema.
@@ -110,6 +112,7 @@ pub fn read(schema: &Schema, rule: &Rule, data: &Data<'_>, strictness: Strictnes
         steps: Some(STEPS_MIN + STEPS_PER_BYTE * data.raw.len()),
         pattern_steps: PATTERN_STEPS_MAX,
         depth: 0,
+        is_probing: false,
     };
     let outcome = reader.read(rule, data, strictness);
     reader.spend(0).and(outcome).map(|()| reader.reading)
@@ -225,17 +228,22 @@ impl Reader<'_> {
         &mut self,
         form: &StoredForm,
         data: &Data<'_>,
-        mut rivals: impl Iterator<Item = (&'r Rule, bool)>,
+        rivals: impl Iterator<Item = (&'r Rule, bool)>,
         strictness: Strictness,
     ) -> Result<(), Mismatch> {
-        let is_ambiguous = form.is_changed
-            && strictness != Strictness::Python
-            && rivals.any(|(rival, is_untried)| {
+        let mut rivals = rivals.filter(|(rival, _)| !matches!(rival.kind, RuleKind::Null)).peekable();
+        if form.is_changed && strictness != Strictness::Python && !self.is_probing && rivals.peek().is_some() {
+            self.spend(form.text.len() / 64)?;
+            let stored = Data::parse(&form.text);
+            self.is_probing = true;
+            let is_ambiguous = rivals.any(|(rival, is_untried)| {
                 (is_untried && self.read_apart(rival, data, strictness).is_ok())
-                    || Data::parse(&form.text).is_some_and(|it| self.read_apart(rival, &it, strictness).is_ok())
+                    || stored.as_ref().is_some_and(|it| self.read_apart(rival, it, strictness).is_ok())
             });
-        if is_ambiguous {
-            return if form.has_long_number { Err(Mismatch::long_number()) } else { self.copy(data) };
+            self.is_probing = false;
+            if is_ambiguous {
+                return if form.has_long_number { Err(Mismatch::long_number()) } else { self.copy(data) };
+            }
         }
         self.write(&form.text);
         self.reading.is_changed |= form.is_changed;
