@@ -250,7 +250,6 @@ class Slot:
 def test_a_form_reads_a_time_without_a_zone_as_it_is_typed() -> None:
     """03/E-1354. It has no field for what a constructor does not take."""
     root = record_schema({"slot": (schema := schema_of(Slot))}, ["slot"]) | {"$defs": schema["$defs"]}
-    schema["$defs"]["Slot"]["properties"]["at"] |= {"x-format-bounds": {"hasZone": False}}
     form = Form(fields_of(root), lambda _, content: sent_value(content, schema, root))
     assert [each.name for each in form.fields["slot"].parts or ()] == ["at"]
     reading = Reading(form, FormInput({"slot/at": "2026-07-01 10:00"}, "Europe/Berlin"), {})

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from littlehorse.values.converter.json_schema import BOUNDS, INTEGER, MULTILINE, Schema
+from littlehorse.values.converter.json_schema import BOUNDS, FORMAT_BOUNDS, INTEGER, MULTILINE, Schema
 from littlehorse.values.readers.schema_values import json_types, members_of
 
 ABSENT: Final = object()
@@ -152,7 +152,7 @@ class _FieldBuilder:
                 return replace(found, type="BOOL")
             texts = values if all(isinstance(each, str) for each in values) else map(_choice_text, values)
             return replace(found, type="CHOICE", choices=dict(zip(texts, values, strict=True)))
-        if schema.get("format") == "date-time" and schema.get("x-format-bounds", {}).get("hasZone") is False:
+        if schema.get("format") == "date-time" and schema.get(FORMAT_BOUNDS, {}).get("hasZone") is False:
             return replace(found, type="LOCAL_TIME", help="A date and a time without a zone, e.g. 2026-12-20 14:30.")
         if kind == "string":
             is_line = "pattern" in schema or schema.get("maxLength", _LINE_LENGTH_MAX + 1) <= _LINE_LENGTH_MAX
