@@ -38,6 +38,9 @@ class Host(Protocol):
 
     run_id: str
 
+    received: list[tuple[int, Any]]
+    """The operations that have received events in this activation, with the contents."""
+
     def request(self, call: Call) -> Request:
         """Converts the arguments of a call. Raises what the call raises for wrong ones, and Fault."""
 
