@@ -21,6 +21,7 @@ from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import record_schema
 from littlehorse.values.readers.schema_values import answer_value, screened, sent_value
 from littlehorse.values.schemas import schema_of
+from littlehorse.web.api.interfaces import _closed
 from littlehorse.web.dashboard.forms.fields import fields_of
 from littlehorse.web.dashboard.forms.reading import FormInput, Reading
 from littlehorse.web.dashboard.forms.sources import Form
@@ -224,7 +225,7 @@ def test_lh_reads_unions_by_their_schemas(client: Client, shop: driver.Client) -
 
 def test_a_model_may_allow_other_fields_and_aliases() -> None:
     """03/E-1354."""
-    schema = schema_of(Paint)
+    schema = _closed(schema_of(Paint))  # as the HTTP API has it
     assert screened({"litres": 1, "shade": "dark"}, [schema], schema) == {"litres": 1, "shade": "dark"}
     stored = '{"properties": {"litres": {"type": "integer", "x-aliases": [["Litres"]]}}}'
     form = Answers(InboxTask(form={"fields": [{"name": "litres", "type": "INT"}]}, form_schema=stored))

@@ -135,9 +135,9 @@ def _without_defaults(record: Schema) -> Schema:
 
 
 def _closed(root: Schema) -> Schema:
-    """Returns a schema whose records say that this API refuses other fields."""
+    """Returns a schema whose records say that this API refuses other fields, unless their model allows them."""
     closed = {"additionalProperties": False}
-    return root | {"$defs": {name: it | closed if "properties" in it else it for name, it in root["$defs"].items()}}
+    return root | {"$defs": {name: closed | it if "properties" in it else it for name, it in root["$defs"].items()}}
 
 
 def _single_value(schema: Schema) -> Schema | None:
