@@ -41,11 +41,16 @@ class Host(Protocol):
     received: list[tuple[int, Any]]
     """The operations that have received events in this activation, with the contents."""
 
+    has_unreadable_event: bool
+
     def request(self, call: Call) -> Request:
         """Converts the arguments of a call. Raises what the call raises for wrong ones, and Fault."""
 
     def read_content(self, content: Any, annotation: Any, what: str) -> Any:
         """Returns the JSON data of an event or a form as a value of a type. Raises SerdeException."""
+
+    def storable_annotation(self, annotation: Any) -> Any:
+        """Returns an annotation without the metadata of `Annotated`, which the server has checked."""
 
     def parameter_annotations(self, function: Any) -> tuple[Any, ...]:
         """Returns the annotations of the parameters of a function; Any for one without."""
