@@ -37,7 +37,7 @@ PORTABLE = MATURIN_PEP517_ARGS="--compatibility pypi $$MATURIN_PEP517_ARGS"
 QUICK_TESTS := tests/admin tests/dashboard/test_built_page.py tests/durable/compiler tests/sdk/values tests/sdk/workflow \
 	tests/shard tests/story tests/wire/calls tests/wire/runs
 # Parts of the names of the Rust tests that only `make test-all` runs. Python tests have the mark `slow` instead.
-SLOW_RUST := planted_ no_seed_with_moving limits_hold_for_random
+SLOW_RUST := planted_ no_seed_with_moving limits_hold_for_random changed_limits_count_random a_visible_run_stays
 # Number of concurrent Python tests: two more than processors, because tests wait most of the time.
 TOGETHER ?= -n $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2) --dist worksteal
 # Duration of `make load`, and other options of its driver.
