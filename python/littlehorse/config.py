@@ -33,6 +33,7 @@ from littlehorse.connection.server_choice import (
     ServerChoice,
     probe_channel,
 )
+from littlehorse.connection.server_choice import first_available as first_available  # a released name of this module
 from littlehorse.connection.trouble import check_certificates
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2_grpc import LittleHorseStub

@@ -106,7 +106,7 @@ async def races_a_deadline() -> str:
     await receive("begin")
     try:
         async with asyncio.timeout(3):
-            await receive("answer")
+            await asyncio.create_task(receive("answer"))  # without a branch, the event's node would have the deadline
     except TimeoutError:
         return "late"
     return "in time"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from google.protobuf.message import DecodeError
@@ -21,7 +21,7 @@ class Reason(NamedTuple):
 
 def reason_of(error: BaseException | None) -> Reason:
     """Returns the reason of a gRPC error. Older servers give none."""
-    trailers = getattr(error, "trailing_metadata", tuple)() or ()
+    trailers: Iterable[tuple[str, bytes]] = getattr(error, "trailing_metadata", tuple)() or ()
     info = ErrorInfo()
     try:
         statuses = (Status.FromString(value) for key, value in trailers if key == STATUS_DETAILS_HEADER)

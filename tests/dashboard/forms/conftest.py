@@ -1,4 +1,4 @@
-"""Fixtures: the workflows of `workflows.py` on the server of the shop."""
+"""Fixtures: the workflows of `workflows.py` on a shop of their own, where other tests do not find them."""
 
 from __future__ import annotations
 
@@ -11,8 +11,11 @@ from littlehorse.client import Client, Run, UserTask
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.durable import deploy
 from littlehorse.durable.deployment import Deployment
+from tests.dashboard.conftest import dashboard, server, shop
 from tests.dashboard.forms.workflows import ALL
 from tests.support import driver
+
+__all__ = ["dashboard", "server", "shop"]
 
 
 def serve(shop: driver.Client, workflows: list[Any]) -> None:

@@ -84,7 +84,8 @@ class Forms:
         """Returns a form whose records are models if `in_model`, and dataclasses otherwise."""
         inner, draw = self._form(depth, in_model), self._draw
         return Form(
-            inner.annotation, lambda: inner.sample() if draw.random() < 0.95 else Sample(*[draw.choice(_OTHER_TYPES)] * 2)
+            inner.annotation,
+            lambda: inner.sample() if draw.random() < 0.95 else Sample(*[draw.choice(_OTHER_TYPES)] * 2),
         )
 
     def _form(self, depth: int, in_model: bool) -> Form:

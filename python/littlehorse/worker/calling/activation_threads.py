@@ -29,6 +29,7 @@ class _Job:
         self.future = asyncio.get_running_loop().create_future()
         self._call, self._ended, self._handover = call, threading.Lock(), threading.Lock()
         self._ended.acquire()
+        self._outcome: Callable[[], None] | None = None
 
     def execute(self) -> None:
         try:
@@ -49,7 +50,7 @@ class _Job:
 
     def _complete(self) -> None:
         outcome, self._outcome = self._outcome, None
-        if not self.future.cancelled():
+        if outcome and not self.future.cancelled():
             outcome()
 
 
@@ -72,7 +73,8 @@ class ActivationThreads:
         return job.future
 
     def _new_thread(self) -> SimpleQueue[_Job | None]:
-        self._all.append(jobs := SimpleQueue())
+        jobs: SimpleQueue[_Job | None] = SimpleQueue()
+        self._all.append(jobs)
         threading.Thread(target=self._serve, args=(jobs,), name=f"lh-activation_{len(self._all)}", daemon=True).start()
         return jobs
 
