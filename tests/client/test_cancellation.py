@@ -212,8 +212,8 @@ def test_a_worker_without_its_server_stops_by_its_own_clock(tmp_path: Path, monk
     """04/TW-54a: after the timeout, the server may start the next attempt at another worker."""
     has_lease = threading.Event()
 
-    async def observed(calls: Iterable[Callable[[], Awaitable[Any]]]) -> Any:
-        response = await first_response(calls)
+    async def observed(calls: Iterable[Callable[[], Awaitable[Any]]], seconds: float) -> Any:
+        response = await first_response(calls, seconds)
         has_lease.set()
         return response
 
