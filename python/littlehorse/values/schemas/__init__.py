@@ -6,7 +6,6 @@ the annotations, and `constraints.py` reads their bounds. `converter/json_schema
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterable
 from inspect import Parameter, Signature
 from typing import Any
@@ -18,8 +17,6 @@ from littlehorse.values.passing.passage import is_checked
 from littlehorse.values.schemas.builder import SchemaBuilder
 
 NameOf = Callable[[Parameter], str]
-
-_REFUSAL = re.compile(r"Invalid value of ([^\n]{1,2000}?): it ")
 
 
 def schema_of(annotation: Any, has_defaults: bool = True) -> Schema:
@@ -94,5 +91,5 @@ def resolved(schema: Schema, root: Schema) -> Schema:
 
 def refusal_in(text: str) -> ValueMismatch | None:
     """Returns the path and the reason in the server's refusal of a value; None for any other error."""
-    found = _REFUSAL.search(text)
-    return None if found is None else ValueMismatch(text[found.end() :].removesuffix("."), tuple(found[1].split(".")))
+    path, separator, reason = text.partition("Invalid value of ")[2].partition(": it ")
+    return ValueMismatch(reason.removesuffix("."), tuple(path.split("."))) if separator else None
