@@ -10,7 +10,7 @@ from enum import Enum
 from typing import Annotated, Any
 
 import pytest
-from pydantic import BaseModel, ConfigDict, Field, NaiveDatetime
+from pydantic import BaseModel, ConfigDict, Field, NaiveDatetime, PastDate
 
 from littlehorse.client import Client, InvalidRequest, Run, RunFailed
 from littlehorse.client.catalog.answers import Answers
@@ -60,8 +60,7 @@ class Paint(BaseModel):
 class Code(BaseModel):
     """A form without validators whose rule no schema has."""
 
-    model_config = ConfigDict(str_strip_whitespace=True)
-    text: str = Field(min_length=2)
+    day: PastDate
 
 
 @dataclass
@@ -84,7 +83,7 @@ async def grant(prefill: dict[str, Any]) -> str:
 async def ask_twice() -> str:
     code = await ask(Code, group="codes")
     even = await ask(Even, group="codes")
-    return f"{code.text} {even.number}"
+    return f"{code.day} {even.number}"
 
 
 @workflow
@@ -170,11 +169,11 @@ def test_an_unreadable_answer_opens_the_form_again(client: Client) -> None:
     """03/E-1351."""
     run = client.start(ask_twice)
     notes = []
-    for answers in ({"text": " a "}, {"text": "ab"}, {"number": 1}, {"number": 2}):
+    for answers in ({"day": "9999-01-01"}, {"day": "2020-01-01"}, {"number": 1}, {"number": 2}):
         notes.append((task := open_task(run)).notes)
         task.complete("ada", answers)
-    assert result_of(run) == "ab 2"
-    assert ("at least 2 characters" in notes[1], "odd" in notes[3]) == (True, True)
+    assert result_of(run) == "2020-01-01 2"
+    assert ("in the past" in notes[1], "odd" in notes[3]) == (True, True)
 
 
 @pytest.mark.parametrize("way", ["plain", "timed", "gathered"])

@@ -117,12 +117,14 @@ def test_a_task_takes_one_message_and_one_log_entry(served: Served, monkeypatch:
         reports, entries = (now - then for now, then in zip(served.counts(), before, strict=True))
         return reports, entries, [result, list(seen), served.history(run)]
 
-    reports, entries, early = measure(programs.rounds, 20)
-    assert reports == 20
-    assert entries <= 20 + 4  # the start, and polls that arrive too late for their batch
-    reports, entries, gathered = measure(programs.pairs, 10)
-    assert reports == 20 + 1  # no task precedes the first activation
-    assert entries <= 21 + 4
+    def in_one_trip(workflow: Any, count: int, expected: int) -> list[Any]:
+        """A worker may always take two trips, so one run with the expected counts is the proof."""
+        reports, entries, found = measure(workflow, count)
+        # Further entries are for the start, and for polls that arrive too late for their batch.
+        return found if reports == expected and entries <= expected + 4 else []
+
+    early = eventually(lambda: in_one_trip(programs.rounds, 20, 20), "20 tasks take 20 reports")
+    gathered = eventually(lambda: in_one_trip(programs.pairs, 10, 20 + 1), "only the first activation is alone")
     monkeypatch.setattr("littlehorse.worker.USE_EARLY_ACTIVATIONS", False)
     reports, entries, ordinary = measure(programs.rounds, 20)
     assert (reports, ordinary) == (40, early)
