@@ -59,6 +59,7 @@ def test_every_moment_of_a_split_is_restored(tmp_path: Path) -> None:
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.slow
 def test_old_entries_are_not_kept_and_earlier_parts_are_listed(tmp_path: Path) -> None:
     """The log of a quiet server reaches far back. An archive with --keep has it only from its copy of the stores on."""
     archive = tmp_path / "archive"

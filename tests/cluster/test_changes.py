@@ -82,6 +82,7 @@ def test_a_reader_continues_at_another_server(tmp_path: Path) -> None:
 
 
 @pytest.mark.timeout(240)
+@pytest.mark.slow
 def test_any_server_erases_a_run(tmp_path: Path) -> None:
     """07/T-10: the run and its changes disappear from all servers, and each has the notice for readers."""
     with cluster(tmp_path) as servers:

@@ -78,6 +78,7 @@ def test_the_first_server_joins_again_after_the_loss_of_its_disk(servers: Cluste
     assert has_task_def(first, "before")
 
 
+@pytest.mark.slow
 def test_a_server_that_begins_another_cluster_is_stopped(tmp_path: Path) -> None:
     """The first server was started without any list, and so it is again after the loss of its disk. The others find it
     at the address of a member, and it does not start again."""
@@ -123,6 +124,7 @@ def test_a_remembered_port_may_be_taken(tmp_path: Path) -> None:
         cluster.close()
 
 
+@pytest.mark.slow
 def test_a_removed_server_ends(tmp_path: Path) -> None:
     """It names the others, and a supervisor does not start it again."""
     cluster = Cluster(tmp_path)

@@ -34,6 +34,7 @@ def lead_all(servers: Cluster, at: int) -> None:
 
 
 @pytest.mark.timeout(240)
+@pytest.mark.slow
 def test_no_call_fails_while_servers_are_drained(tmp_path: Path) -> None:
     """Fault 23: each server in turn leads all shards, then transfers them. Runs are started and read at all servers."""
     with cluster(tmp_path) as servers:

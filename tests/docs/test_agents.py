@@ -2,10 +2,13 @@
 
 from pathlib import Path
 
+import pytest
+
 from tests.docs.pages import Reader, blocks
 from tests.support.driver import eventually
 
 
+@pytest.mark.slow
 def test_the_example_can_be_followed(repository: Path, tmp_path: Path) -> None:
     """The refund happens after its approval."""
     page = (repository / "docs/agents.md").read_text(encoding="utf-8")

@@ -72,6 +72,7 @@ def test_a_server_is_alive_while_it_copies_data(tmp_path: Path) -> None:
 
 
 @pytest.mark.timeout(300)
+@pytest.mark.slow
 def test_missing_servers_are_reported(tmp_path: Path) -> None:
     """08/H-2: while one of three is down, the others report it. While two are, the last one is not ready, which ends a
     rolling update, and `lh cluster status` begins with what matters."""

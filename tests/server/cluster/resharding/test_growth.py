@@ -40,6 +40,7 @@ def test_a_rolling_restart_adds_shards(tmp_path: Path) -> None:
 
 
 @pytest.mark.timeout(400)
+@pytest.mark.slow
 def test_a_cluster_splits_a_shard_on_demand(tmp_path: Path) -> None:
     """No server restarts, no run is lost or executed twice, and the new shard survives a kill of all servers."""
     with cluster(tmp_path) as servers:
