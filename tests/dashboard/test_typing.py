@@ -105,7 +105,12 @@ def test_start_form_takes_every_letter(open_page: Callable[..., Any], shop: Clie
     name = shop.name("inputs")
     create_workflow_spec(Workflow(name, every_input), shop.config)
     page = open_page(f"workflow?name={name}")
-    assert type_everywhere(page) == len(INPUT_TYPES) + 3 + 2
+    for detail in page.locator("main details:has(.field) > summary").all():
+        if detail.locator("..").get_attribute("open") is None:
+            detail.click()
+    for add in page.locator("main form").get_by_role("button", name="Add").all():
+        add.click()  # an item of the array, and a key and a value of the map
+    assert type_everywhere(page) == len(INPUT_TYPES) + 4 + 2
 
 
 @pytest.mark.slow

@@ -66,7 +66,7 @@ PLANTED_FAULTS = {
     "the tracking misses an append": (tracking._View, "_edits", lambda _: [], r"\.append\("),
     "a loaded exception lacks its attributes": (instances, "_set_attributes", lambda *_: None, r"Throttled\("),
     "a loaded dict has its items in reverse": (
-        shapes, "pairs", lambda parts: zip(parts[-2::-2], parts[::-2], strict=True), r"\.items\(\)",
+        shapes.data, "pairs", lambda parts: zip(parts[-2::-2], parts[::-2], strict=True), r"\.items\(\)",
     ),
     "except* loses the rest": (statements.Star, "finish", lambda _: None, r"except\* LookupError"),
     "tasks wake in another order": (futures.Future, "settle", _settle_in_reverse, r"asyncio\.Event"),
