@@ -382,8 +382,8 @@ def test_a_run_is_repeated_from_a_step(client: Client, real_lh: Lh) -> None:
     reply = json.loads(done(real_lh(f"rerun {old} --from {publishing} --var title=New -o json")))
     new = client.wait(WfRunId(id=reply["id"]["id"]))
     assert (new.thread_runs[0].output.str, drafts) == ("New: about tea", ["tea"])
-    assert f"Run again from {publishing} of {old}" in done(real_lh(f"describe wf-run {new.id.id}"))
-    assert f"Repeated as {new.id.id}" in done(real_lh(f"describe wf-run {old}"))
+    assert f"This is a rerun of {old} from {publishing}" in done(real_lh(f"describe wf-run {new.id.id}"))
+    assert f"It was rerun as {new.id.id}" in done(real_lh(f"describe wf-run {old}"))
 
 
 def test_two_runs_are_compared(client: Client, real_lh: Lh) -> None:

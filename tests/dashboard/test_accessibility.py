@@ -127,9 +127,9 @@ def test_a_failed_run_is_repaired_by_keyboard(open_page: Callable[..., Any]) -> 
     page.keyboard.press("j")
     page.keyboard.press("Enter")
     page.get_by_role("heading", name="Failed at").wait_for()
-    page.get_by_role("button", name="Try the step again").wait_for()
+    page.get_by_role("button", name="Rescue the run").wait_for()
     for _ in range(10):
         page.keyboard.press("Tab")
-        if page.evaluate("document.activeElement.textContent") == "Try the step again":
+        if page.evaluate("document.activeElement.textContent") == "Rescue the run":
             return
     raise AssertionError("the button is not among the first ten things on the page")

@@ -39,7 +39,7 @@ from tests.support.driver import Client, ServerProcess, eventually
 def test_a_failed_run_is_shown_after_one_click_and_repaired_after_two(
     open_page: Callable[..., Any], browser: Browser, shop: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """From the start page: cause, error text, `Try the step again`."""
+    """From the start page: cause, error text, `Rescue the run`."""
     run = shop.start("order", id="order-4725", item="tea", amount=1.0, **{"order-id": "order-4713"})
     shop.wait(run, ERROR)
     page = open_page("now")
@@ -47,7 +47,7 @@ def test_a_failed_run_is_shown_after_one_click_and_repaired_after_two(
     card.get_by_role("link", name="charge-card in order").click()
     page.get_by_text("in charge_card").first.wait_for()
     monkeypatch.setattr("tests.dashboard.shop.DECLINED", ())
-    page.get_by_role("button", name="Try the step again").click()
+    page.get_by_role("button", name="Rescue the run").click()
     page.get_by_role("heading", name=re.compile("^Completed in")).wait_for()
     shop.wait(run, COMPLETED)
     parting = browser.view("compare", one="order-4713", other=run.id.id)["parting"]
@@ -72,7 +72,7 @@ def test_a_retry_reaches_the_failed_child_and_the_result_is_shown(open_page: Cal
     run = shop.run(parent, ERROR)
     is_repaired.set()
     page = open_page(f"run?id={run.id.id}")
-    page.get_by_role("button", name="Try the step again").click()
+    page.get_by_role("button", name="Rescue the run").click()
     page.get_by_role("heading", name=re.compile("^Completed in")).wait_for()
     assert page.locator("main > .values").inner_text().split() == ["Result", "a", "receipt"]
     page.close()

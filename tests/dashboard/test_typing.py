@@ -134,7 +134,7 @@ def test_corrections_take_every_letter(open_page: Callable[..., Any], shop: Clie
     run = shop.start(name)
     page = open_page(f"run?id={run.id.id}")
     page.get_by_role("combobox", name=re.compile("^Correct")).select_option("note")
-    page.get_by_role("button", name="Run again from here").click()
+    page.get_by_role("button", name="Rerun from here").click()
     page.get_by_label("Change").select_option("note")
     assert type_everywhere(page) == 2
     page.close()

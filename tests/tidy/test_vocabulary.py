@@ -4,7 +4,14 @@ from collections import Counter
 from pathlib import Path
 
 from tests.tidy.source import relative, tracked
-from tests.tidy.vocabulary import findings, forbidden_in_comments, forbidden_in_names, is_bare_participle, rust_types
+from tests.tidy.vocabulary import (
+    findings,
+    forbidden_in_comments,
+    forbidden_in_names,
+    is_bare_participle,
+    other_names,
+    rust_types,
+)
 
 # A folder with more source files hides how they belong together.
 FILES_PER_FOLDER = 25
@@ -14,7 +21,7 @@ SOURCES = [path for path in tracked(".py", ".rs") if path.name != "vocabulary.py
 
 def test_names_and_comments_use_standard_terms() -> None:
     """`python tests/tidy/vocabulary.py` prints the same list."""
-    assert not [finding for path in SOURCES for finding in findings(path)]
+    assert not [finding for path in [*SOURCES, *tracked(".md", ".tsx")] for finding in findings(path)]
 
 
 def test_each_rust_type_name_exists_once_per_crate() -> None:
@@ -44,3 +51,10 @@ def test_violations_are_found(tmp_path: Path) -> None:
     python.write_text('"""Serves\nstrangers."""\ndef tell_who(told): ...  # he knows\n')
     assert sorted(forbidden_in_comments(python)) == [(2, "strangers"), (3, "he")]
     assert sorted(forbidden_in_names(python)) == [(3, "tell_who"), (3, "told")]
+
+
+def test_second_names_of_operations_are_found(tmp_path: Path) -> None:
+    """Also across the end of a line. A task may run again, and a request may be repeated."""
+    page = tmp_path / "page.md"
+    page.write_text("The task runs again: repeat the call.\nRun it again\nfrom a step, or pause the run.\n")
+    assert [*other_names(page)] == [(2, "Run it again from (say rerun)"), (3, "pause the run (say stop)")]

@@ -1,4 +1,4 @@
-"""Finds words in comments and names that the vocabulary of the code does not have.
+"""Finds words in comments and names that the vocabulary of the code does not have, and second names of operations.
 
 Run as a script, it prints what it finds below the given paths: `python tests/tidy/vocabulary.py rust/lh_core`.
 """
@@ -46,6 +46,25 @@ IRREGULAR = {
     "Given",
     "Taken",
 }
+
+_RUNS = r"(?:an? |the |its |many |all )(?:failed |stopped )?runs?\b(?!'s)"
+# Each operation on a run has one name (docs/GLOSSARY.md). These are the phrases that it replaces.
+OTHER_NAMES = {
+    "rerun": rf're-run|Run again|[Rr]un(?:s|ning)? (?:\w+ ){{0,4}}again,? from|[Rr]epeats? {_RUNS}|Repeated as|"Repeat"'
+    r"|Repeat (?:all|it|them|the other)\b",
+    "rescue": rf"[Tt]ry the (?:failed )?step again|(?:[Rr]etry|[Rr]edrive) {_RUNS}|Repair (?:it|the other)\b",
+    "stop": rf"(?:[Pp]ause|[Ss]uspend)s? {_RUNS}|[Pp]aused runs?\b",
+    "cancel": rf"(?:[Aa]bort|[Tt]erminate|[Kk]ill)s? {_RUNS}",
+    "delete": rf"(?:[Rr]emove|[Pp]urge)s? {_RUNS}",
+    "correct": r"(?:[Ee]dit|[Pp]atch|[Oo]verride)s? a variable",
+}
+_OTHER_NAME = re.compile(rf"(?<!\w)(?:{'|'.join(f'(?P<{name}>{it})' for name, it in OTHER_NAMES.items())})")
+# Where the texts are that users read. The glossary lists the other names, and the specification has the contract's.
+USER_TEXTS = (
+    "README.md", "docs/", "examples/", "rust/lh_machine/src/command/correction/",
+    *(f"python/littlehorse/{it}/" for it in ("cli", "client", "mcp_server", "runs", "server/rpc", "web")),
+)  # fmt: skip
+NOT_USER_TEXTS = ("docs/GLOSSARY.md", "docs/decisions/", "docs/spec/")
 
 _RUST_COMMENT = re.compile(
     r"""b?r(?P<hashes>\#*)".*?"(?P=hashes) | b?"(?:\\.|[^"\\])*" | b?'(?:\\(?:x..|u\{[^}]*\}|.)|[^'\\])'
@@ -127,9 +146,20 @@ def is_bare_participle(name: str) -> bool:
     return name in IRREGULAR or (_PARTICIPLE.fullmatch(name) is not None and name not in NOUNS)
 
 
+def other_names(path: Path) -> Iterator[tuple[int, str]]:
+    """Yields line and phrase, with the right name, wherever a file has a second name for an operation."""
+    source = text(path)
+    for match in _OTHER_NAME.finditer(source.replace("\n", " ")):
+        yield source.count("\n", 0, match.start()) + 1, f"{match[0]} (say {match.lastgroup})"
+
+
 def findings(path: Path) -> list[str]:
-    """Returns `path:line: word` for everything that is forbidden in a source file."""
-    found = [*forbidden_in_comments(path), *forbidden_in_names(path)]
+    """Returns `path:line: word` for everything that is forbidden in a source file or a page."""
+    found: list[tuple[int, str]] = []
+    if relative(path).startswith(USER_TEXTS) and not relative(path).startswith(NOT_USER_TEXTS):
+        found += other_names(path)
+    if path.suffix in (".py", ".rs"):
+        found += [*forbidden_in_comments(path), *forbidden_in_names(path)]
     if path.suffix == ".rs":
         found += [(1, f"type {name}") for name in rust_types(path) if is_bare_participle(name)]
     return [f"{relative(path)}:{line}: {word}" for line, word in found]
@@ -139,7 +169,7 @@ def main() -> int:
     """Prints the findings below the given paths, or everywhere; returns 1 if there are any."""
     roots = tuple(sys.argv[1:]) or ("",)
     found = []
-    for path in tracked(".rs", ".py"):
+    for path in tracked(".rs", ".py", ".md", ".tsx"):
         if relative(path).startswith(roots) and path.name != Path(__file__).name:
             found += findings(path)
     print("\n".join(found))

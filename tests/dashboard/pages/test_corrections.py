@@ -58,8 +58,8 @@ def test_a_run_is_repeated_with_a_better_prompt(open_page: Callable[..., Any], s
     page.get_by_role("button", name=letters.first).click()
     page.locator(".as-it-was").get_by_text("unknown").wait_for()
     page.get_by_role("button", name=letters.second).click()
-    page.get_by_role("button", name="Run again from here").click()
-    form = page.get_by_role("group", name="Run again from here")
+    page.get_by_role("button", name="Rerun from here").click()
+    form = page.get_by_role("group", name="Rerun from here")
     for name in ("prompt", "words", "pin"):
         form.get_by_label("Change").select_option(name)
     form.get_by_role("textbox", name="prompt").press("Control+End")
@@ -67,11 +67,11 @@ def test_a_run_is_repeated_with_a_better_prompt(open_page: Callable[..., Any], s
     form.get_by_role("textbox", name="pin").fill("secret")
     assert "secret" not in page.evaluate("JSON.stringify(sessionStorage)")
     form.get_by_role("textbox", name="words").fill("few")
-    form.get_by_role("button", name="Start the new run").click()
+    form.get_by_role("button", name="Start the rerun").click()
     form.get_by_role("alert").get_by_text("“words”").wait_for()
     form.get_by_role("textbox", name="words").fill("50")
-    form.get_by_role("button", name="Start the new run").click()
-    page.get_by_text(f"Repeats {run.id.id} from {letters.second} on").wait_for()
+    form.get_by_role("button", name="Start the rerun").click()
+    page.get_by_text(f"This is a rerun of {run.id.id} from {letters.second}").wait_for()
     new = shop.wait(WfRunId(id=page.url.partition("id=")[2]))
     assert letters.calls == ["look up", PROMPT, f"{PROMPT}Be brief."]
     assert shop.variable(new, "words").int == 50
@@ -86,7 +86,7 @@ def test_a_failed_run_continues_with_a_corrected_value(open_page: Callable[..., 
     page.get_by_role("textbox", name="prompt").fill("Say hello.")
     page.get_by_role("button", name="Correct it").click()
     page.get_by_text("anonymous changed prompt from nothing to Say hello.").wait_for()
-    page.get_by_role("button", name="Try the step again").click()
+    page.get_by_role("button", name="Rescue the run").click()
     page.get_by_role("heading", name="Completed in").wait_for()
     assert letters.calls == ["look up", "Say hello."]
 
@@ -99,18 +99,18 @@ def test_many_runs_are_repeated_after_a_trial(open_page: Callable[..., Any], sho
         shop.run(letters.workflow, prompt="bad")
     letters.calls.clear()
     page = open_page(f"runs?workflow={letters.workflow}&status=COMPLETED")
-    page.get_by_role("link", name="Repeat all that match").click()
+    page.get_by_role("link", name="Rerun all that match").click()
     page.get_by_role("button", name="Try it with one").click()
     page.get_by_role("alert").get_by_text("Choose the step").wait_for()
     page.get_by_label("From step").select_option(label=letters.second)
     page.get_by_label("Change").select_option("prompt")
     page.get_by_role("textbox", name="prompt").fill("good")
     page.get_by_role("button", name="Try it with one").click()
-    others = page.get_by_role("button", name="Repeat the other 2")
+    others = page.get_by_role("button", name="Rerun the other 2")
     others.wait_for()
     assert letters.calls == ["good"]
     others.click()
-    page.get_by_role("heading", name="3 runs repeated").wait_for()
+    page.get_by_role("heading", name="3 runs rerun").wait_for()
     eventually(lambda: letters.calls == ["good"] * 3, "each letter is written once more")
 
 
@@ -188,7 +188,7 @@ def test_a_run_is_cancelled(open_page: Callable[..., Any], shop: Client, browser
     page.get_by_label("Reason").fill("ordered twice")
     page.get_by_role("button", name="Cancel it for good").click()
     page.get_by_role("heading", name=re.compile("^Cancelled at .*: ordered twice$")).wait_for()
-    assert page.get_by_role("button", name=re.compile("Resume|Try the step again|Cancel the run")).count() == 0
+    assert page.get_by_role("button", name=re.compile("Resume|Rescue the run|Cancel the run")).count() == 0
     open_page(f"runs?workflow={workflow}").get_by_role("link", name="cancelled", exact=True).wait_for()
     assert workflow not in {cause["workflow"] for cause in browser.view("now")["exceptions"]}
     shop.stub.DeleteWfRun(DeleteWfRunRequest(id=run.id))

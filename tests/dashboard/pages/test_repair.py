@@ -44,15 +44,15 @@ def test_a_successful_trial_is_followed_by_the_others(open_page: Callable[..., A
     page = open_page("now")
     card = page.get_by_role("listitem").filter(has_text=bank.workflow)
     card.get_by_role("link", name="Repair them").click()
-    page.get_by_role("heading", name=f"Repair {RUNS} runs").wait_for()
+    page.get_by_role("heading", name=f"Rescue {RUNS} runs").wait_for()
     bank.declines.clear()
     page.get_by_role("button", name="Try it with one").click()
     page.get_by_text("The trial has succeeded: its run got past the step.").wait_for()
     shop.wait(bank.runs[0], COMPLETED)
     assert [shop.stub.GetWfRun(run.id).status for run in bank.runs[1:]] == [ERROR] * (RUNS - 1)
     page.reload()
-    page.get_by_role("button", name=f"Repair the other {RUNS - 1}").click()
-    page.get_by_role("heading", name=f"{RUNS} runs repaired").wait_for()
+    page.get_by_role("button", name=f"Rescue the other {RUNS - 1}").click()
+    page.get_by_role("heading", name=f"{RUNS} runs rescued").wait_for()
     for run in bank.runs:
         shop.wait(run, COMPLETED)
 
@@ -71,15 +71,15 @@ def test_a_repair_stops_when_the_error_comes_back(
     bank.declines = {2, 3}
     page.get_by_role("button", name="Try one again").click()
     page.get_by_label("Speed").select_option("1")
-    page.get_by_role("button", name=f"Repair the other {RUNS - 1}").click()
+    page.get_by_role("button", name=f"Rescue the other {RUNS - 1}").click()
     page.get_by_text("Stopped: a run failed with the same error again.").wait_for()
     id = parse_qs(page.url.partition("?")[2])["id"][0]
     eventually(lambda: browser.view("repair", id=id)["open"] == 0, "all results are known")
     assert [shop.stub.GetWfRun(run.id).status for run in bank.runs] == [COMPLETED, COMPLETED, ERROR, ERROR]
     bank.declines.clear()
     page.get_by_role("button", name="Try one again").click()
-    page.get_by_role("button", name=re.compile("^Repair the other")).click()
-    page.get_by_role("heading", name=f"{RUNS} runs repaired").wait_for()
+    page.get_by_role("button", name=re.compile("^Rescue the other")).click()
+    page.get_by_role("heading", name=f"{RUNS} runs rescued").wait_for()
     for run in bank.runs:
         shop.wait(run, COMPLETED)
         shop.stub.DeleteWfRun(DeleteWfRunRequest(id=run.id))

@@ -65,7 +65,7 @@ def add_rescue_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--skip",
         action="store_true",
-        help="continue after the failed step of this thread instead of running it again, even if it waits for a child",
+        help="continue after the failed step of this thread instead of retrying it, even if it waits for a child",
     )
     parser.add_argument(
         "--force", action="store_true", help="rescue a run of the builder although a failure handler has executed steps"

@@ -13,8 +13,8 @@ _RUNS = Noun("runs", "start, inspect, stop and correct runs of workflows", (
     Verb("stop", "stop", "stop a run, or one of its threads, until it is resumed", "order-1"),
     Verb("resume", "resume", "let a stopped run continue", "order-1"),
     Verb("cancel", "cancel", "end a run permanently, with its child runs", "order-1 --reason duplicate"),
-    Verb("rescue", "rescue", "retry the failed step of a run, or continue after it", "order-1"),
-    Verb("rerun", "rerun", "repeat a run from one of its steps", "order-1 --from charge --var amount=50"),
+    Verb("rescue", "rescue", "rescue a failed run: retry or skip the failed step", "order-1"),
+    Verb("rerun", "rerun", "rerun a run from one of its steps", "order-1 --from charge --var amount=50"),
     Verb("diff", "diff", "compare two runs, or two moments of an archive", "order-1 order-2"),
     Verb("migrate", "migrate", "move open runs to another version: one first, then the others", "order --from 0.0"),
     Verb("delete", "delete wf-run", "delete a run in any status, with everything that belongs to it", "order-1"),
@@ -85,7 +85,7 @@ _SCHEDULES = Noun("schedules", "start runs at regular times", (
 ))
 
 _REPAIRS = Noun("repairs", "apply one action to many runs, after a trial with one", (
-    Verb("rescue", "repair rescue", "retry the failed step of many runs, or continue after it", "order --earliest 2h"),
+    Verb("rescue", "repair rescue", "rescue many failed runs: retry or skip the failed step", "order --earliest 2h"),
     Verb("resume", "repair resume", "let many stopped runs continue", "order"),
     Verb("stop", "repair stop", "stop many runs that are running or wait for a limit", "order --var customer=4711"),
     Verb("cancel", "repair cancel", "end many runs permanently, with their child runs", "order --status stopped"),

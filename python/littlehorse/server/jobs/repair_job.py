@@ -101,7 +101,7 @@ class RepairJob:
     plan: str = ""
     # Number of entries with earlier results.
     parts: int = 0
-    # For `rerun`: the first step to run again, other values from there on in protobuf's JSON form, and the creator.
+    # For `rerun`: the step to begin with, other values from there on in protobuf's JSON form, and the creator.
     step: str = ""
     variables: dict[str, Any] = field(default_factory=dict)
     principal: str = ""

@@ -254,7 +254,7 @@ class RepairRunner:
             yield position, None if row is None else repair.matching_failure(*row), row
 
     def _is_covered(self, index: RunIndex, repair: RepairJob, position: Position) -> bool:
-        """Returns whether another run stands for this one, so that it is not run again.
+        """Returns whether another run stands for this one, so that it is not rerun.
 
         That is its original or an earlier rerun of that, if the repair selects it. For a run that has failed, it is
         also any of its relatives that has started later and has not failed.

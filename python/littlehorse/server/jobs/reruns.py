@@ -1,4 +1,4 @@
-"""Runs many WfRuns again from a step, for the repairs that do so.
+"""Reruns many WfRuns from a step, for the repairs that do so.
 
 The id of a new run follows from the repair and the old run. So a command that is repeated, because its first reply was
 lost, starts no second run.
@@ -50,7 +50,7 @@ def relatives_of(run: str, links: Callable[[str], tuple[str | None, list[str]]])
 
 
 def rerun_command(id: WfRunId, new_id: str, step: str, variables: dict[str, Any], principal: str) -> RerunWfRun:
-    """Returns the command that runs a WfRun again from a step; `variables` are values in protobuf's JSON form."""
+    """Returns the command that reruns a WfRun from a step; `variables` are values in protobuf's JSON form."""
     values = {name: ParseDict(value, VariableValue()) for name, value in variables.items()}
     return RerunWfRun(wf_run_id=id, id=new_id, node_name=step, variables=values, principal=principal)
 

@@ -206,7 +206,7 @@ def _search(search: SearchWfRunRequest, does: str) -> dict[str, Any]:
     statuses = CANCELLABLE if does == CANCEL else ENDED
     if STATUS_BY_ACTION[does] is None and not (search.HasField("status") and search.status in statuses):
         names = ", ".join(LHStatus.Name(status) for status in statuses)
-        action = {DELETE: "deletes runs", CANCEL: "cancels runs"}.get(does, "runs WfRuns again")
+        action = {DELETE: "deletes runs", CANCEL: "cancels runs"}.get(does, "reruns runs")
         raise invalid(f"A repair that {action} needs search.status: one of {names}.")
     for name in ("limit", "bookmark", "wf_spec_name"):
         search.ClearField(name)

@@ -133,7 +133,7 @@ def submit(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:
 def repair_of(client: ServerClient, body: bytes) -> Struct:
     """Converts `does`, `skips` and `filter`, which has the fields of a list of runs, to a CreateRepair request.
 
-    `rerun` also has the first `step` to run again, and other values as the fields of a `FormInput`.
+    `rerun` also has the `step` to begin with, and other values as the fields of a `FormInput`.
     Alternatively, `runs` has the ids of selected runs, and `workflow` their workflow if they have only one.
     """
     arguments = MessageToDict(_parse(body, Struct()))

@@ -40,12 +40,12 @@ ENDED = ("COMPLETED", "HALTED", "ERROR", "EXCEPTION")
 CANCELLABLE = ("STARTING", "RUNNING", "HALTED", "ERROR")
 # Action -> help text, which says to which runs it applies.
 ACTIONS = {
-    "rescue": "run the failed step of runs again, or continue after it",
+    "rescue": "rescue failed runs: retry or skip the failed step",
     "resume": "let stopped runs continue",
     "stop": "stop runs that are running or wait for a limit",
     "cancel": "end runs permanently, with their child runs",
     "delete": "delete runs that have ended",
-    "rerun": "run runs that have ended again from a step, with the results of the earlier steps",
+    "rerun": "rerun ended runs from a step, with the results of the earlier steps",
 }
 # Subcommand -> the state that it sets, and its help text.
 ORDERS = {
@@ -70,7 +70,7 @@ RESULTS_OF = {
     "cancel": {"good": "cancelled"},
     "delete": {"good": "deleted"},
     "migrate": {"good": "migrated", "same": "not migrated", "other": "has failed"},
-    "rerun": {"good": "runs again", "same": "failed again"},
+    "rerun": {"good": "rerun", "same": "failed again"},
 }
 
 
@@ -122,7 +122,7 @@ def _add_filters(parser: argparse.ArgumentParser, does: str) -> None:
         parser.add_argument("--skip", action="store_true", help="continue after the failed step")
     if does == "rerun":
         parser.add_argument(
-            "--from", dest="step", required=True, metavar="STEP", help="name of the first step to run again"
+            "--from", dest="step", required=True, metavar="STEP", help="name of the step at which the reruns begin"
         )
         parser.add_argument(
             "--set",

@@ -1,4 +1,4 @@
-"""`lh variables set` and `lh runs rerun`: correct a variable of a WfRun, or run it again from a step."""
+"""`lh variables set` and `lh runs rerun`: correct a variable of a WfRun, or rerun it from a step."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def add_rerun_arguments(parser: argparse.ArgumentParser) -> None:
         dest="step",
         required=True,
         metavar="STEP",
-        help="the first step to run again: its name as `lh runs describe` shows it, LINE or FILE:LINE of a Python "
+        help="where the rerun begins: a step as `lh runs describe` names it, LINE or FILE:LINE of a Python "
         "workflow, or THREAD:POSITION for one round of a loop",
     )
     parser.add_argument(

@@ -77,9 +77,9 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
     if history.HasField("origin"):
         origin = history.origin
         step = node_title(origin.node_name)
-        notes.insert(0, f"Run again from {step} of {run_name(origin.wf_run_id)}, with its earlier steps")
+        notes.insert(0, f"This is a rerun of {run_name(origin.wf_run_id)} from {step}, with its earlier steps")
     notes += [sentence for correction in history.corrections for sentence in describe_tasks(correction)]
-    notes += [f"Repeated as {run_name(id)}" for id in history.reruns]
+    notes += [f"It was rerun as {run_name(id)}" for id in history.reruns]
     if history.trace_id:
         notes.append(f"Trace: {history.trace_url or history.trace_id}")
     if story.status == "ERROR" and is_current():

@@ -1,4 +1,4 @@
-"""How a run was at an earlier step, and how users have corrected it: other values, and runs that repeat it."""
+"""How a run was at an earlier step, and how users have corrected it: other values, and reruns."""
 
 from __future__ import annotations
 

@@ -181,7 +181,7 @@ fn declaring_thread(run: &Run, thread: i32, name: &str) -> i32 {
 /// Returns the step that the command refers to, and the state before it.
 fn restore(state: &State, run: &Run, command: &internal::RerunWfRun) -> Result<(NodeRunRef, Moment), Rejection> {
     if run.wf_run.parent_trigger.is_some() || run.id().parent_wf_run_id.is_some() {
-        return Err(refused(run, "It is a child WfRun: run its parent again, from the step that has started it."));
+        return Err(refused(run, "It is a child WfRun: rerun its parent from the step that has started it."));
     }
     if node_runs(run) > moment::NODE_RUNS_MAX {
         return Err(refused(run, &format!("It has more than {} steps.", moment::NODE_RUNS_MAX)));
@@ -218,7 +218,7 @@ fn is_named(record: &NodeRecord, name: &str) -> bool {
 }
 
 fn refused(run: &Run, reason: &str) -> Rejection {
-    let text = format!("WfRun {} cannot run again from this step. {reason}", key::path(&run.id()).join("_"));
+    let text = format!("WfRun {} cannot be rerun from this step. {reason}", key::path(&run.id()).join("_"));
     Rejection::new(RejectionCode::FailedPrecondition, text)
 }
 

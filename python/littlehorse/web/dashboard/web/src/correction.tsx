@@ -149,7 +149,7 @@ export function Rerun({ isMain, ...place }: Place & { isMain: boolean }) {
   const declared = declaredIn(run, [0, thread]);
   const draft = useDraft(`rerun ${run.id} ${thread} ${position}`, maskedNames(declared));
   const [isOpen, open] = useState(Object.keys(draft.texts).length > 0);
-  if (!isOpen) return <p><button type="button" class={isMain ? "main" : undefined} onClick={() => open(true)}>Run again from here</button></p>;
+  if (!isOpen) return <p><button type="button" class={isMain ? "main" : undefined} onClick={() => open(true)}>Rerun from here</button></p>;
   const close = () => {
     draft.discard();
     open(false);
@@ -160,10 +160,10 @@ export function Rerun({ isMain, ...place }: Place & { isMain: boolean }) {
     go("run", { id: id.id });
   };
   return (
-    <div class="inline-form stacked" role="group" aria-label="Run again from here">
+    <div class="inline-form stacked" role="group" aria-label="Rerun from here">
       <p>A new run keeps the results of all earlier steps, and executes this step and the later ones again.</p>
       <RerunValues place={place} declared={declared} draft={draft} />
-      <p class="actions"><Action isMain act={act}>Start the new run</Action><button type="button" onClick={close}>Cancel</button></p>
+      <p class="actions"><Action isMain act={act}>Start the rerun</Action><button type="button" onClick={close}>Cancel</button></p>
     </div>
   );
 }
@@ -173,14 +173,14 @@ function RerunValues({ place, declared, draft }: { place: Place; declared: Varia
   return data ? <ValueChanges declared={declared} values={data.variables} draft={draft} /> : <Waiting error={error} />;
 }
 
-/** Links to the run that this one has repeated, and to those that repeat it. */
+/** Links to the origin of a rerun, and to the reruns of a run. */
 export function Reruns({ run }: { run: Run }) {
   if (!run.origin && !run.reruns.length) return null;
   const link = (id: string) => <a key={id} href={to("run", { id })}><bdi>{id}</bdi></a>;
   return (
     <p class="soft">
-      {run.origin && <>Repeats {link(run.origin.run)} from <bdi>{run.origin.step}</bdi> on. </>}
-      {run.reruns.length > 0 && <>Repeated as {run.reruns.map((id, index) => <>{index > 0 && ", "}{link(id)}</>)}.</>}
+      {run.origin && <>This is a rerun of {link(run.origin.run)} from <bdi>{run.origin.step}</bdi>. </>}
+      {run.reruns.length > 0 && <>It was rerun as {run.reruns.map((id, index) => <>{index > 0 && ", "}{link(id)}</>)}.</>}
     </p>
   );
 }

@@ -16,7 +16,7 @@ import { count, decimalMark, zoneName } from "../text";
 interface Words { act: string; done: string; trial: string; results: Record<RunResult["result"], [word: string, tone: string]> }
 const WORDS: Record<string, Words> = {
   rescue: {
-    act: "Repair", done: "repaired", trial: "The trial has succeeded: its run got past the step.",
+    act: "Rescue", done: "rescued", trial: "The trial has succeeded: its run got past the step.",
     results: { good: ["continues", "good"], same: ["same error", "bad"], other: ["other error", "bad"], refused: ["refused", "bad"] },
   },
   resume: {
@@ -40,8 +40,8 @@ const WORDS: Record<string, Words> = {
     results: { good: ["migrated", "good"], same: ["not migrated", "bad"], other: ["failed", "bad"], refused: ["refused", "bad"] },
   },
   rerun: {
-    act: "Repeat", done: "repeated", trial: "The new run of the trial has passed the step.",
-    results: { good: ["repeated", "good"], same: ["failed", "bad"], other: ["other error", "bad"], refused: ["refused", "bad"] },
+    act: "Rerun", done: "rerun", trial: "The rerun of the trial has passed the step.",
+    results: { good: ["rerun", "good"], same: ["failed", "bad"], other: ["other error", "bad"], refused: ["refused", "bad"] },
   },
 };
 // A newer server may have further actions.
@@ -55,7 +55,7 @@ const CHOICES: Record<string, string[]> = {
   COMPLETED: ["rerun"], EXCEPTION: ["rerun"],
 };
 const CHOICE_TITLES: Record<string, string> = {
-  rescue: "try the failed step again", skip: "skip the failed step", resume: "resume them", rerun: "start new runs from a step",
+  rescue: "rescue them", skip: "rescue them, skipping the failed step", resume: "resume them", rerun: "rerun them from a step",
   stop: "stop them", cancel: "cancel them for good",
 };
 // Height of a result.
@@ -188,7 +188,7 @@ function Plan({ filter }: { filter: Record<string, string> }) {
   );
 }
 
-/** Asks from which step the runs are repeated, and with which other values. */
+/** Asks from which step the runs are rerun, and with which other values. */
 function RerunPlan({ filter, button, begin }: { filter: Record<string, string>; button: string; begin: (more: object) => Promise<void> }) {
   const { data, error } = useView<{ workflow: Workflow }>("workflow", { name: filter.workflow, version: filter.version }, 60);
   const declared = data?.workflow.threads[0]?.variables.filter(({ isInherited }) => !isInherited) ?? [];
@@ -203,7 +203,7 @@ function RerunPlan({ filter, button, begin }: { filter: Record<string, string>; 
   };
   return (
     <form class="start form" onSubmit={(event) => event.preventDefault()}>
-      <p>Each new run keeps the results of the earlier steps, and executes this step and the later ones again. The old runs stay as they are.</p>
+      <p>Each rerun is a new run that keeps the results of the earlier steps, and executes this step and the later ones again. The old runs stay as they are.</p>
       <label>From step <select value={step} onChange={(event) => choose(event.currentTarget.value)}>
         <option value="">choose one</option>
         {steps.map(({ name, title, lines }) => <option key={name} value={name}>{[title, ...lines.map(([, line]) => line)].join(":")}</option>)}

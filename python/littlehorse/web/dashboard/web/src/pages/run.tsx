@@ -133,7 +133,7 @@ function Actions({ run }: { run: Run }) {
     <div class="actions">
       {rerun && <a class="button" href={to("run", { id: rerun })}>Open the rerun</a>}
       {run.stands[0]?.child && <a class="button" href={to("run", { id: run.stands[0].child })}>Open the failed run</a>}
-      {failed && !refusal && <Action isMain act={rescue(false)} done={() => change({ step: undefined })}>Try the step again</Action>}
+      {failed && !refusal && <Action isMain act={rescue(false)} done={() => change({ step: undefined })}>Rescue the run</Action>}
       {failed && run.rescue?.canSkip && <Action act={rescue(true)} ask={`Continue ${run.id} without ${run.stands[0]?.subject ?? "this step"}?`}>Skip the step</Action>}
       {awaited.slice(0, 1).map((stands) => <SendEvent key={stands.subject} run={run} stands={stands} isAwaited />)}
       {run.handlers.map((stands) => <SendEvent key={`on ${stands.subject}`} run={run} stands={stands} />)}

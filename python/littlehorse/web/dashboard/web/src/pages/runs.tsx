@@ -14,7 +14,7 @@ import type { Row, Runs } from "../shapes";
 import { clock, count } from "../text";
 
 // Actions on all runs of a status.
-const ACTS: Record<string, string> = { ERROR: "Repair", HALTED: "Resume", RUNNING: "Stop", STARTING: "Cancel", COMPLETED: "Repeat", EXCEPTION: "Repeat" };
+const ACTS: Record<string, string> = { ERROR: "Repair", HALTED: "Resume", RUNNING: "Stop", STARTING: "Cancel", COMPLETED: "Rerun", EXCEPTION: "Rerun" };
 // Maximum number of automatic requests for further pages while no run has been found.
 const SEARCHES_MAX = 15;
 // Fields of the address that do not choose runs by what they are.
