@@ -1,14 +1,17 @@
 """Defines the stored form of a version's frozen code: JSON that is the same on every Python version."""
 
 from __future__ import annotations
+import __future__
 
 import ast
 import hashlib
 import json
+import marshal
 import zlib
 from collections.abc import Iterator
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cache, cached_property, lru_cache
+from types import CodeType
 from typing import Any
 
 FUNCTION_LINE = 1_000_000
@@ -22,6 +25,7 @@ _LISTS = frozenset((
     "handlers", "ifs", "items", "keys", "keywords", "kw_defaults", "kwd_attrs", "kwd_patterns", "kwonlyargs", "names",
     "ops", "orelse", "patterns", "posonlyargs", "targets", "type_ignores", "type_params", "values",
 ))  # fmt: skip
+_LOAD = ast.Load()
 
 
 def _digest(data: Any) -> str:
@@ -73,29 +77,34 @@ def digests_in(header: str) -> tuple[str, str]:
         return "", ""
 
 
+@cache
+def _layout(cls: type[ast.AST]) -> tuple[list[str], bool]:
+    """Returns the stored fields of a class in their order, and whether its nodes have lines."""
+    return sorted(set(cls._fields) - {"type_comment"}), "lineno" in cls._attributes
+
+
 def tree_data(node: Any, lines: list[int]) -> Any:
     """Returns a syntax tree as JSON, and appends the lines of its nodes to `lines`."""
-    if isinstance(node, list):
+    if (cls := type(node)) is list:
         return [tree_data(each, lines) for each in node]
     if not isinstance(node, ast.AST):
         return node
-    data: dict[str, Any] = {"": type(node).__name__}
-    if "lineno" in node._attributes:
-        lines.append(getattr(node, "lineno", lines[-1] if lines else 1))
-    if hasattr(node, "number_"):
-        data["#"] = node.number_
-    if isinstance(node, (ast.Constant, ast.MatchSingleton)):
-        value = node.value
+    data: dict[str, Any] = {"": cls.__name__}
+    fields, has_line = _layout(cls)
+    if has_line:
+        lines.append(getattr(node, "lineno", None) or (lines[-1] if lines else 1))
+    if "number_" in (held := vars(node)):
+        data["#"] = held["number_"]
+    if cls is ast.Constant or cls is ast.MatchSingleton:
+        value = held["value"]
         is_plain = value is None or type(value) in (bool, str) or (type(value) is int and value.bit_length() < 64)
         return data | {"value": value if is_plain else [type(value).__name__, _constant_text(value)]}
-    if isinstance(node, ast.JoinedStr):  # some versions of Python add empty parts
-        node.values = [each for each in node.values if getattr(each, "value", None) != ""]
-    fields = ((name, value) for name, value in sorted(ast.iter_fields(node)) if name != "type_comment")
-    return data | {
-        name: tree_data(value, lines)
-        for name, value in fields
-        if value not in (None, []) and type(value) is not ast.Load
-    }
+    if cls is ast.JoinedStr:  # some versions of Python add empty parts
+        held["values"] = [each for each in held["values"] if getattr(each, "value", None) != ""]
+    for name in fields:
+        if (value := held.get(name)) is not None and value != [] and type(value) is not ast.Load:
+            data[name] = value if type(value) is str else tree_data(value, lines)
+    return data
 
 
 def _constant_text(value: Any) -> str:
@@ -113,21 +122,41 @@ _CONSTANTS: dict[str, Any] = {
 
 def tree_of(data: Any, lines: Iterator[int]) -> Any:
     """Reverses `tree_data`. Raises LookupError for syntax that this Python lacks."""
-    if isinstance(data, list):
+    if type(data) is list:
         return [tree_of(each, lines) for each in data]
-    if not isinstance(data, dict):
+    if type(data) is not dict:
         return data
-    cls = vars(ast)[data[""]]
-    line = next(lines) if "lineno" in cls._attributes else None
-    if unknown := data.keys() - {"", "#", *cls._fields}:
-        raise LookupError(", ".join(unknown))
-    fields = {name: tree_of(data[name], lines) for name in sorted(data.keys() - {"", "#"})}
-    if cls in (ast.Constant, ast.MatchSingleton) and isinstance(value := data["value"], list):
-        fields["value"] = _CONSTANTS[value[0]](value[1])
-    for name in set(cls._fields) - fields.keys():
-        fields[name] = ast.Load() if name == "ctx" else [] if name in _LISTS else None
-    node = cls(**fields)
-    for each in (node, *getattr(node, "decorator_list", ())[:1]) if line is not None else ():
-        each.lineno = each.end_lineno = data.get("#", line if each is node else each.lineno)
-        each.col_offset = each.end_col_offset = -1
+    node = ast.AST.__new__(cls := vars(ast)[data[""]])
+    fields, has_line = _layout(cls)
+    held, line, count = vars(node), next(lines) if has_line else None, 1 + ("#" in data)
+    for name in fields:
+        if name in data:
+            held[name], count = tree_of(data[name], lines), count + 1
+        else:
+            held[name] = _LOAD if name == "ctx" else [] if name in _LISTS else None
+    if count < len(data):
+        raise LookupError(", ".join(data.keys() - {"", "#", *fields}))
+    if (cls is ast.Constant or cls is ast.MatchSingleton) and type(value := data["value"]) is list:
+        held["value"] = _CONSTANTS[value[0]](value[1])
+    if has_line:
+        line = data.get("#", line)
+        held.update(lineno=line, end_lineno=line, col_offset=-1, end_col_offset=-1)
+    if "#" in data and held.get("decorator_list"):  # the code of a function begins with its first decorator
+        vars(held["decorator_list"][0]).update(lineno=line, end_lineno=line)
     return node
+
+
+def codes_of(tree: Any, file: str, lines: list[int], is_lazy: bool) -> list[CodeType]:
+    """Compiles each statement of a stored tree; an expression is assigned to `_`. `is_lazy` is about annotations."""
+    return _compiled(marshal.dumps((tree, file, lines, is_lazy), 2))  # later formats depend on reference counts
+
+
+@lru_cache(maxsize=256)  # workflows share their helpers and `library/`, and versions most of their code
+def _compiled(arguments: bytes) -> list[CodeType]:
+    data, file, lines, is_lazy = marshal.loads(arguments)
+    tree = tree_of(data, iter(lines))
+    if isinstance(tree, ast.expr):
+        tree = ast.copy_location(ast.Assign([ast.copy_location(ast.Name("_", ast.Store()), tree)], tree), tree)
+    body = tree.body if isinstance(tree, ast.Module) else [tree]
+    flags = __future__.annotations.compiler_flag if is_lazy else 0
+    return [compile(ast.Module([each], []), file, "exec", flags, True) for each in body]

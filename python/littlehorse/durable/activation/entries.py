@@ -1,9 +1,7 @@
 """Executes the frozen code of a version in modules of its own, and watches the objects that all runs share."""
 
 from __future__ import annotations
-import __future__
 
-import ast
 import builtins
 import contextlib
 import decimal
@@ -20,7 +18,7 @@ from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE
-from littlehorse.durable.activation.bundle import FUNCTION_LINE, Bundle, tree_of
+from littlehorse.durable.activation.bundle import FUNCTION_LINE, Bundle, codes_of
 from littlehorse.durable.activation.live import PLACE, LiveVariables, module_named
 from littlehorse.durable.machine import runtime
 from littlehorse.durable.machine.operations import Definition
@@ -233,14 +231,8 @@ class Entries(Table):
     def _executed(self, entry: str, unit: dict[str, Any]) -> Any:
         """Executes a definition. What it needs at that time is loaded when it is missed."""
         located, namespace = self.bundle.lines["units"][entry], vars(self._modules[unit["namespace"]])
-        tree = tree_of(unit["tree"], iter(located["lines"]))
-        if isinstance(tree, ast.expr):
-            tree = ast.copy_location(ast.Assign([ast.copy_location(ast.Name("_", ast.Store()), tree)], tree), tree)
-        body = tree.body if isinstance(tree, ast.Module) else [tree]
-        flags = __future__.annotations.compiler_flag if unit["is_lazy"] else 0
-        codes = [
-            self._renamed(compile(ast.Module([it], []), located["file"], "exec", flags, True), namespace) for it in body
-        ]
+        compiled = codes_of(unit["tree"], located["file"], located["lines"], unit["is_lazy"])
+        codes = [self._renamed(each, namespace) for each in compiled]
         own: dict[str, Any] = {}
         self._exec(codes[0], namespace, own)
         value = own.popitem()[1]

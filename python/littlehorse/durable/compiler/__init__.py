@@ -4,6 +4,7 @@
 |---|---|
 | `freezing/`, `classes.py`, `constants.py` | collect and rewrite what the workflow reaches |
 | `sources.py`, `names.py`, `origins.py`, `live.py` | read the project, and decide what stays the worker's own |
+| `trees.py` | walks and rewrites syntax trees |
 | `places.py` | finds the calls and awaits that become nodes |
 | `flow.py` | finds which of them can follow which, for the diagram |
 | `derivation.py`, `derived_calls.py`, `library_effects.py` | find which values derive from which, for masks |

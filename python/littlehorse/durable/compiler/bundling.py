@@ -19,6 +19,7 @@ from littlehorse.durable.compiler.lowering.templates import expression
 from littlehorse.durable.compiler.names import static_value
 from littlehorse.durable.compiler.places import Numbering, Place
 from littlehorse.durable.compiler.source_map import shown_path
+from littlehorse.durable.compiler.trees import Transformer, children, walk
 from littlehorse.durable.machine import runtime
 from littlehorse.values.passing.contents import form_name
 
@@ -33,7 +34,7 @@ def _is_random(value: Any) -> bool:
     return inspect.isroutine(value) and getattr(value, "__self__", None) is getattr(random.seed, "__self__")  # noqa: B009
 
 
-class _Seeded(ast.NodeTransformer):
+class _Seeded(Transformer):
     """Gives the functions of `random` a generator that belongs to the run."""
 
     def visit(self, node: Any) -> Any:
@@ -128,7 +129,7 @@ class Bundling:
             self._functions.append(
                 {"unit": unit.name, "kind": getattr(node, "kind_", ""), "is_tracked": is_tracked, "sites": listed}
             )
-        for child in ast.iter_child_nodes(node):
+        for child in children(node):
             self._number(child, unit, is_tracked)
 
 
@@ -159,9 +160,9 @@ def _is_changed(unit: Unit) -> bool:
         return True
     if unit.tree is None:
         return unit.stored["kind"] == "value" and len(unit.stored.get("rows") or unit.data) > 1
-    nodes = list(ast.walk(unit.tree))
+    nodes = list(walk(unit.tree))
     functions = [each for each in nodes if isinstance(each, _FUNCTIONS)]
-    inner = (it for each in functions for it in ast.walk(each) if it is not each)
+    inner = (it for each in functions for it in walk(each) if it is not each)
     watched = (vars(unit.value)[name] for name in unit.stored.get("watched", ()) if name != "model_config")
     return (
         any(vars(each).get("is_lowered_") for each in functions)

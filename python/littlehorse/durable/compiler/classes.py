@@ -12,7 +12,8 @@ from typing import Any
 
 from littlehorse.durable.compiler.names import bound_names
 from littlehorse.durable.compiler.origins import contradicts, is_empty_container, variable_at
-from littlehorse.durable.compiler.sources import Module, Project, attribute, changed_path, copied, globals_of, path_of
+from littlehorse.durable.compiler.sources import Module, Project, attribute, changed_path, globals_of, path_of
+from littlehorse.durable.compiler.trees import copied, walk
 from littlehorse.durable.definitions import TaskMethod
 
 _DECORATORS = ("attr", "attrs", "dataclasses", "enum", "functools", "pydantic", "typing", "typing_extensions")
@@ -32,7 +33,7 @@ class ClassStatement:
         self._own_decorators = [it for it in tree.decorator_list if project.has_function(self._decorator(it))]
         later = module.bindings.get(cls.__qualname__, [])
         self._later = [it for it in later if isinstance(it, ast.Assign) and path_of(it.targets[0])[1:]]
-        self._is_completed = any(it not in self._later and tree not in ast.walk(it) for it in later)
+        self._is_completed = any(it not in self._later and tree not in walk(it) for it in later)
         self.values: dict[str, ast.expr] = {
             target.id: each.value
             for each in tree.body
@@ -70,8 +71,8 @@ class ClassStatement:
         cls, owners = self._cls, ("cls", "type(self)", "self.__class__")
         if any(contradicts(it, vars(cls)[name]) for name, it in self.values.items() if name != "model_config"):
             return True
-        stores = (it for it in ast.walk(self._tree) if isinstance(getattr(it, "ctx", None), ast.Store))
-        paths = map(changed_path, ast.walk(self._tree))
+        stores = (it for it in walk(self._tree) if isinstance(getattr(it, "ctx", None), ast.Store))
+        paths = map(changed_path, walk(self._tree))
         return any(ast.unparse(it.value) in owners for it in stores if isinstance(it, ast.Attribute)) or any(
             path[:1] == ("cls",) and any(path[1:]) for path in paths
         )

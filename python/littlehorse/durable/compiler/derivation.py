@@ -31,6 +31,7 @@ from littlehorse.durable.compiler.library_effects import effect_of_method
 from littlehorse.durable.compiler.lowering.templates import expression
 from littlehorse.durable.compiler.names import UNKNOWN, own_nodes, parameter_names, static_value
 from littlehorse.durable.compiler.source_map import shown_path
+from littlehorse.durable.compiler.trees import children, walk
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.machine.operations import DEADLINE, SLEEP
 from littlehorse.worker.calling.exception_data import is_installed
@@ -127,7 +128,7 @@ class Derivation(Calls):
                 continue
             self._statement(node)
             if not isinstance(node, (*FUNCTIONS, ast.ClassDef)):
-                self._execute(it for it in ast.iter_child_nodes(node) if isinstance(it, (ast.stmt, ast.match_case)))
+                self._execute(it for it in children(node) if isinstance(it, (ast.stmt, ast.match_case)))
 
     def _statement(self, node: Any) -> None:
         """Interprets a statement without those inside it."""
@@ -163,7 +164,7 @@ class Derivation(Calls):
                 self._value(getattr(node, "test", None))
             case ast.Match():
                 subject = self._value(node.subject)
-                for pattern in (it for case in node.cases for it in ast.walk(case.pattern)):
+                for pattern in (it for case in node.cases for it in walk(case.pattern)):
                     subject |= self._read(pattern, subject)
                     self._add(self._variable(getattr(pattern, "name", "") or getattr(pattern, "rest", "")), subject)
             case ast.FunctionDef() | ast.AsyncFunctionDef():
@@ -209,7 +210,7 @@ class Derivation(Calls):
                 self._store(self._value(target.value), value, self._value(target.slice))
 
     def _children(self, node: ast.AST) -> list[Value]:
-        return [self._value(it) for it in ast.iter_child_nodes(node) if isinstance(it, ast.expr)]
+        return [self._value(it) for it in children(node) if isinstance(it, ast.expr)]
 
     def _value(self, node: Any) -> Value:
         if node is None or isinstance(node, ast.Constant):
@@ -274,7 +275,7 @@ class Derivation(Calls):
     def _comprehension(self, node: Any) -> Value:
         """Interprets a comprehension, which has variables of its own."""
         outer, first = self._call, self._value(node.generators[0].iter)
-        targets = (it.id for loop in node.generators for it in ast.walk(loop.target) if isinstance(it, ast.Name))
+        targets = (it.id for loop in node.generators for it in walk(loop.target) if isinstance(it, ast.Name))
         scope = Call(replace(outer.function, outer=outer), outer.chain, {name: set() for name in targets})
         self._call = self._scopes.setdefault((outer, node), scope)
         for loop in node.generators:
@@ -286,7 +287,7 @@ class Derivation(Calls):
 
     def _composed(self, node: Any) -> Value:
         """Returns the value of a display or an operator."""
-        children = set().union(*self._children(node))
+        operands = set().union(*self._children(node))
         if isinstance(node, (ast.Dict, ast.DictComp)):
             entries = (
                 zip(node.keys, node.values, strict=True) if isinstance(node, ast.Dict) else [(node.key, node.value)]
@@ -297,9 +298,9 @@ class Derivation(Calls):
                     {datum}, self._value(each) if key else self._read(each, self._value(each)), self._value(key)
                 )
         elif isinstance(node, (*_DISPLAYS, ast.Tuple, ast.GeneratorExp)):
-            self._store({datum := self._datum(node, cls=list)}, children)
+            self._store({datum := self._datum(node, cls=list)}, operands)
         else:
-            datum = self._datum(node, [children], is_opaque=True)
+            datum = self._datum(node, [operands], is_opaque=True)
         return {datum}
 
     def _call_value(self, node: ast.Call) -> Value:

@@ -9,6 +9,7 @@ from datetime import date, timedelta
 from typing import Any, get_args, get_origin
 
 from littlehorse.durable.compiler.names import UNKNOWN, own_nodes, static_value
+from littlehorse.durable.compiler.trees import children
 from littlehorse.values.passing.unions import field_annotations, members_of
 
 _CLASSES: dict[Any, Any] = {
@@ -57,7 +58,7 @@ def _guess(node: Any, known: dict[str, Any]) -> Any:
                 return _CLASSES.get(callee, callee if isinstance(callee, type) else None)
             return _guess(node.func, known) if callee is UNKNOWN else _result(callee)
         case ast.BinOp() | ast.AugAssign() | ast.BoolOp() | ast.UnaryOp() | ast.IfExp():
-            operands = (it for it in ast.iter_child_nodes(node) if it is not getattr(node, "test", None))
+            operands = (it for it in children(node) if it is not getattr(node, "test", None))
             found, operator = _joined(*(_guess(each, known) for each in operands)), type(getattr(node, "op", None))
             return bool if operator is ast.Not else float if operator is ast.Div and found is int else found
     return _CLASSES.get(type(node))

@@ -12,6 +12,7 @@ from littlehorse.durable.compiler.masked_defaults import hidden_defaults
 from littlehorse.durable.compiler.names import UNKNOWN, static_value
 from littlehorse.durable.compiler.places import Place
 from littlehorse.durable.compiler.refusal import Location
+from littlehorse.durable.compiler.trees import children, walk
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.machine.operations import HANDLE
 from littlehorse.durable.primitives import on_request
@@ -57,7 +58,7 @@ def _calls_outside_metadata(node: ast.AST) -> bool:
     match node:
         case ast.Subscript(value=ast.Name(id="Annotated") | ast.Attribute(attr="Annotated"), slice=ast.Tuple(elts)):
             return any(map(_calls_outside_metadata, elts[:1]))
-    return isinstance(node, ast.Call) or any(map(_calls_outside_metadata, ast.iter_child_nodes(node)))
+    return isinstance(node, ast.Call) or any(map(_calls_outside_metadata, children(node)))
 
 
 def evaluated(node: ast.AST | None, unit: Unit, with_bounds: bool = False) -> Any:
@@ -67,11 +68,11 @@ def evaluated(node: ast.AST | None, unit: Unit, with_bounds: bool = False) -> An
     """
     if isinstance(node, ast.Constant) and isinstance(node.value, str):
         node = ast.parse(node.value, mode="eval").body
-    if node is None or any(isinstance(each, ast.Await) for each in ast.walk(node)):
+    if node is None or any(isinstance(each, ast.Await) for each in walk(node)):
         return UNKNOWN
-    if _calls_outside_metadata(node) if with_bounds else any(isinstance(each, ast.Call) for each in ast.walk(node)):
+    if _calls_outside_metadata(node) if with_bounds else any(isinstance(each, ast.Call) for each in walk(node)):
         return UNKNOWN
-    known = {it.id: static_value(it) for it in ast.walk(node) if isinstance(it, ast.Name) and hasattr(it, "static_")}
+    known = {it.id: static_value(it) for it in walk(node) if isinstance(it, ast.Name) and hasattr(it, "static_")}
     try:
         return eval(ast.unparse(node), {**unit.variables, **unit.closure, **known})
     except Exception:  # it reads a variable of the workflow
@@ -111,10 +112,10 @@ class Interfaces:
         request, given = PutExternalEventDefRequest(name=name), next(iter(place.call.args[1:]), None)
         if place.kind == HANDLE:
             handler = next(
-                (it for it in ast.walk(place.unit.tree) if place.call in getattr(it, "decorator_list", ())), None
+                (it for it in walk(place.unit.tree) if place.call in getattr(it, "decorator_list", ())), None
             )
             given = (
-                next((it.annotation for it in ast.walk(handler.args) if isinstance(it, ast.arg)), None)
+                next((it.annotation for it in walk(handler.args) if isinstance(it, ast.arg)), None)
                 if isinstance(handler, (ast.FunctionDef, ast.AsyncFunctionDef))
                 else None
             )
@@ -251,7 +252,7 @@ class Interfaces:
 def local_annotations(unit: Unit) -> dict[str, Any]:
     """Returns the types that the source of the workflow function shows for its variables, before it is lowered."""
     found: dict[str, Any] = {}
-    for node in ast.walk(unit.tree):
+    for node in walk(unit.tree):
         for target in getattr(node, "targets", [node.target] if isinstance(node, ast.AnnAssign) else ()):
             if isinstance(target, ast.Name) and not isinstance(node, ast.Delete):
                 annotation = evaluated(getattr(target, "annotation_", None), unit)
@@ -267,10 +268,10 @@ def stated_annotations(unit: Unit) -> dict[str, Any]:
     assigned: dict[str, list[Any]] = {}
     outcomes = {
         id(node.targets[0]): _annotation_of(node.value, unit)
-        for node in ast.walk(unit.tree)
+        for node in walk(unit.tree)
         if isinstance(node, ast.Assign) and isinstance(node.value, ast.Await)
     }
-    for node in ast.walk(unit.tree):
+    for node in walk(unit.tree):
         if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
             assigned.setdefault(node.id, []).append(outcomes.get(id(node), UNKNOWN))
             if (annotation := evaluated(getattr(node, "annotation_", None), unit)) is not UNKNOWN:
@@ -282,7 +283,7 @@ def stated_annotations(unit: Unit) -> dict[str, Any]:
 def assigned_results(unit: Unit) -> set[str]:
     """Returns the variables of the workflow function to which a statement assigns the result of a task."""
     found = set()
-    for node in ast.walk(unit.tree):
+    for node in walk(unit.tree):
         match node:
             case ast.Assign(targets=[ast.Name(id=name)], value=ast.Await(value=ast.Call(func=callee))):
                 found |= {name} if isinstance(static_value(callee), TaskDefinition) else set()

@@ -15,6 +15,7 @@ from typing import Any
 
 from littlehorse.durable.compiler.origins import Global, Origins, imported_globals, variable_at
 from littlehorse.durable.compiler.sources import Namespace, Project, globals_of, path_of
+from littlehorse.durable.compiler.trees import children
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 
 
@@ -89,4 +90,4 @@ def _mentions(trees: list[Any], namespace: Namespace) -> Iterator[Global]:
         elif isinstance(node, ast.ImportFrom) and node.col_offset:
             yield from (Global(imported_globals(node, namespace), it.name) for it in node.names)
         else:
-            trees += ast.iter_child_nodes(node)
+            trees += children(node)

@@ -6,6 +6,7 @@ import ast
 import inspect
 from typing import Any
 
+from littlehorse.durable.compiler.trees import walk
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 
 
@@ -28,9 +29,7 @@ def _with_literal_defaults(function: Any) -> set[str]:
         tree = ast.parse(f"if True:\n{source}" if source[0].isspace() else source)
     except (OSError, TypeError, SyntaxError):  # without the source, every default counts as computed
         return set()
-    arguments = next(
-        (it.args for it in ast.walk(tree) if isinstance(it, (ast.FunctionDef, ast.AsyncFunctionDef))), None
-    )
+    arguments = next((it.args for it in walk(tree) if isinstance(it, (ast.FunctionDef, ast.AsyncFunctionDef))), None)
     if arguments is None:
         return set()
     names = [*arguments.posonlyargs, *arguments.args, *arguments.kwonlyargs]

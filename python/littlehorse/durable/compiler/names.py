@@ -6,6 +6,8 @@ import ast
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+from littlehorse.durable.compiler.trees import FIELDS, Transformer, children, walk
+
 SCOPES = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda, ast.ClassDef)
 COMPREHENSIONS = (ast.ListComp, ast.SetComp, ast.DictComp, ast.GeneratorExp)
 _SUSPENSIONS = (ast.Await, ast.Yield, ast.YieldFrom, ast.AsyncFor, ast.AsyncWith)
@@ -16,13 +18,8 @@ def own_nodes(*roots: ast.AST | None) -> Iterator[ast.AST]:
     pending = [root for root in reversed(roots) if root is not None]
     while pending:
         yield (node := pending.pop())
-        for name in reversed(node._fields):
-            if name == "body" and isinstance(node, SCOPES):
-                continue
-            if type(part := getattr(node, name, None)) is list:
-                pending += [each for each in reversed(part) if isinstance(each, ast.AST)]
-            elif isinstance(part, ast.AST) and name != "ctx":
-                pending.append(part)
+        if fields := FIELDS[type(node)]:
+            pending += children(node, [it for it in fields if it != "body"] if type(node) in SCOPES else fields)[::-1]
 
 
 def body_of(node: Any) -> list[Any]:
@@ -49,7 +46,7 @@ def parameter_names(arguments: ast.arguments) -> list[str]:
 def bound_names(statements: Iterable[ast.AST], has_imports: bool = True) -> list[str]:
     """Returns the names that statements bind in their own scope, in the order of the source."""
     nodes = list(own_nodes(*statements))
-    inner = {id(name) for loop in nodes if isinstance(loop, ast.comprehension) for name in ast.walk(loop.target)}
+    inner = {id(name) for loop in nodes if isinstance(loop, ast.comprehension) for name in walk(loop.target)}
     names: list[Any] = []
     for node in nodes:
         if isinstance(node, ast.Name) and not isinstance(node.ctx, ast.Load) and id(node) not in inner:
@@ -74,7 +71,7 @@ def local_names(function: Any) -> list[str]:
     return [name for name in dict.fromkeys((*parameters, *bound_names(body_of(function)))) if name not in outer]
 
 
-class Scoped(ast.NodeTransformer):
+class Scoped(Transformer):
     """Visits a tree, and knows the scopes around each node."""
 
     def __init__(self) -> None:
@@ -95,25 +92,16 @@ class Scoped(ast.NodeTransformer):
         """Whether the current node is inside a coroutine function or a generator function."""
         return any(vars(scope).get("is_lowered_") for scope, _, _ in self.scopes)
 
-    def _visit_all(self, node: Any, fields: Iterable[str]) -> None:
-        for name in fields:
-            value = getattr(node, name, None)
-            if isinstance(value, list):
-                visited = [self.visit(each) if isinstance(each, ast.AST) else each for each in value]
-                setattr(node, name, [it for each in visited for it in (each if isinstance(each, list) else [each])])
-            elif isinstance(value, ast.AST):
-                setattr(node, name, self.visit(value))
-
     def visit_scope(self, node: Any) -> Any:
         """Visits a definition: its head outside, and its body inside its scope."""
         vars(node).setdefault("is_lowered_", is_lowered(node))
         self.scopes.append((node, {each.name for each in getattr(node, "type_params", ())}, set()))
         if not self.scopes[-1][1]:
             self.scopes.pop()
-        self._visit_all(node, (name for name in node._fields if name != "body"))
+        self.visit_fields(node, (name for name in FIELDS[type(node)] if name != "body"))
         self.scopes[:] = [each for each in self.scopes if each[0] is not node]
         self.scopes.append((node, set(local_names(node)), declared_names(node, ast.Global)))
-        self._visit_all(node, ["body"])
+        self.visit_fields(node, ["body"])
         self.scopes.pop()
         return node
 
@@ -121,7 +109,7 @@ class Scoped(ast.NodeTransformer):
         """Visits a comprehension, whose first iterable is evaluated outside."""
         first = node.generators[0]
         source, first.iter = self.visit(first.iter), ast.Constant(None)
-        targets = {it.id for loop in node.generators for it in ast.walk(loop.target) if isinstance(it, ast.Name)}
+        targets = {it.id for loop in node.generators for it in walk(loop.target) if isinstance(it, ast.Name)}
         self.scopes.append((node, targets, set()))
         self.generic_visit(node)
         self.scopes.pop()
@@ -129,10 +117,10 @@ class Scoped(ast.NodeTransformer):
         return node
 
     def visit(self, node: Any) -> Any:
-        """Dispatches like a NodeTransformer."""
-        if isinstance(node, SCOPES):
+        """Returns a node as the method for its class or its scope has changed it."""
+        if type(node) in SCOPES:
             return self.visit_scope(node)
-        return self.visit_comprehension_scope(node) if isinstance(node, COMPREHENSIONS) else super().visit(node)
+        return self.visit_comprehension_scope(node) if type(node) in COMPREHENSIONS else super().visit(node)
 
 
 UNKNOWN: Any = object()

@@ -10,6 +10,7 @@ from types import ModuleType
 from typing import Any, NamedTuple
 
 from littlehorse.durable.compiler.sources import Namespace, Project, globals_of, path_of
+from littlehorse.durable.compiler.trees import children, walk
 
 _PURE_MODULES = frozenset((
     "abc", "annotated_types", "attr", "attrs", "builtins", "collections", "dataclasses", "datetime", "decimal", "enum",
@@ -106,7 +107,7 @@ class Origins:
 
     def defining(self, variable: Global, depth: int = 16) -> Global:
         """Returns the variable from which one was imported, or that itself. It does not follow installed modules."""
-        imports = (it for each in self.statements(variable) for it in ast.walk(each) if isinstance(it, ast.ImportFrom))
+        imports = (it for each in self.statements(variable) for it in walk(each) if isinstance(it, ast.ImportFrom))
         for statement in imports if depth and not self._is_defined(variable) else ():
             names = {it.asname or it.name: it.name for it in statement.names}
             source = Global(imported_globals(statement, variable.namespace), names.get(variable.name, variable.name))
@@ -150,7 +151,7 @@ class Origins:
         return bool(statements) and all(self._is_literal(each, variable.namespace, is_used) for each in statements)
 
     def _is_literal(self, node: Any, namespace: Namespace, is_used: bool) -> bool:
-        parts = [(child, is_used) for child in ast.iter_child_nodes(node)]
+        parts = [(child, is_used) for child in children(node)]
         match node:
             case ast.Name(ctx=ast.Load()) | ast.Attribute(ctx=ast.Load()) if path := path_of(node):
                 variable, rest = variable_at(namespace, path)
@@ -188,7 +189,7 @@ def _is_replaceable(node: ast.expr, variable: Global) -> bool:
 
 def _executed(function: ast.FunctionDef) -> list[ast.stmt]:
     """Returns the body of a function without the innermost functions that it only returns, as a decorator does."""
-    called = {path_of(it.func) for it in ast.walk(function) if isinstance(it, ast.Call)}
+    called = {path_of(it.func) for it in walk(function) if isinstance(it, ast.Call)}
     inner = [it for it in function.body if isinstance(it, ast.FunctionDef) and (it.name,) not in called]
     idle = [it for it in inner if not any(isinstance(part, _DEFINITIONS) for part in it.body)]
     return [each for each in function.body if each not in idle]

@@ -16,6 +16,7 @@ from littlehorse.durable.compiler.freezing import Freezer, Unit
 from littlehorse.durable.compiler.lowering.blocks import Blocks, Site
 from littlehorse.durable.compiler.lowering.templates import expression
 from littlehorse.durable.compiler.names import UNKNOWN, parameter_names, static_value
+from littlehorse.durable.compiler.trees import Transformer, children, walk
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.machine.operations import (
     ASK,
@@ -140,7 +141,7 @@ class Places:
 
     def _assigned(self, name: str, function: Any) -> Iterator[tuple[ast.AST | None, Any]]:
         """Yields the expressions from which a variable gets its values, each with its function."""
-        for node in ast.walk(function):
+        for node in walk(function):
             targets = getattr(node, "targets", [getattr(node, "target", None)])
             if any(getattr(target, "id", None) == name for target in targets):
                 yield (
@@ -172,8 +173,8 @@ class Places:
 
     def _add_unplaced(self, called: set[ast.AST]) -> None:
         """Adds places without a line, for calls whose callee only the run knows."""
-        used = [static_value(node) for unit in self.units for node in ast.walk(unit.tree) if node not in called]
-        attributes = {getattr(node, "attr", None) for unit in self.units for node in ast.walk(unit.tree)}
+        used = [static_value(node) for unit in self.units for node in walk(unit.tree) if node not in called]
+        attributes = {getattr(node, "attr", None) for unit in self.units for node in walk(unit.tree)}
         in_constants = {entry for unit in self._freezer.units if unit.tree is None for entry in unit.uses}
         for entry, definition in self._freezer.definitions.items():
             if entry in in_constants or any(each is definition for each in used):
@@ -198,7 +199,7 @@ class Places:
         return self.add(unit, function.node, site.statement, kind=kind, targets=[None], label=label, site=site)
 
 
-class Numbering(ast.NodeTransformer):
+class Numbering(Transformer):
     """Gives each call of an operation the number of its place."""
 
     def visit_Call(self, node: ast.Call) -> Any:
@@ -234,7 +235,7 @@ def _kind_of(callee: Any) -> str:
 def _walk(node: ast.AST, function: Any, statement: Any) -> Iterator[tuple[ast.AST, Any, Any]]:
     """Yields nodes in the order of their evaluation, each with its innermost `def` and statement."""
     inner = node if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)) else function
-    for child in ast.iter_child_nodes(node):
+    for child in children(node):
         is_decorator = child in getattr(node, "decorator_list", ())
         own = child if is_decorator else node if isinstance(node, ast.stmt) else statement
         yield from _walk(child, function if is_decorator else inner, own)

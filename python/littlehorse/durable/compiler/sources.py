@@ -14,6 +14,8 @@ from collections.abc import Iterator, Mapping
 from types import FunctionType
 from typing import Any
 
+from littlehorse.durable.compiler.trees import children, walk
+
 Function = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 Namespace = Mapping[str, Any]
 
@@ -67,12 +69,12 @@ class Module:
             self.literals.add((getattr(target, "id", ""), repr(node.value.value)))
         is_class, is_function = isinstance(node, ast.ClassDef), isinstance(node, Function)
         inner = f"{prefix}{name}." if is_class else f"{prefix}{name}.<locals>." if is_function else prefix
-        paths = [path for child in ast.iter_child_nodes(node) for path in self._index(child, inner)]
+        paths = [path for child in children(node) for path in self._index(child, inner)]
         if is_class:
             self.classes.setdefault(prefix + name, []).append(node)
         elif is_function:
             self.functions.setdefault((name, first_line(node)), []).append(node)
-            own = {it[0] for it in paths if len(it) == 1} | {it.arg for it in ast.walk(node.args) if hasattr(it, "arg")}
+            own = {it[0] for it in paths if len(it) == 1} | {it.arg for it in walk(node.args) if hasattr(it, "arg")}
             for path in (it for it in paths if it[0] not in own - self.declared[ast.Global]):
                 self.changes.setdefault(path, []).append(node)
         else:
@@ -102,17 +104,6 @@ def changed_path(node: Any) -> tuple[str, ...]:
 def first_line(node: Any) -> int:
     """Returns the first line of a definition with its decorators."""
     return int(min(each.lineno for each in (node, *getattr(node, "decorator_list", ()))))
-
-
-def copied(node: Any) -> Any:
-    """Returns a deep copy of a tree, several times faster than `copy` does."""
-    if type(node) is list:
-        return list(map(copied, node))
-    if not (isinstance(node, ast.AST) and (node._fields or node._attributes)):
-        return node
-    twin = ast.AST.__new__(type(node))
-    vars(twin).update(vars(node), **{name: copied(getattr(node, name, None)) for name in node._fields})
-    return twin
 
 
 def globals_of(module: str) -> dict[str, Any]:

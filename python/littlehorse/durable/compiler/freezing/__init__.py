@@ -36,6 +36,7 @@ from littlehorse.durable.compiler.names import is_lowered
 from littlehorse.durable.compiler.origins import Global, Origin, Origins
 from littlehorse.durable.compiler.refusal import Location, Refusals
 from littlehorse.durable.compiler.sources import Namespace, Project, attribute, globals_of
+from littlehorse.durable.compiler.trees import copied, walk
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.library.substitutes import substitute
 from littlehorse.durable.state.table import runtime_name
@@ -110,7 +111,7 @@ class Freezer:
     def has_methods(self, cls: type, is_wanted: Callable[[ast.AST], bool] = is_lowered) -> bool:
         """Returns whether a class has frozen coroutines or generators."""
         trees = (unit.tree for base in cls.__mro__ if (unit := self._known.get(id(base))) and unit.tree)
-        return any(is_wanted(node) for tree in trees for node in ast.walk(tree))
+        return any(is_wanted(node) for tree in trees for node in walk(tree))
 
     def entry_of(
         self, value: Any, variable: Global | None, user: Unit | None, is_needed: bool = False, line: int = 0
@@ -259,7 +260,7 @@ class Freezer:
         found = self.project.function_tree(function)
         if found is None or id(function) in self.findings:
             return self._make_live(unit)
-        tree = sources.copied(found[1])
+        tree = copied(found[1])
         closure = Cells(f"{qualname} {unit.variable.name if unit.variable else ''}".strip(), function)
         if hasattr(tree, "decorator_list"):
             vars(tree)["first_line_"], tree.decorator_list = sources.first_line(tree), []
@@ -310,7 +311,7 @@ class Freezer:
         if module is None or id(unit.value) in self.findings or (tree := constants.type_expression(statements)) is None:
             return False
         unit.stored = {"kind": "class" if isinstance(unit.value, type) else "type"}
-        self._freeze(unit, module, sources.copied(tree), variable.namespace, Cells(""))
+        self._freeze(unit, module, copied(tree), variable.namespace, Cells(""))
         return True
 
     def _value_unit(self, unit: Unit) -> Unit:

@@ -19,6 +19,7 @@ from littlehorse.durable.compiler.freezing.lookup import Found, StaysLive
 from littlehorse.durable.compiler.names import UNKNOWN
 from littlehorse.durable.compiler.origins import Global
 from littlehorse.durable.compiler.sources import path_of
+from littlehorse.durable.compiler.trees import children, walk
 
 if TYPE_CHECKING:
     from littlehorse.durable.compiler.freezing import Freezer, Unit
@@ -68,7 +69,7 @@ class References(Checks):
         if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
             self._decorators += node.decorator_list
             is_read = node.decorator_list or (ANNOTATIONS in self._freezer.findings and not self._unit.is_library)
-            for each in (it for it in ast.walk(node.args) if isinstance(it, ast.arg) and not is_read):
+            for each in (it for it in walk(node.args) if isinstance(it, ast.arg) and not is_read):
                 each.annotation = None
             returns, node.returns = node.returns if is_read else None, None
             super().visit_scope(node).returns = returns and self._annotation(returns)
@@ -119,7 +120,7 @@ class References(Checks):
             elif name == ("Annotated",):
                 pending += getattr(each.slice, "elts", ())[:1]
             elif name != ("Literal",) and not isinstance(each, ast.Call):
-                pending += ast.iter_child_nodes(each)
+                pending += children(each)
         self._annotation_depth += 1
         node = self.visit(node)
         self._annotation_depth -= 1
@@ -141,7 +142,7 @@ class References(Checks):
     def visit_Subscript(self, node: ast.Subscript) -> Any:
         """Adds the class that Pydantic makes for `Page[Item]`, so that a run can store its instances."""
         if "__pydantic_generic_metadata__" in getattr(self._static(node.value), "__dict__", ()):
-            names = (self._lookup(it.id) for it in ast.walk(node) if isinstance(it, ast.Name))
+            names = (self._lookup(it.id) for it in walk(node) if isinstance(it, ast.Name))
             made = UNKNOWN
             with contextlib.suppress(NameError, TypeError):  # only a run knows the arguments
                 known = {it.name: it.value for it in names if it and it.value is not UNKNOWN}

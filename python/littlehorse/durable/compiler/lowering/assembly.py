@@ -13,12 +13,13 @@ from littlehorse.durable.compiler.lowering.statements import Statements
 from littlehorse.durable.compiler.lowering.templates import expression, statements
 from littlehorse.durable.compiler.lowering.tracked import Tracking
 from littlehorse.durable.compiler.names import declared_names, is_lowered, own_nodes, parameter_names, static_value
+from littlehorse.durable.compiler.trees import Transformer
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 
 _LINEAR_BLOCKS_MAX = 4
 
 
-class Lowering(ast.NodeTransformer):
+class Lowering(Transformer):
     """Gives each coroutine function and generator function its blocks, as `blocks_` and as its body."""
 
     def __init__(self, refuse: Callable[[str, Any], None], main: ast.AST | None, tracks_all: bool = False) -> None:
@@ -68,7 +69,7 @@ def _returns_coroutine(call: ast.expr) -> bool:
     return isinstance(callee, (TaskDefinition, WorkflowDefinition)) or inspect.iscoroutinefunction(callee)
 
 
-class Assembly(ast.NodeTransformer):
+class Assembly(Transformer):
     """Replaces each function that has blocks by one that returns a frame."""
 
     def visit_FunctionDef(self, node: Any) -> Any:

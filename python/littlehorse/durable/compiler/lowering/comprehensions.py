@@ -7,6 +7,7 @@ from typing import Any
 
 from littlehorse.durable.compiler.lowering.templates import expression, statements
 from littlehorse.durable.compiler.names import COMPREHENSIONS, SCOPES, own_nodes, suspends
+from littlehorse.durable.compiler.trees import Transformer
 
 _CONSUMERS = frozenset((
     "all", "any", "dict", "extend", "frozenset", "join", "list", "max", "min", "next", "set", "sorted", "sum", "tuple",
@@ -15,7 +16,7 @@ _CONSUMERS = frozenset((
 """Functions that do not keep their first argument, which therefore stays a native generator."""
 
 
-class Comprehensions(ast.NodeTransformer):
+class Comprehensions(Transformer):
     """Rewrites the statements of one function, and collects the functions that they then call."""
 
     def __init__(self) -> None:

@@ -8,6 +8,7 @@ from typing import Any
 from littlehorse.durable.compiler.lowering.blocks import Blocks, Site
 from littlehorse.durable.compiler.lowering.templates import expression
 from littlehorse.durable.compiler.names import COMPREHENSIONS, SCOPES, static_value, suspends
+from littlehorse.durable.compiler.trees import children, walk
 
 
 def _has_receiver(call: ast.Call) -> bool:
@@ -47,7 +48,7 @@ class Expressions(Blocks):
         elif isinstance(node, ast.Call) and _has_receiver(node):
             self._method_call(node)
         else:
-            old = [each for each in ast.iter_child_nodes(node) if isinstance(each, (ast.expr, ast.keyword))]
+            old = [each for each in children(node) if isinstance(each, (ast.expr, ast.keyword))]
             new = dict(zip(old, self.in_order(old), strict=True))
             for name, part in ast.iter_fields(node):
                 setattr(node, name, [new.get(it, it) for it in part] if type(part) is list else new.get(part, part))
@@ -68,7 +69,7 @@ class Expressions(Blocks):
     def _suspension(self, node: Any) -> Any:
         text = ast.unparse(node)
         operand = self.value(node.value) or expression("None", node)
-        places = [vars(each)["place_"] for each in ast.walk(operand) if "place_" in vars(each)]
+        places = [vars(each)["place_"] for each in walk(operand) if "place_" in vars(each)]
         is_operation = "place_" in vars(operand) and places[0].kind != "deadline"
         (label,) = self.labels(1)
         self.sites[label] = Site(

@@ -7,11 +7,12 @@ from collections.abc import Iterator
 
 from littlehorse.durable.compiler.lowering.blocks import Blocks
 from littlehorse.durable.compiler.names import own_nodes
+from littlehorse.durable.compiler.trees import walk
 
 
 def _reads(statement: ast.AST) -> set[str]:
     names = set()
-    for node in ast.walk(statement):
+    for node in walk(statement):
         if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Load):
             names.add(node.id)
         elif isinstance(node, ast.AugAssign) and isinstance(node.target, ast.Name):

@@ -10,6 +10,7 @@ from typing import Any
 from littlehorse.durable.compiler.lowering.expressions import Expressions
 from littlehorse.durable.compiler.lowering.templates import expression, statements
 from littlehorse.durable.compiler.names import SCOPES, bound_names, own_nodes, static_value, suspends
+from littlehorse.durable.compiler.trees import Transformer, walk
 from littlehorse.durable.library.substitutes import substitute
 
 _AWAIT_FIRST = "assign the result of this `await` to a variable first"
@@ -43,7 +44,7 @@ if GROUP.match(C):
 """
 
 
-class _Jumps(ast.NodeTransformer):
+class _Jumps(Transformer):
     """Adapts a statement that stays native: `return`, and `break` or `continue` of a lowered loop, leave the block."""
 
     def __init__(self, function: Statements) -> None:
@@ -97,7 +98,7 @@ class Statements(Expressions):
         if self.is_main and len(waits) == 1:
             (again,) = self.labels(1)
             self.jump(again, again)
-        read = {it.id for it in ast.walk(node) if isinstance(it, ast.Name) and isinstance(it.ctx, ast.Load)}
+        read = {it.id for it in walk(node) if isinstance(it, ast.Name) and isinstance(it.ctx, ast.Load)}
         replaced = tuple(name for name in bound_names([node]) if name not in read)
         is_whole = not isinstance(node, ast.Return) and isinstance(getattr(node, "value", None), ast.Await)
         if isinstance(node, ast.Assign) and suspends(*node.targets):

@@ -7,22 +7,29 @@ import copy
 import functools
 from typing import Any
 
+from littlehorse.durable.compiler.trees import FIELDS
+
 _parse = functools.lru_cache(maxsize=4096)(ast.parse)
 
 
-def _filled(node: Any, at: ast.AST, parts: dict[str, Any]) -> Any:
-    if isinstance(node, list):
-        items = [_filled(each, at, parts) for each in node]
-        return [it for each in items for it in (each if isinstance(each, list) else [each])]
-    if not isinstance(node, ast.AST):
+def _filled(node: Any, at: Any, parts: dict[str, Any]) -> Any:
+    if (cls := type(node)) is list:
+        items: list[Any] = []
+        for each in node:
+            items += new if type(new := _filled(each, at, parts)) is list else [new]
+        return items
+    if cls not in FIELDS:
         return node
-    if isinstance(node, ast.Expr) and isinstance(part := parts.get(getattr(node.value, "id", "")), list):
+    if cls is ast.Expr and isinstance(part := parts.get(getattr(node.value, "id", "")), list):
         return part
-    if isinstance(node, ast.Name) and isinstance(part := parts.get(node.id), ast.AST):
+    if cls is ast.Name and isinstance(part := parts.get(node.id), ast.AST):
         return copy.copy(part) if isinstance(part, ast.Name) else part
-    made = type(node)(**{name: _filled(value, at, parts) for name, value in ast.iter_fields(node)})
-    if isinstance(made, ast.Name):
-        made.id = parts.get(made.id, made.id)
+    made = ast.AST.__new__(cls)
+    for name in cls._fields:
+        value = getattr(node, name)
+        setattr(made, name, _filled(value, at, parts) if name in FIELDS[cls] else value)
+    if cls is ast.Name:
+        vars(made)["id"] = parts.get(node.id, node.id)
     return ast.copy_location(made, at)
 
 

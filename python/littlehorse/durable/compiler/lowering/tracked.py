@@ -11,6 +11,7 @@ from typing import Any
 
 from littlehorse.durable.compiler.lowering.templates import expression
 from littlehorse.durable.compiler.names import static_value
+from littlehorse.durable.compiler.trees import Transformer
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 
 _RAW_ARGUMENTS = ("iterate", "Enumerated", "Zipped", "inspected", "receiver")
@@ -29,7 +30,7 @@ def _is_path(node: ast.AST) -> bool:
     return _is_variable(node) or (isinstance(node, ast.Attribute) and node.attr[:2] != "__" and _is_path(node.value))
 
 
-class Tracking(ast.NodeTransformer):
+class Tracking(Transformer):
     """Rewrites the statements of a block, with the plain functions in them."""
 
     def _raw(self, node: Any) -> Any:

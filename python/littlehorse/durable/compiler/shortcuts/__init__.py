@@ -45,6 +45,7 @@ from littlehorse.durable.compiler.shortcuts.fan_outs import FanOut, position_of
 from littlehorse.durable.compiler.shortcuts.paths import Cursor, Kept, Locals, Loop, Path, Point
 from littlehorse.durable.compiler.shortcuts.plan import Plan
 from littlehorse.durable.compiler.shortcuts.terms import Unsupported
+from littlehorse.durable.compiler.trees import walk
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.machine.operations import ASK, CHILD, RECEIVE, TASK
 
@@ -199,7 +200,7 @@ class Shortcuts:
                 slots[name] = Kept(f"_@kept{path.start.pc}{name.strip('_')}", value.annotation, False)
 
     def _add_corrections(self, variables: Locals) -> None:
-        awaited = {node: site for site in self._function.sites.values() for node in ast.walk(site.operand)}
+        awaited = {node: site for site in self._function.sites.values() for node in walk(site.operand)}
         for step in (it for it in self._graph.steps if it.place.kind == TASK and it.place.function is self._tree):
             site, node = awaited.get(step.place.call), self._graph.thread.nodes[step.name]  # type: ignore[arg-type]
             is_direct = site is not None and site.operand is step.place.call
@@ -234,4 +235,4 @@ class Shortcuts:
 
 
 def _names(nodes: Iterable[ast.AST]) -> set[str]:
-    return {each.id for node in nodes for each in ast.walk(node) if isinstance(each, ast.Name)}
+    return {each.id for node in nodes for each in walk(node) if isinstance(each, ast.Name)}

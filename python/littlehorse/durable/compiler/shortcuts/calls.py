@@ -22,6 +22,7 @@ from littlehorse.durable.compiler.shortcuts.conversions import Value
 from littlehorse.durable.compiler.shortcuts.expressions import bound_arguments
 from littlehorse.durable.compiler.shortcuts.paths import Locals, Path, Point
 from littlehorse.durable.compiler.shortcuts.terms import Term, Unsupported, is_present, leaves, message, term, variable
+from littlehorse.durable.compiler.trees import walk
 from littlehorse.durable.machine.operations import ASK, CHILD, EMIT, RECEIVE, SLEEP, TASK
 from littlehorse.model.wf_spec_pb2 import Node, ThreadSpec
 from littlehorse.values.converter.json_values import is_pydantic_model
@@ -149,7 +150,7 @@ def correctable(step: Step, variables: Locals, visible: set[str], is_repeatable:
     """
     inputs = {}
     for name, (expression, operand) in inputs_of(step).items():
-        read = {it.id for it in ast.walk(expression) if isinstance(it, ast.Name) and not hasattr(it, "static_")}
+        read = {it.id for it in walk(expression) if isinstance(it, ast.Name) and not hasattr(it, "static_")}
         stored = sorted(variables.stored[each] for each in read & visible if is_repeatable)
         inputs[name] = term("argument", *map(variable, stored))
         with contextlib.suppress(Unsupported):

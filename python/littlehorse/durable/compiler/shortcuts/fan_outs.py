@@ -26,6 +26,7 @@ from littlehorse.durable.compiler.shortcuts.terms import (
     term,
     variable,
 )
+from littlehorse.durable.compiler.trees import walk
 from littlehorse.durable.machine.operations import CHILD, TASK
 from littlehorse.model.wf_spec_pb2 import Node, ThreadSpec
 
@@ -122,7 +123,7 @@ class FanOut:
         )
 
     def _operand(self, arrival: Arrival, inner: Path, expression: Any, operand: Operand) -> Term:
-        parts = list(ast.walk(expression))
+        parts = list(walk(expression))
         if not any(isinstance(each, ast.Name) and each.id == self._target for each in parts):
             return arrival.operand(operand, has_outputs=False)
         if not all(isinstance(each, _ITEM_NODES) for each in parts):

@@ -15,7 +15,7 @@ from littlehorse.durable.compiler.lowering.templates import expression, statemen
 from littlehorse.durable.compiler.names import SCOPES, local_names, own_nodes, static_value, suspends
 from littlehorse.durable.compiler.shortcuts.expressions import bound_arguments
 from littlehorse.durable.compiler.shortcuts.terms import Unsupported
-from littlehorse.durable.compiler.sources import copied
+from littlehorse.durable.compiler.trees import Transformer, copied, walk
 
 _HELPERS_MAX = 200
 """Number of calls that are replaced. Helpers that call each other several times multiply."""
@@ -39,13 +39,13 @@ Hoisted = tuple[list[Any], Any]
 def _renamed(node: Any, names: dict[str, str]) -> Any:
     """Returns a copy of a tree, with the attributes of its nodes, in which some variables have other names."""
     other = copied(node)
-    for each in (it for root in (other if isinstance(other, list) else [other]) for it in ast.walk(root)):
+    for each in (it for root in (other if isinstance(other, list) else [other]) for it in walk(root)):
         if key := {ast.Name: "id", ast.ExceptHandler: "name", ast.MatchAs: "name"}.get(type(each)):
             vars(each)[key] = names.get(vars(each)[key], vars(each)[key])
     return other
 
 
-class Hoisting(ast.NodeTransformer):
+class Hoisting(Transformer):
     """The part of the expansion that handles expressions. `variables` are the new ones."""
 
     def __init__(self, freezer: Freezer) -> None:
@@ -114,7 +114,7 @@ class Hoisting(ast.NodeTransformer):
         """Returns a copy of a comprehension whose variables are new ones of the function."""
         if any(each.is_async for each in node.generators):
             raise Unsupported
-        targets = [it.id for each in node.generators for it in ast.walk(each.target) if isinstance(it, ast.Name)]
+        targets = [it.id for each in node.generators for it in walk(each.target) if isinstance(it, ast.Name)]
         inner = _renamed(node, {name: self._variable(name) for name in targets})
         inner.generators[0].iter = node.generators[0].iter
         return inner
@@ -124,9 +124,9 @@ class Hoisting(ast.NodeTransformer):
         if not isinstance(calls, (ast.ListComp, ast.GeneratorExp)) or not isinstance(calls.elt, ast.Call):
             raise Unsupported
         loops, arguments = calls.generators, calls.elt.args
-        targets = {it.id for each in loops for it in ast.walk(each.target) if isinstance(it, ast.Name)}
+        targets = {it.id for each in loops for it in walk(each.target) if isinstance(it, ast.Name)}
         parts = [*arguments, *calls.elt.keywords]
-        varying = [each for each in parts if any(getattr(it, "id", "") in targets for it in ast.walk(each))]
+        varying = [each for each in parts if any(getattr(it, "id", "") in targets for it in walk(each))]
         is_simple = all(isinstance(each, (ast.Name, ast.Attribute)) for each in (loops[0].iter, *varying))
         if len(varying) != 1 or varying[0] not in arguments or (is_simple and len(loops) == 1 and not loops[0].ifs):
             raise Unsupported
@@ -160,7 +160,7 @@ class Hoisting(ast.NodeTransformer):
         return [*arguments, loop], expression(result, call)
 
 
-class _Returns(ast.NodeTransformer):
+class _Returns(Transformer):
     """Turns the `return` statements of a helper into jumps out of the loop that was put around its body."""
 
     def __init__(self, result: str) -> None:
