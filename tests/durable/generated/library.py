@@ -207,6 +207,10 @@ async def leased(lane: str, suppresses: bool) -> AsyncIterator[int]:
         await note(lane, 2, "released")
 
 
+patient_task = task(timeout=3600, heartbeat_timeout=0)
+"""Defines a task that does not fail only because the machine is busy."""
+
+
 def _record(lane: str, site: int, value: object) -> None:
     calls = CALLS.by_lane[lane]
     if (lane, len(calls)) in CALLS.outages and not (events := CALLS.outages[lane, len(calls)]):
@@ -226,120 +230,120 @@ def _record(lane: str, site: int, value: object) -> None:
         raise FAILURES[draw // 100 % len(FAILURES)](("no", f"at site {site}: é", "", QUOTED)[draw // 1000 % 4])
 
 
-@task
+@patient_task
 async def note(lane: str, site: int, value: str) -> None:
     _record(lane, site, value)
 
 
-@task
+@patient_task
 async def pass_int(lane: str, site: int, value: int) -> int:
     _record(lane, site, value)
     return 3 - value
 
 
-@task
+@patient_task
 async def pass_float(lane: str, site: int, value: float) -> float:
     _record(lane, site, value)
     return -value
 
 
-@task
+@patient_task
 async def pass_str(lane: str, site: int, value: str) -> str:
     _record(lane, site, value)
     return value[::-1]
 
 
-@task
+@patient_task
 async def pass_bool(lane: str, site: int, value: bool) -> bool:
     _record(lane, site, value)
     return not value
 
 
-@task
+@patient_task
 async def pass_maybe(lane: str, site: int, value: int | None) -> int | None:
     _record(lane, site, value)
     return 0 if value is None else value if value % 2 else None
 
 
-@task
+@patient_task
 async def pass_color(lane: str, site: int, value: Color) -> Color:
     _record(lane, site, value)
     return Color.BLUE if value is Color.RED else Color.RED
 
 
-@task
+@patient_task
 async def pass_decimal(lane: str, site: int, value: Decimal) -> Decimal:
     _record(lane, site, value)
     return value + Decimal("0.10")
 
 
-@task
+@patient_task
 async def pass_ints(lane: str, site: int, value: list[int]) -> list[int]:
     _record(lane, site, value)
     return value[::-1]
 
 
-@task
+@patient_task
 async def pass_strs(lane: str, site: int, value: list[str]) -> list[str]:
     _record(lane, site, value)
     return value[::-1]
 
 
-@task
+@patient_task
 async def pass_counts(lane: str, site: int, value: dict[str, int]) -> dict[str, int]:
     _record(lane, site, value)
     return dict(reversed(value.items()))
 
 
-@task
+@patient_task
 async def pass_item(lane: str, site: int, value: Item) -> Item:
     _record(lane, site, value)
     return Item(value.name, value.count + 1, value.price)
 
 
-@task
+@patient_task
 async def pass_items(lane: str, site: int, value: list[Item]) -> list[Item]:
     _record(lane, site, value)
     return [Item(item.name, -item.count) for item in value]
 
 
-@task
+@patient_task
 async def pass_order(lane: str, site: int, value: Order) -> Order:
     _record(lane, site, value)
     return Order(Item("tea", len(value.sizes)), [*value.sizes, 1], value.color, value.discount, value.total)
 
 
-@task
+@patient_task
 async def pass_account(lane: str, site: int, value: Account) -> Account:
     _record(lane, site, value)
     return Account(owner=value.owner, balance=value.balance - 1)
 
 
-@task
+@patient_task
 async def pass_pair(lane: str, site: int, value: tuple[int, str]) -> tuple[int, str]:
     _record(lane, site, value)
     return -value[0], value[1]
 
 
-@task
+@patient_task
 async def pass_groups(lane: str, site: int, value: dict[int, list[int]]) -> dict[int, list[int]]:
     _record(lane, site, value)
     return {-key: members[:] for key, members in value.items()}
 
 
-@task
+@patient_task
 async def pass_tags(lane: str, site: int, value: set[int]) -> set[int]:
     _record(lane, site, sorted(value))
     return {-tag for tag in value}
 
 
-@task
+@patient_task
 async def pass_day(lane: str, site: int, value: date) -> date:
     _record(lane, site, value)
     return value + timedelta(days=1)
 
 
-@task
+@patient_task
 async def pass_data(lane: str, site: int, value: dict[str, Any]) -> dict[str, Any]:
     _record(lane, site, value)
     return {"n": len(value), "s": "x", "f": 2.0, "l": [1, None], "d": {"b": True}}

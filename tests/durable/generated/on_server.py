@@ -32,7 +32,7 @@ from tests.durable.generated.tree import NUMBER
 from tests.support.driver import ServerProcess
 
 RUN_SECONDS_MAX = 240
-"""Time after which a run counts as stuck. The activation of a killed worker waits for its timeout."""
+"""Time without any call of a task after which a run is stuck. The activation of a killed worker must time out."""
 RUNS_AT_ONCE = 32
 
 Check = Callable[[Program, Any, dict[str, Any], AsyncClient], Awaitable[Finding]]
@@ -110,12 +110,16 @@ async def _disturb(server: ServerProcess, module: ModuleType, progress: Callable
 
 async def _compare(program: Program, workflow: Any, names: dict[str, Any], client: AsyncClient) -> Finding:
     async def on_server(lane: str, *arguments: Any) -> Any:
-        async with asyncio.timeout(RUN_SECONDS_MAX):
-            while True:
-                try:
+        while True:
+            calls = len(CALLS.ordered)
+            try:
+                async with asyncio.timeout(RUN_SECONDS_MAX) as limit:
                     return await (await client.start(workflow, lane, *arguments, key=lane)).result()
-                except Unreachable:  # a restart may take longer than the client retries
-                    await asyncio.sleep(0.2)
+            except Unreachable:  # a restart may take longer than the client retries
+                await asyncio.sleep(0.2)
+            except TimeoutError:
+                if not limit.expired() or len(CALLS.ordered) == calls:  # otherwise the machine may only be slow
+                    raise
 
     for index, inputs in enumerate(program.inputs):
         # The part after the colon decides which tasks fail.

@@ -50,4 +50,12 @@ def findings_of(on_server: bool, disturbed_every: int, repairs: bool, seeds: ran
         return on_new_server([generate(seed, REPAIRED_CONCURRENT_SHARE, False) for seed in seeds], repairs=True)
     programs = [generate(seed, may_race=not on_server) for seed in seeds]
     is_disturbed = disturbed_every > 0 and seeds.start // PROGRAMS_PER_SERVER % disturbed_every == 0
-    return on_new_server(programs, is_disturbed) if on_server else compare(programs)
+    if on_server:
+        return list(map(_announced, on_new_server(programs, is_disturbed)))
+    return [_announced(*compare([each])) for each in programs]
+
+
+def _announced(finding: Finding) -> Finding:
+    if finding.is_fault:
+        print(f"seed {finding.program.seed} is {finding.verdict.value}: {finding.details[-500:]}", flush=True)
+    return finding
