@@ -57,11 +57,12 @@ class RunningAttempt:
         heartbeat_end: The same for lack of confirmed heartbeats; infinite if the attempt needs none.
         work: The asyncio task that a cancellation interrupts; None while the function cannot be interrupted.
         is_interrupted: Whether a cancellation has reached the function. Only then is its exception no failure.
+        sent_progress: The stream of its progress; None if the function has reported none.
     """
 
     __slots__ = (
-        "_progress", "_progress_sender", "_watch", "cancellation", "claimed_after", "has_begun", "has_lease",
-        "heartbeat_end", "is_in_thread", "is_interrupted", "lease_end", "received", "task", "work",
+        "_progress_sender", "_watch", "cancellation", "claimed_after", "has_begun", "has_lease", "heartbeat_end",
+        "is_in_thread", "is_interrupted", "lease_end", "received", "sent_progress", "task", "work",
     )  # fmt: skip
 
     def __init__(
@@ -75,7 +76,7 @@ class RunningAttempt:
         self.work: asyncio.Task[Any] | None = None
         self._watch = watch
         self._progress_sender = progress_sender
-        self._progress: TaskProgressStream | None = None
+        self.sent_progress: TaskProgressStream | None = None
 
     def is_overdue(self) -> bool:
         """Returns whether the lease has ended, or the time of the last confirmed heartbeat is used up."""
@@ -150,13 +151,8 @@ class RunningAttempt:
 
     def progress(self) -> TaskProgressStream | None:
         """Returns the stream for its progress; None without a connection, as in unit tests of task functions."""
-        if self._progress is None and self._progress_sender is not None:
+        if self.sent_progress is None and self._progress_sender is not None:
             from littlehorse.worker.progress import TaskProgressStream  # few tasks report progress
 
-            self._progress = TaskProgressStream(self.task, self._progress_sender)
-        return self._progress
-
-    async def flush_progress(self) -> None:
-        """Waits until the reported progress is sent, for a limited time."""
-        if self._progress is not None:
-            await self._progress.flush()
+            self.sent_progress = TaskProgressStream(self.task, self._progress_sender)
+        return self.sent_progress

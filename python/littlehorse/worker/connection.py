@@ -48,6 +48,8 @@ class LHConnection:
     default that of `config`; `heartbeat_timeout` is that of attempts in a session, in seconds, or 0 for none.
     """
 
+    _loop: asyncio.AbstractEventLoop
+
     def __init__(
         self,
         server: str,
@@ -117,7 +119,7 @@ class LHConnection:
         """Works until `stop()`, then finishes and reports the running tasks. Cancelling it cancels the tasks."""
         self.running = not self._is_stopping
         delay = settings.RECONNECT_MIN_SECONDS
-        loop = asyncio.get_running_loop()
+        loop = self._loop = asyncio.get_running_loop()
         try:
             self._progress = ProgressSender(self.server, self._config, self._others)
             self._client = self._config.stub(self.server, name=self._task.task_name, async_channel=True)
@@ -265,8 +267,7 @@ class LHConnection:
         """Starts the task of a response. After a response without a task, the next poll is delayed (TW-34b)."""
         if not response.HasField("result"):
             self._log.info("no task at %s; polling again later", self.server)
-            loop = asyncio.get_running_loop()
-            loop.call_later(settings.POLL_TASK_INTERVAL_SECONDS, self._slots.release)
+            self._loop.call_later(settings.POLL_TASK_INTERVAL_SECONDS, self._slots.release)
             return
         attempt = RunningAttempt(response.result, self._progress, self._watch)
         if self._is_handing_back:
@@ -274,7 +275,7 @@ class LHConnection:
         session, preview = self._watch.session, None
         if session and session.activation_hosts and self._task.has_checked_result and settings.USE_EARLY_ACTIVATIONS:
             preview = preview_of(attempt, session.activation_hosts)
-        work = asyncio.create_task(self._work_on(attempt, len(self._running) >= self._concurrency, preview))
+        work = self._loop.create_task(self._work_on(attempt, len(self._running) >= self._concurrency, preview))
         if preview is not None:
             work.add_done_callback(lambda _: preview.discard())
         self._work.add(work)  # asyncio holds only weak references to its tasks
@@ -324,11 +325,14 @@ class LHConnection:
             self._slots.release()
         while work.cancelling():  # the function has ended, so the cancellation is done
             work.uncancel()
-        await attempt.flush_progress()  # followers get the progress before the result
+        if attempt.sent_progress is not None:
+            await attempt.sent_progress.flush()  # followers get the progress before the result
         if report is not None:
             if preview is not None:
                 await add_activation(attempt, report, preview)
             await send_report(attempt, report, send)
+        work.remove_done_callback(self._forget)  # it would cost a further call of the event loop
+        self._forget(work)
 
     async def _hand_back_attempt(self, attempt: RunningAttempt, report: ReportTaskRun) -> None:
         """Like `_report`, for an attempt whose function did not finish."""
@@ -342,12 +346,13 @@ class LHConnection:
             await limit_hand_backs(attempt, report, partial(first_response, reads, settings.FAILOVER_SECONDS))
         )
 
-    async def _report(self, report: ReportTaskRun) -> None:
+    def _report(self, report: ReportTaskRun) -> Awaitable[None]:
         """Makes one attempt to send a report; uses another server if this one is unavailable (04/TW-36, TW-39)."""
         assert self._transport is not None  # the transport has delivered the task
-        calls: list[Callable[[], Awaitable[None]]] = [partial(self._transport.report, report)]
-        calls += [partial(self._report_to, server, report) for server in self._others() if server != self.server]
-        await first_response(calls, settings.FAILOVER_SECONDS)
+        others = [partial(self._report_to, server, report) for server in self._others() if server != self.server]
+        if not others:
+            return self._transport.report(report)
+        return first_response([partial(self._transport.report, report), *others], settings.FAILOVER_SECONDS)
 
     async def _report_to(self, server: str, report: ReportTaskRun) -> None:
         client = self._config.stub(server, name=self._task.task_name, async_channel=True)

@@ -17,7 +17,7 @@ import littlehorse.worker as settings  # read at use, so that tests can patch th
 from littlehorse.connection.trace_context import continue_trace, task_headers
 from littlehorse.exceptions import LHTaskException as BusinessException
 from littlehorse.logs import Log, current_task
-from littlehorse.model.common_enums_pb2 import LHErrorType, TaskStatus
+from littlehorse.model.common_enums_pb2 import TASK_SUCCESS, LHErrorType, TaskStatus
 from littlehorse.model.service_pb2 import ReportTaskRun, ScheduledTask
 from littlehorse.model.task_run_pb2 import LHTaskException
 from littlehorse.model.type_definition_pb2 import TypeDefinition
@@ -28,7 +28,7 @@ from littlehorse.worker.calling.activations import ActivationHost, ActivationPre
 from littlehorse.worker.calling.exception_details import describe, masked_details
 from littlehorse.worker.calling.masked_texts import MaskedTexts
 from littlehorse.worker.calling.processes import RemoteTraceback
-from littlehorse.worker.calling.task_log import current_log
+from littlehorse.worker.calling.task_log import TaskLog, current_log
 from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.failover import UNREACHABLE_CODES
 from littlehorse.worker.reports import (
@@ -62,10 +62,10 @@ async def run_task(
     current_task.set(scheduled_task)
     if caller := task.schemas and task.schemas.caller_of(scheduled_task):
         caller.adapt_inputs(scheduled_task)
-    if task.inputs.may_need_newer_function(scheduled_task.variables):
+    if task.inputs.may_need_newer_function(variables := scheduled_task.variables):
         await task.inputs.require_parameters(scheduled_task, client)
-    context = WorkerContext(scheduled_task, client, attempt)
-    log = context._log
+    context = WorkerContext(scheduled_task, client, attempt) if task.has_context() else None
+    log = TaskLog(variables) if context is None else context._log
     if task.log_level is not None:
         log.level, log.package = task.log_level, task.package
         current_log.set(log)
@@ -78,7 +78,8 @@ async def run_task(
         caller.adapt_result(report.output)
     if not log.is_empty:
         report.log_output.str = log.text(text_limit(settings.LOG_MAX_BYTES, scheduled_task.attempt_number))
-    report.total_checkpoints = context.checkpoints
+    if context is not None:
+        report.total_checkpoints = context.checkpoints
     return report
 
 
@@ -89,7 +90,7 @@ async def run_activation(attempt: RunningAttempt, host: ActivationHost) -> Repor
     attempt.begin()
     try:
         report.output.bytes = await host.function(host.call_for(scheduled_task))
-        report.status = TaskStatus.TASK_SUCCESS
+        report.status = TASK_SUCCESS
     except CallFailed as error:
         _log.about(scheduled_task).warning("%s", error)
         text = truncate_text(sendable(str(error)), text_limit(settings.ERROR_MAX_BYTES, scheduled_task.attempt_number))
@@ -110,7 +111,7 @@ async def add_activation(attempt: RunningAttempt, report: ReportTaskRun, preview
 
 
 async def _execute(
-    task: LHTask, attempt: RunningAttempt, context: WorkerContext, threads: Callable[[], Executor]
+    task: LHTask, attempt: RunningAttempt, context: WorkerContext | None, threads: Callable[[], Executor]
 ) -> ReportTaskRun:
     """Returns the report with status and result (PY-34)."""
     scheduled_task = attempt.task
@@ -143,7 +144,7 @@ async def _execute(
         report.output.CopyFrom(task.output(result))
     except Exception:  # conversions execute code of the function's author
         return _failure(scheduled_task, TaskStatus.TASK_OUTPUT_SERDE_ERROR, LHErrorType.VAR_SUB_ERROR)
-    report.status = TaskStatus.TASK_SUCCESS
+    report.status = TASK_SUCCESS
     return report
 
 

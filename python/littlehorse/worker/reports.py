@@ -74,7 +74,8 @@ def text_limit(most_bytes: int, attempt_number: int) -> int:
 def new_report(task: ScheduledTask) -> ReportTaskRun:
     """Creates a report that contains only the id of the attempt and the time."""
     report = ReportTaskRun(task_run_id=task.task_run_id, attempt_number=task.attempt_number)
-    report.time.FromNanoseconds(time.time_ns())  # GetCurrentTime takes five times as long
+    now = report.time
+    now.seconds, now.nanos = divmod(time.time_ns(), 1_000_000_000)  # GetCurrentTime takes ten times as long
     return report
 
 

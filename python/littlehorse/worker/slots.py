@@ -33,7 +33,8 @@ class Slots:
     def release(self, count: int = 1) -> None:
         """Releases slots. A negative number removes slots, as soon as they are free."""
         self._free += count
-        self._wake()
+        if self._waiting:
+            self._wake()
 
     def close(self) -> None:
         """Prevents further acquisitions."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from concurrent.futures import Executor
 from functools import partial
 from inspect import Parameter, Signature
@@ -105,7 +105,7 @@ class LHTask:
         """Returns whether the function runs in the event loop from its start, where a cancellation interrupts it."""
         return self._function.is_coroutine_function
 
-    def arguments(self, scheduled_task: ScheduledTask, context: WorkerContext) -> list[Any]:
+    def arguments(self, scheduled_task: ScheduledTask, context: WorkerContext | None) -> list[Any]:
         """Returns the arguments for the function (PY-33).
 
         Raises SerdeException for a value that cannot be converted, and ValueError if their number is wrong.
@@ -129,11 +129,11 @@ class LHTask:
             texts = (f"The masked result cannot be converted ({kind})", getattr(error, "consequence", ""))
             raise SerdeException(". ".join(filter(None, texts))) from None
 
-    async def call(
+    def call(
         self, arguments: list[Any], threads: Callable[[], Executor], attempt: RunningAttempt | None = None
-    ) -> Any:
+    ) -> Coroutine[Any, Any, Any]:
         """Calls the function: a coroutine function in the event loop, all others from a thread of `threads`."""
-        return await self._function.call(arguments, threads, attempt or RunningAttempt(ScheduledTask()))
+        return self._function.call(arguments, threads, attempt or RunningAttempt(ScheduledTask()))
 
 
 def check_declaration(function: Callable[..., Any], task_def: TaskDef) -> None:

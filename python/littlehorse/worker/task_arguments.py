@@ -65,10 +65,12 @@ class TaskArguments:
 
         Raises SerdeException for a value that cannot be converted, and ValueError if their number is wrong.
         """
-        if unusable := self._unusable(variables):
-            raise ValueError(f"The function has no parameter for the input {', '.join(unusable)}")
+        if (count := len(variables)) > self._checked:
+            if unusable := self._unusable(variables):
+                raise ValueError(f"The function has no parameter for the input {', '.join(unusable)}")
+            count = self._matching(variables)
         arguments = []
-        for position in range(self._matching(variables)):
+        for position in range(count):
             variable = variables[position]
             try:
                 arguments.append(self._readers[position](variable.value))
@@ -77,7 +79,8 @@ class TaskArguments:
                     raise
                 kind = type(error).__name__  # the message may quote the value
                 raise SerdeException(f"The masked input {variable.var_name} cannot be converted ({kind})") from None
-        arguments += [self._default(position) for position in range(len(arguments), len(self._parameters))]
+        for position in range(count, len(self._parameters)):
+            arguments.append(self._default(position))
         return arguments if self._positions is None else [arguments[position] for position in self._positions]
 
     def may_need_newer_function(self, variables: Sequence[VarNameAndVal]) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable
-from functools import partial
+from functools import cached_property, partial
 from typing import Any
 
 import grpc
@@ -196,8 +196,12 @@ class LHTaskWorker:
 
     def _servers(self) -> list[str]:
         """Returns the servers that the cluster has listed, and those of a configuration with several."""
+        return list(self._connections | self._configured_servers)
+
+    @cached_property
+    def _configured_servers(self) -> dict[str, None]:
         configured = self._config.bootstrap_servers
-        return list(dict.fromkeys((*self._connections, *(configured if len(configured) > 1 else ()))))
+        return dict.fromkeys(configured if len(configured) > 1 else ())
 
     async def _register(self, server: str | None, request: RegisterTaskWorkerRequest) -> RegisterTaskWorkerResponse:
         """Sends one heartbeat; `server` None = the server of the configuration."""

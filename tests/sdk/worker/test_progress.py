@@ -42,7 +42,7 @@ def test_progress_is_repeated_in_order(monkeypatch: pytest.MonkeyPatch) -> None:
             context.stream(number)
         await asyncio.sleep(0)
         context.stream("later")
-        await attempt.flush_progress()
+        await attempt.sent_progress.flush()
 
     monkeypatch.setattr(ProgressSender, "_report", report)
     monkeypatch.setattr("littlehorse.worker.PROGRESS_FLUSH_SECONDS", TIMEOUT_SECONDS)
