@@ -136,7 +136,10 @@ def test_many_are_stopped_resumed_cancelled_and_deleted(real_lh: Lh, client: Cli
 
 
 def test_a_second_rerun_leaves_out_the_reruns_of_the_first(real_lh: Lh, client: Client) -> None:
-    """Each repair runs an original again once; through its first rerun if the filter does not match the original."""
+    """Each repair runs an original again once; through its first rerun if the filter does not match the original.
+
+    See 07/E-1459.
+    """
     bank = Bank(client, 1)
     bank.declines.clear()
     client.run(bank.workflow, customer=5)

@@ -99,7 +99,7 @@ def deploy_waits(name: str, *events: str) -> None:
 
 
 def test_every_run_that_stays_is_named(real_lh: Lh) -> None:
-    """02/M-17, M-23: with its reason. Refused runs neither end the trial nor stop the repair."""
+    """07/E-1462, 02/M-17, M-23: with its reason. Refused runs neither end the trial nor stop the repair."""
     deploy_waits("claim", "a", "b", "c", "d", "gone")
     with Client() as client:
         client.put_limit(Limit("claims", workflow="claim", running=4))

@@ -121,7 +121,7 @@ def test_large_inputs_make_small_batches(server: FakeServer, start: Starter) -> 
 def test_items_of_a_slow_generator_do_not_wait(
     server: FakeServer, start: Starter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Every generator is slow for this setting."""
+    """09/E-1465. Every generator is slow for this setting."""
     set_batch_seconds(monkeypatch, 0)
     assert unsent_counts(server, start, [0] * 3, concurrency=100) == [0, 0, 0]
 

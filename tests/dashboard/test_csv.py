@@ -33,7 +33,10 @@ def generated(pieces: list[str], count: int) -> list[str]:
 
 @pytest.mark.parametrize("separator", ";\t")
 def test_no_separator_reveals_a_formula(separator: str) -> None:
-    """A spreadsheet that expects another separator splits a row at other places, and overlooks the quotes."""
+    """A spreadsheet that expects another separator splits a row at other places, and overlooks the quotes.
+
+    See 08/E-1438.
+    """
     texts = [*TEXTS, *UNQUOTABLE, *generated([*';\t\n\r" ,a', "=1+1", "-1", "@a"], 3000)]
     for text in texts:
         rows = csv.reader(io.StringIO(csv_table(["id", "text"], [["a", text]]), newline=""), delimiter=separator)

@@ -391,7 +391,7 @@ HOSTILE = "<img src=x onerror=alert(1)><script>alert(2)</script>\u202egnp.exe{{7
 
 
 def test_hostile_text_is_text(open_page: Callable[..., Any], shop: Client) -> None:
-    """In every field that a client can set; bidirectional control characters are escaped."""
+    """08/E-1444. In every field that a client can set; bidirectional control characters are escaped."""
 
     async def fail(text: str) -> None:
         raise ValueError(text)

@@ -59,7 +59,7 @@ def test_a_response_is_a_second_old_at_most() -> None:
 
 
 def test_an_expensive_response_is_cached_longer() -> None:
-    """Viewers of a run with thousands of steps do not slow down others."""
+    """08/E-1439. Viewers of a run with thousands of steps do not slow down others."""
     clock = Clock()
     shared = ResponseCache(clock)
     calls: list[int] = []

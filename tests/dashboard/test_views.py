@@ -31,7 +31,7 @@ def ids(rows: list[dict[str, Any]]) -> list[str]:
 
 
 def test_now_groups_failures_by_cause(browser: Browser) -> None:
-    """Three cards were declined, with three different texts and one cause."""
+    """08/E-1433. Three cards were declined, with three different texts and one cause."""
     [group] = [group for group in browser.view("now")["failures"] if group["workflow"] == "order"]
     assert (group["step"], group["count"]) == ("charge-card", len(DECLINED))
     assert group["sample"] in DECLINED

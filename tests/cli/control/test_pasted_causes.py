@@ -112,7 +112,10 @@ def matched(lh: Lh, workflow: str, cause: str) -> list[str]:
     ["parent", *(pytest.param(name, marks=pytest.mark.slow) for name in ("direct", "cleaning", "computing", "built"))],
 )
 def test_a_shown_error_selects_its_runs_only(bank: Lh, workflow: str) -> None:
-    """The older run has another error, and would be tried first. If nothing matches, the ids of causes are listed."""
+    """The older run has another error, and would be tried first. If nothing matches, the ids of causes are listed.
+
+    See 07/E-1460.
+    """
     for code in (401, 503):
         assert bank(f"runs start {workflow} --id {workflow}-{code} --var code={code} --wait").exit_code == 1
     for error in shown_errors(bank, workflow, f"{workflow}-503"):

@@ -94,7 +94,7 @@ def await_checks(lh: Lh) -> None:
 def test_the_result_is_that_of_the_step(
     bank: Lh, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, workflow: str, notes: int
 ) -> None:
-    """A run is not rescued while its step is open, but it is before it has ended."""
+    """07/E-1457. A run is not rescued while its step is open, but it is before it has ended."""
     monkeypatch.setattr("littlehorse.cli.commands.many_runs.repair.TRIAL_SECONDS", 0)
     run = f"{workflow}-{notes}"
     assert bank(f"runs start {workflow} --id {run} --var notes={notes} --wait").exit_code == 1
@@ -113,7 +113,10 @@ def test_the_result_is_that_of_the_step(
 
 @pytest.mark.parametrize("workflow", ["pair", "group"])
 def test_one_repair_retries_all_branches(bank: Lh, tmp_path: Path, workflow: str) -> None:
-    """Two failed children, or the tasks of a group. A run that a rerun has taken over is left out (03/E-1201)."""
+    """Two failed children, or the tasks of a group. A run that a rerun has taken over is left out (03/E-1201).
+
+    See 07/E-1458.
+    """
     for id in (workflow, f"old-{workflow}"):
         assert bank(f"runs start {workflow} --id {id} --wait").exit_code == 1
     (tmp_path / "fixed").touch()

@@ -123,7 +123,7 @@ def test_removed_branches_are_in_the_frame_at_the_top(server: Server, loop: Even
 
 
 def test_the_steps_of_a_deleted_version_are_shown(server: Server, loop: EventLoopThread, served: Dashboard) -> None:
-    """In the frame at the top, because nothing tells which steps of the present version they are."""
+    """08/E-1441. In the frame at the top, because nothing tells which steps of the present version they are."""
     migrate(server, loop, "deleted", original, shortened, ["cup"])
     with LHConfig() as config:
         config.stub().DeleteWfSpec(DeleteWfSpecRequest(id=WfSpecId(name="deleted")))

@@ -130,7 +130,7 @@ def earlier_steps(diagram: Shape) -> set[str]:
 def test_a_step_outside_the_latest_round_says_so(
     client: Client, served: Dashboard, rounds: int, earlier: set[str]
 ) -> None:
-    """Although the run records neither its decisions nor its rounds."""
+    """08/E-1440. Although the run records neither its decisions nor its rounds."""
     run = client.start(outcomes.alternating, rounds)
     run.wait(DEADLINE_SECONDS)
     assert earlier_steps(diagram_of(served, run.id)) == earlier

@@ -116,7 +116,7 @@ def test_a_value_is_found_in_the_form_in_which_it_was_given(
 
 
 def test_a_part_of_an_id_or_title_is_enough(browser: Browser, shop: Client, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Recent runs are compared. They show how ids are built, which finds older ones."""
+    """08/E-1435. Recent runs are compared. They show how ids are built, which finds older ones."""
     assert {"page": "run", "id": "order-4712"} in pages(browser, "4712")
     assert {"page": "run", "id": "order-4712"} in pages(browser, "Order 4712")
     name = shop.deploy("delivery-of", lambda thread: thread.declare_str("van").searchable() and None)

@@ -39,7 +39,10 @@ def share_of(runs: list[Run], first_day_ms: int = 0) -> VersionShare | None:
 
 
 def test_a_version_is_named_only_if_the_failures_are_its_own() -> None:
-    """Not if older runs fail as well, the failures began much later, or there is nothing to compare it with."""
+    """Not if older runs fail as well, the failures began much later, or there is nothing to compare it with.
+
+    See 08/E-1431.
+    """
     before: list[Run] = [(0, 5, ""), (0, 6, "earlier")]
     new: list[Run] = [(1, NEW + 1, "main"), (1, NEW + 2, "main"), (1, NEW + 3, "")]
     assert share_of(before + new) == VersionShare((0, 1), 2, 3, True)
@@ -80,7 +83,7 @@ def test_a_share_is_never_too_high() -> None:
 
 @pytest.mark.parametrize("kind", ["task", "thread", "exception"])
 def test_the_failure_of_a_child_is_counted_once(browser: Browser, shop: Client, kind: str) -> None:
-    """Its parent and grandparent are named with it. Without the child, they are failures of their own."""
+    """08/E-1432. Its parent and grandparent are named with it. Without the child, they are failures of their own."""
     status: LHStatus = EXCEPTION if kind == "exception" else ERROR
 
     async def refuse() -> None:
@@ -120,7 +123,7 @@ def test_the_failure_of_a_child_is_counted_once(browser: Browser, shop: Client, 
 def test_the_main_incident_is_the_headline(
     open_page: Callable[..., Any], shop: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A small cause has one line. The page sees only this test's failures, and no queue without a worker."""
+    """08/E-1430. A small cause has one line. The page sees only this test's failures, and no queue without a worker."""
 
     async def charge(number: int) -> None:
         if number % 3 or number == 12:

@@ -40,7 +40,7 @@ from tests.support.driver import Client, eventually
 def test_a_limit_that_is_reached_is_named(
     browser: Browser, monkeypatch: pytest.MonkeyPatch, limit: str, view: str, fields: dict[str, str], noun: str
 ) -> None:
-    """And only then, however much other tests have left on this server."""
+    """08/E-1442. And only then, however much other tests have left on this server."""
     monkeypatch.setattr(f"littlehorse.web.dashboard.{limit}", 900)
     assert noun not in " ".join(browser.view(view, **fields).get("gaps", ()))
     monkeypatch.setattr(f"littlehorse.web.dashboard.{limit}", 0)
@@ -66,7 +66,7 @@ def test_a_search_of_recent_runs_says_so_and_leads_to_the_older_ones(
 def test_counts_say_that_failures_are_not_examined_yet(
     browser: Browser, open_page: Callable[..., Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """On each page that counts them. When a cause began is unknown until all are."""
+    """08/E-1434. On each page that counts them. When a cause began is unknown until all are."""
     call_admin = ServerClient.call_admin
 
     def with_backlog(client: ServerClient, rpc: str, request: Any) -> Any:
@@ -102,7 +102,7 @@ def test_current_causes_come_before_larger_old_ones() -> None:
 
 
 def test_a_stop_has_no_time_of_another_event(open_page: Callable[..., Any]) -> None:
-    """A run does not record when it was stopped."""
+    """08/E-1443. A run does not record when it was stopped."""
     assert open_page("run?id=back-4717").locator("main h1").inner_text() == "Stopped until it is resumed"
     row = open_page("now").locator(".waits li").filter(has_text="stopped until it is resumed").first
     assert "started" in row.inner_text()

@@ -24,7 +24,7 @@ def filters_of(page: Any) -> dict[str, str]:
 
 
 def test_child_runs_are_folded(open_page: Callable[..., Any], shop: Client, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Into the line of their parent, which names their failures. Filters still find them."""
+    """08/E-1436. Into the line of their parent, which names their failures. Filters still find them."""
 
     def part(thread: WorkflowThread) -> None:
         number = thread.declare_int("number").required()
@@ -85,7 +85,7 @@ def test_filters_add_up(open_page: Callable[..., Any], shop: Client) -> None:
 def test_a_search_of_errors_says_how_far_it_got(
     open_page: Callable[..., Any], browser: Browser, shop: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A repair refuses this filter: the server would change runs with other errors, too."""
+    """08/E-1437. A repair refuses this filter: the server would change runs with other errors, too."""
 
     async def refuse(number: int) -> None:
         raise ValueError(f"Straße \n {number % 2} is closed")

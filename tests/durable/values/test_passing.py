@@ -129,6 +129,21 @@ async def test_a_datetime_that_would_change_starts_no_run(tmp_path: Path) -> Non
 
 
 @pytest.mark.usefixtures("lh_server")
+async def test_a_datetime_keeps_its_offset_in_a_record_or_a_result_and_else_its_instant(tmp_path: Path) -> None:
+    """The first and the last row of the table in docs/workflow-values.md."""
+    source = "@task\nasync def keep(visit: Visit) -> Visit: return visit\n"
+    body = "return [at, await receive('seen', datetime), (await keep(Visit(EVENING))).at, datetime(2026, 3, 1)]"
+    source += main_with(body, "at: datetime", "list[datetime]")
+    workflow = module_of(RECORDS + DEFINITIONS + source, tmp_path).main
+    async with serving(workflow) as client:
+        run = await client.start(workflow.name, inputs={"at": EVENING})
+        await run.send_event("seen", EVENING)
+        times = await run.result(list[datetime], timeout=SECONDS)
+    in_utc = EVENING.astimezone(UTC).isoformat()
+    assert [each.isoformat() for each in times] == [in_utc, in_utc, EVENING.isoformat(), "2026-03-01T00:00:00"]
+
+
+@pytest.mark.usefixtures("lh_server")
 async def test_a_direct_call_converts_and_copies_like_a_run(tmp_path: Path) -> None:
     source = """
 @task

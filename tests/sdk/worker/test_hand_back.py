@@ -53,7 +53,10 @@ def test_a_decorated_function_is_cancelled(operation: str) -> None:
 
 
 def test_a_failure_in_a_stopped_run_is_a_failure(monkeypatch: pytest.MonkeyPatch) -> None:
-    """04/TW-55b: a function that has not noticed the stop has run to its end, so `resume` must not repeat it."""
+    """04/TW-55b: a function that has not noticed the stop has run to its end, so `resume` must not repeat it.
+
+    See 04/E-1451.
+    """
     has_begun, is_cancelled, cancel = threading.Event(), threading.Event(), RunningAttempt.cancel
     monkeypatch.setattr(RunningAttempt, "cancel", lambda *arguments: (cancel(*arguments), is_cancelled.set()))
 
@@ -104,7 +107,7 @@ def test_a_task_that_arrives_in_a_blocked_loop_does_not_begin_after_a_stop(monke
 
 
 def test_a_function_does_not_continue_after_its_lease() -> None:
-    """04/TW-54a: its `await` ends before any timer of the worker when the event loop was blocked."""
+    """04/E-1450, 04/TW-54a: its `await` ends before any timer of the worker when the event loop was blocked."""
     steps: list[str] = []
 
     async def job(value: str) -> str:

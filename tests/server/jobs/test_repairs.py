@@ -99,7 +99,7 @@ def test_a_reused_id(server: FakeServer) -> None:
 
 
 def test_listed_runs(server: FakeServer) -> None:
-    """Listed runs need no trial; a deleted one is reported. Another trial skips the repaired runs."""
+    """07/E-1455. Listed runs need no trial; a deleted one is reported. Another trial skips the repaired runs."""
     fixture = RepairFixture(server, 5)
     repair = fixture.call(rpc.create, does="delete", runs=["run-3", "gone", "run-1"])
     fixture.repairs.step()
@@ -241,7 +241,7 @@ def test_invalid_filters_are_rejected(server: FakeServer, fields: dict[str, Any]
 
 
 def test_open_repairs_are_bounded(server: FakeServer) -> None:
-    """The server reads every active repair once a second."""
+    """07/E-1461. The server reads every active repair once a second."""
     fixture = RepairFixture(server, 0)
     repairs = [fixture.call(rpc.create, wf_spec="pay") for _ in range(100)]
     with pytest.raises(RpcError, match="lh repairs end"):

@@ -68,7 +68,7 @@ def test_one_is_tried_first_then_the_others(client: Client) -> None:
 
 
 def test_it_stops_when_the_error_recurs(client: Client) -> None:
-    """Both in the trial and in the main phase."""
+    """07/E-1456. Both in the trial and in the main phase."""
     shop = Shop(client, 10)
     repair = shop.becomes(shop.ask("CreateRepair", wf_spec=shop.wf_spec), "stopped")
     assert (repair["same"], repair["good"]) == (1, 0)

@@ -3,7 +3,7 @@
 `pages` answers requests with the rights of each user, `files` has the built page, `views/` collects the data of each
 page, and `writes` forwards changes. The dashboard is a gRPC client like any other and has no rights of its own.
 `littlehorse.web` serves it over HTTP and logs users in. The folder `web/` here is the source of the page, and
-`static/` is its build; see docs/dashboard.md.
+`static/` is its build; see `web/README.md`.
 """
 
 from littlehorse.web_settings.address import DEFAULT_ADDRESS, ServerTarget, parse_dashboard_address

@@ -1,4 +1,4 @@
-"""A task for `lh work`, whose first attempt never ends."""
+"""Tasks for `lh work`, whose first attempts never end."""
 
 import asyncio
 import os
@@ -16,3 +16,10 @@ async def hang_once(path: str, context: WorkerContext) -> int:
         Path(path).write_text(str(os.getpid()))  # noqa: ASYNC240
         await asyncio.Event().wait()
     return context.attempt_number
+
+
+@task(timeout=3600)
+async def hang(path: str) -> None:
+    """Writes its process id to the file. It has no retries."""
+    Path(path).write_text(str(os.getpid()))  # noqa: ASYNC240
+    await asyncio.Event().wait()

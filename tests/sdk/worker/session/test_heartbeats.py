@@ -16,7 +16,7 @@ from unittest import mock
 import pytest
 
 import littlehorse.worker
-from littlehorse.client import AsyncClient, Client
+from littlehorse.client import AsyncClient, Client, RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.durable import deploy, external_task, task
 from littlehorse.model import RegisterTaskWorkerResponse, TaskStatus
@@ -94,15 +94,18 @@ async def relayed(*, spares_new: bool = False) -> AsyncIterator[tuple[LHConfig, 
 
 
 @pytest.mark.usefixtures("server")
-def test_the_job_of_a_killed_worker_runs_again(tmp_path: Path) -> None:
+def test_the_job_of_a_killed_worker_is_retried_only_if_it_has_retries(tmp_path: Path) -> None:
     """04/TW-54c: its timeout is an hour, and the next attempt needs the only permit."""
-    deploy(jobs.hang_once)
+    deploy(jobs.hang_once, jobs.hang)
     with Client() as client, lh_work(tmp_path, jobs.__name__, "--heartbeat-timeout=4") as work:
         run = client.run_task(jobs.hang_once, str(tmp_path / "pid"))
-        eventually(lambda: process_ids(tmp_path / "pid"), "it has begun", SECONDS)
+        without_retries = client.run_task(jobs.hang, str(tmp_path / "other"))
+        eventually(lambda: process_ids(tmp_path / "pid") and process_ids(tmp_path / "other"), "both began", SECONDS)
         work.process.send_signal(signal.SIGKILL)
         with lh_work(tmp_path, jobs.__name__):
             assert run.result(timeout=SECONDS) == 1
+            with pytest.raises(RunFailed, match="ended as ERROR"):
+                without_retries.result(timeout=SECONDS)
         assert "no heartbeat for 4 seconds" in attempts(run)[0].error.message  # type: ignore[arg-type]
 
 
@@ -243,7 +246,7 @@ def restart(server: ServerProcess, how: str, meanwhile: Any = lambda: None) -> N
 @pytest.mark.slow
 @pytest.mark.parametrize("how", ["kill", "terminate"])
 def test_a_restart_interrupts_no_attempt(server: ServerProcess, transport: str, how: str) -> None:
-    """04/TW-54c: the function continues, and its report reaches the new process."""
+    """04/E-1452, 04/TW-54c: the function continues, and its report reaches the new process."""
 
     async def scenario() -> None:
         job = Job()

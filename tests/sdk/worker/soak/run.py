@@ -1,6 +1,6 @@
 """Signals and blocks workers, stops runs, and pauses and restarts the server, while functions record their work.
 
-Two cases are left out, because no worker can prevent an overlap in them (docs/workers.md): a function in a thread that
+Two cases are left out, because no worker can prevent an overlap in them (04/E-1450): a function in a thread that
 ignores `context.cancelled` has no retries here, and a worker with a pool of processes gets no SIGSTOP.
 """
 
