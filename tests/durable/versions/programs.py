@@ -19,7 +19,7 @@ def served(run, step):
     with open(os.environ["SERVED"], "a") as file:
         print(run, step, os.environ["RELEASE"], file=file)
 """
-BORDERS = ("make", "change", "show", "risky", "rate", "child")
+TASKS = ("make", "change", "show", "risky", "rate")
 
 
 @dataclass
@@ -40,6 +40,8 @@ class Release:
 
     seed: int
     steps: list[str]
+    defined: set[str]
+    """The tasks and the child that it has, whether or not it calls them."""
     fields: list[Field]
     order: str = "Order"
     error: str = "Declined"
@@ -83,11 +85,11 @@ class Release:
         }
         lines = ["class Rate_#(Enum):", *(f"    {each.upper()} = {each!r}" for each in self.members)]
         for name, (signature, body) in tasks.items():
-            if name not in self.removed:
-                lines += ["@task", f"async def {name}_#(run: str, step: {self.step_type}{signature}:"]
+            if name in self.defined - self.removed:
+                lines += ["@task(timeout=86_400)", f"async def {name}_#(run: str, step: {self.step_type}{signature}:"]
                 lines += ["    served(run, int(step))", f"    {body}"]
         result, value = ("list[int]", "[5]") if self.child_returns_list else ("int", "5")
-        lines += ["@workflow", f"async def child_#() -> {result}:", f"    return {value}"]
+        lines += ["@workflow", f"async def child_#() -> {result}:", f"    return {value}"] * ("child" in self.defined)
         lines += ["def fee_#(cents):", f"    return cents * {self.factor}"]
         lines += ["@workflow", "async def main_#(run: str) -> list[str]:", "    out = []"]
         lines += [f"    {line}" for at, it in enumerate(self.steps) for line in self._step(it, at).splitlines()]
@@ -116,13 +118,18 @@ def _rename_field(release: Release, choose: random.Random, has_alias: bool) -> N
     renamed.name, renamed.formerly = f"{renamed.name}_new", renamed.name * has_alias
 
 
+def _insert_step(release: Release, choose: random.Random) -> None:
+    release.steps.insert(choose.randint(1 + (release.steps[0] == "wait"), len(release.steps)), "show")
+    release.defined.add("show")
+
+
 def _setting(**values: Any) -> Callable[[Release, random.Random], Any]:
     return lambda release, _: vars(release).update(values)
 
 
 EDITS: dict[str, tuple[bool, tuple[str, ...], Callable[[Release, random.Random], Any]]] = {
     "helper": (True, (), _setting(factor=3)),
-    "steps": (True, (), lambda it, choose: it.steps.insert(choose.randint(1, len(it.steps)), "show")),
+    "steps": (True, (), _insert_step),
     "body": (True, (), _setting(increment=2)),
     "optional parameter": (True, (), _setting(has_option=True)),
     "wider parameter": (True, (), _setting(step_type="float")),
@@ -135,8 +142,8 @@ EDITS: dict[str, tuple[bool, tuple[str, ...], Callable[[Release, random.Random],
     "exception name": (False, ("risky",), _setting(error="Refused")),
     "optional field with a value": (False, ("make", "change", "show"), lambda it, _: it.fields.append(Field("f8", 80))),
     "required field": (False, ("change", "show"), lambda it, _: it.fields.append(Field("f9", None))),
-    "field name": (False, BORDERS[:3], lambda it, choose: _rename_field(it, choose, False)),
-    "removed field": (False, BORDERS[:3], lambda it, _: it.fields.pop(1)),
+    "field name": (False, TASKS[:3], lambda it, choose: _rename_field(it, choose, False)),
+    "removed field": (False, TASKS[:3], lambda it, _: it.fields.pop(1)),
     "wider field": (False, ("make", "change"), lambda it, _: setattr(it.fields[0], "type", "float")),
     "enum member": (False, ("rate",), _setting(members="abc")),
     "removed task": (False, ("risky",), _setting(removed={"risky"})),
@@ -151,33 +158,58 @@ class Case:
     old: Release
     new: Release
     edits: list[str]
+    early_events: int
+    """The number of events that the old run gets before the deployment."""
+    held: str
+    """The task that no worker executes before the deployment, if any."""
+    outlives_old_workers: bool
 
     @classmethod
     def of(cls, seed: int) -> "Case":
         choose = random.Random(seed)
-        steps = choose.choices(("build", "read", "fee", *BORDERS), k=choose.randint(2, 7))
+        steps = choose.choices(("build", "read", "fee", "child", *TASKS), k=choose.randint(2, 7))
+        steps.insert(0, choose.choice(("make", "build")))
         steps.insert(choose.randint(0, len(steps)), "wait")
-        steps.insert(choose.randint(0, steps[0] == "wait"), choose.choice(("make", "build")))
-        old = Release(seed, steps, [Field(f"f{at}", choose.choice((None, at))) for at in range(choose.randint(2, 3))])
+        if choose.random() < 0.3:
+            steps.insert(choose.randint(2, len(steps)), "wait")
+        fields = [Field(f"f{at}", choose.choice((None, at))) for at in range(choose.randint(2, 3))]
+        old = Release(seed, steps, {*steps, choose.choice(TASKS)}, fields)
         new, edits = copy.deepcopy(old), choose.sample(list(EDITS), choose.randint(1, 2))
         for name in edits:
             EDITS[name][2](new, choose)
-        if new.steps[:2] == ["wait", "show"]:
-            del new.steps[1]
-        return cls(old, new, edits)
+        held = choose.choice([it for it in steps if it in TASKS] or [""]) * (choose.random() < 0.4)
+        return cls(old, new, edits, choose.randrange(steps.count("wait")), held, choose.random() < 0.4)
 
     @property
-    def can_harm(self) -> bool:
-        """Whether an edit concerns a task that the old workflow calls after its wait."""
-        later = self.old.steps[self.old.steps.index("wait") :]
-        return any(task in later for name in self.edits for task in EDITS[name][1])
+    def waits(self) -> int:
+        """The number of events that a run needs."""
+        return self.old.steps.count("wait")
+
+    @property
+    def _stop(self) -> int:
+        """The step at which the old run waits during the deployment."""
+        waits = [at for at, it in enumerate(self.old.steps) if it == "wait"]
+        return min([waits[self.early_events], *(at for at, it in enumerate(self.old.steps) if it == self.held)])
+
+    @property
+    def tasks_before_stop(self) -> int:
+        """The number of tasks that the old run has finished by then."""
+        return sum(it in TASKS for it in self.old.steps[: self._stop])
+
+    @property
+    def refusal(self) -> str:
+        """What a refusal of these edits would be."""
+        if all(EDITS[name][0] for name in self.edits):
+            return "refused, although harmless"
+        can_harm = any(task in self.old.steps[self._stop :] for name in self.edits for task in EDITS[name][1])
+        return "refused" if can_harm else "refused, although the run has passed the task"
 
     def expected(self, release: str, served: Mapping[int, str]) -> Any:
         """Calls the workflow of a release as plain Python. `served` has the release whose task each step has run."""
         releases, error = {"old": self.old, "new": self.new}, type("Error", (Exception,), {})
         modules = {name: self._executed(each, error) for name, each in releases.items()}
         bodies = {name: dict(module) for name, module in modules.items()}
-        for name in (f"{each}_{self.old.seed}" for each in BORDERS[:-1]):
+        for name in (f"{each}_{self.old.seed}" for each in TASKS):
             modules[release][name] = lambda run, step, *more, name=name: _call(bodies[served[step]][name], step, more)
         return asyncio.run(modules[release][f"main_{self.old.seed}"](""))
 
@@ -197,7 +229,8 @@ class Case:
             pass
 
         namespace = {f"{release.order}_{release.seed}": Order, f"{release.error}_{release.seed}": error, "Enum": Enum}
-        namespace |= {"task": lambda it: it, "workflow": lambda it: it, "served": lambda *_: None, "receive": receive}
+        namespace |= {"task": lambda timeout: lambda it: it, "workflow": lambda it: it}
+        namespace |= {"served": lambda *_: None, "receive": receive}
         namespace["replace"] = lambda order, **values: Order(**vars(order) | values)
         exec(release.code(), namespace)
         return namespace

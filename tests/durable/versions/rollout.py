@@ -1,4 +1,10 @@
-"""Rolls out the edits of some generated programs with `lh`, on a server of their own."""
+"""Rolls out the edits of some generated programs, on a server of their own.
+
+1. The old release starts a run of each program, which stops at an event or in the queue of a task.
+2. The new release deploys the edits that the check accepts, and starts a run of each.
+3. Both releases work together, until the new runs and some of the old ones have ended.
+4. The old release stops, and the other old runs get their last event.
+"""
 
 import contextlib
 import json
@@ -15,87 +21,119 @@ from unittest import mock
 
 from littlehorse.client import Client, Run, RunFailed, TimedOut
 from littlehorse.testing import Server
-from tests.durable.versions.programs import EDITS, HEADER, Case, Release
+from tests.durable.versions.programs import HEADER, Case, Release
 from tests.support.driver import eventually
 
-SEEDS_PER_SERVER = 40
-_LH = (sys.executable, "-m", "littlehorse.cli.main")
-_RESULTS_SECONDS = 180
+SEEDS_PER_SERVER = 100
+PATIENCE_SECONDS = 600
+"""Time without any progress after which runs count as stuck. No load comes near it."""
 
 
-def _write(folder: Path, releases: list[Release]) -> Path:
-    folder.mkdir(exist_ok=True)
-    (folder / "shop.py").write_text(HEADER + "".join(each.classes() + each.code() for each in releases))
-    (folder / "errors.py").write_text("".join(each.error_class() for each in releases if each.is_error_moved))
-    return folder
+class _Process:
+    """A running `process.py`. `refused` has the reasons by seed."""
+
+    def __init__(self, stack: contextlib.ExitStack, folder: Path, releases: list[Release], held: list[str]) -> None:
+        folder.mkdir()
+        for each in releases:
+            (folder / f"shop_{each.seed}.py").write_text(HEADER + each.classes() + each.code())
+        (folder / "errors.py").write_text("".join(each.error_class() for each in releases if each.is_error_moved))
+        environment = os.environ | {"RELEASE": folder.name, "SERVED": str(folder.parent / "served")}
+        command, pipe = [sys.executable, "-P", str(Path(__file__).with_name("process.py")), *held], subprocess.PIPE
+        log = stack.enter_context((folder / "log").open("w"))
+        process = subprocess.Popen(command, cwd=folder, env=environment, stdin=pipe, stdout=pipe, stderr=log, text=True)
+        self._process: Any = stack.enter_context(process)
+        stack.callback(process.kill)
+        reasons, state = self._process.stdout.readline(), self._process.stdout.readline()
+        assert state, (folder / "log").read_text()
+        self.refused = {int(seed): reason for seed, reason in json.loads(reasons).items()}
+
+    def serve_all(self) -> None:
+        print(file=self._process.stdin, flush=True)
+
+    def stop(self) -> None:
+        self._process.stdin.close()
+        assert self._process.wait() == 0
 
 
-def _deploy(folder: Path, *options: str) -> str:
-    done = subprocess.run(
-        [*_LH, "deploy", "shop.py", *options], cwd=folder, capture_output=True, text=True, check=False
-    )
-    assert done.returncode == 0 or ("--check" in options and done.stdout), done.stderr
-    return done.stdout
+def _served(root: Path) -> dict[str, dict[int, str]]:
+    """Returns the release that has executed each step, by run."""
+    served = defaultdict[str, dict[int, str]](dict)
+    for line in (root / "served").read_text().split("\n")[:-1]:
+        run, step, release = line.split()
+        served[run][int(step)] = release
+    return served
 
 
-@contextlib.contextmanager
-def _working(folder: Path) -> Iterator[None]:
-    environment = os.environ | {"RELEASE": folder.name, "SERVED": str(folder.parent / "served")}
-    with (folder / "log").open("w") as log:
-        worker = subprocess.Popen([*_LH, "work", "shop.py"], cwd=folder, env=environment, stdout=log, stderr=log)
-        try:
-            yield
-        finally:
-            worker.kill()
-            worker.wait()
+def _results(runs: dict[Any, Run], root: Path, patience: float) -> Iterator[tuple[Any, Any]]:
+    """Yields the result of each run, or why it has failed or is stuck."""
+    progress, since = 0, time.monotonic()
+    for key, run in runs.items():
+        while True:
+            try:
+                yield key, run.result(timeout=1)
+                since = time.monotonic()
+            except RunFailed as error:
+                yield key, str(error)
+            except TimedOut:
+                if progress != (progress := (root / "served").stat().st_size):
+                    since = time.monotonic()
+                if time.monotonic() < since + patience:
+                    continue
+                yield key, run.explain()
+            break
 
 
-def _result(run: Run, deadline: float) -> Any:
+def _start(client: Client, case: Case, release: str, events: int) -> Run:
+    run = client.start(f"main-{case.old.seed}", inputs={"run": f"{case.old.seed}-{release}"})
+    _send(run, events)
+    return run
+
+
+def _send(run: Run, events: int) -> None:
+    for _ in range(events):
+        run.send_event("go")
+
+
+def _difference(case: Case, release: str, result: Any, served: dict[int, str]) -> str:
     try:
-        return run.result(timeout=max(deadline - time.monotonic(), 0.1))
-    except RunFailed as error:
-        return str(error)
-    except TimedOut:
-        return run.explain()
+        expected = case.expected(release, served)
+    except Exception as error:  # CPython fails, or a step was not executed
+        expected = repr(error)
+    return "" if result == expected else f"{case.edits}: the {release} run has {result!r}, not {expected!r}"
 
 
-def _refusal(case: Case) -> str:
-    if all(EDITS[name][0] for name in case.edits):
-        return "refused, although harmless"
-    return "refused" if case.can_harm else "refused, although the run has passed the task"
-
-
-def outcomes_of(seeds: Iterable[int]) -> dict[int, tuple[str, str]]:
-    """Returns for each seed whether it was refused, and else whether an old and a new run are `right` or `wrong`."""
+def outcomes_of(seeds: Iterable[int], patience: float = PATIENCE_SECONDS) -> Iterator[tuple[int, str, str]]:
+    """Yields each seed with how it was refused, or whether its runs are `right` or `wrong`, and with details."""
     cases = {seed: Case.of(seed) for seed in seeds}
     with Server() as server, tempfile.TemporaryDirectory() as name, contextlib.ExitStack() as stack:
         root = Path(name)
-        settings = server.settings | {"XDG_CONFIG_HOME": name, "PYTHONDONTWRITEBYTECODE": "1"}
-        stack.enter_context(mock.patch.dict(os.environ, settings))
+        (root / "served").touch()
+        stack.enter_context(mock.patch.dict(os.environ, server.settings | {"XDG_CONFIG_HOME": name}))
         client = stack.enter_context(Client())
-        _deploy(old := _write(root / "old", [each.old for each in cases.values()]))
-        stack.enter_context(_working(old))
-        runs = {(seed, "old"): client.start(f"main-{seed}", inputs={"run": f"{seed}-old"}) for seed in cases}
-        report = _deploy(_write(root / "new", [each.new for each in cases.values()]), "--check", "--output", "json")
-        refused = {int(each["workflow"].rpartition("-")[2]) for each in json.loads(report)["harms"]}
-        _deploy(new := _write(root / "new", [it.old if seed in refused else it.new for seed, it in cases.items()]))
-        stack.enter_context(_working(new))
-        eventually(lambda: "Working" in (new / "log").read_text() or None, "the new workers poll", _RESULTS_SECONDS)
-        runs |= {(seed, "new"): client.start(f"main-{seed}", inputs={"run": f"{seed}-new"}) for seed in cases}
-        runs = {key: run for key, run in runs.items() if key[0] not in refused}
-        for run in runs.values():
-            run.send_event("go")
-        deadline = time.monotonic() + _RESULTS_SECONDS
-        results = {key: _result(run, deadline) for key, run in runs.items()}
-        served = defaultdict[str, dict[int, str]](dict)
-        for run_name, step, release in map(str.split, (root / "served").read_text().splitlines()):
-            served[run_name][int(step)] = release
-    outcomes = {seed: (_refusal(case) if seed in refused else "right", "") for seed, case in cases.items()}
-    for (seed, release), result in results.items():
-        try:
-            expected = cases[seed].expected(release, served[f"{seed}-{release}"])
-        except Exception as error:  # CPython fails, or a step was not executed
-            expected = repr(error)
-        if result != expected:
-            outcomes[seed] = "wrong", f"{cases[seed].edits}: the {release} run has {result!r}, not {expected!r}"
-    return outcomes
+        held = [f"{it.held}-{seed}" for seed, it in cases.items() if it.held]
+        old = _Process(stack, root / "old", [it.old for it in cases.values()], held)
+        runs = {(seed, "old"): _start(client, it, "old", it.early_events) for seed, it in cases.items()}
+        steps = sum(it.tasks_before_stop for it in cases.values())
+        eventually(lambda: sum(map(len, _served(root).values())) >= steps or None, "the runs wait", PATIENCE_SECONDS)
+        new = _Process(stack, root / "new", [it.new for it in cases.values()], [])
+        for seed, reason in new.refused.items():
+            yield seed, cases.pop(seed).refusal, reason
+        old.serve_all()
+        mixed = {(seed, "new"): _start(client, it, "new", it.waits) for seed, it in cases.items()}
+        for seed, case in cases.items():
+            _send(runs[seed, "old"], case.waits - case.early_events - case.outlives_old_workers)
+        late = {(seed, "old"): runs[seed, "old"] for seed, it in cases.items() if it.outlives_old_workers}
+        mixed |= {key: run for key, run in runs.items() if key[0] in cases and key not in late}
+        wrong: set[int] = set()
+        for batch in (mixed, late):
+            if batch is late:
+                old.stop()
+                for run in late.values():
+                    _send(run, 1)
+            for (seed, release), result in _results(batch, root, patience):
+                difference = _difference(cases[seed], release, result, _served(root)[f"{seed}-{release}"])
+                if difference and seed not in wrong:
+                    wrong.add(seed)
+                    yield seed, "wrong", difference
+        served = _served(root)
+    yield from ((seed, "right", " ".join(served[f"{seed}-old"].values())) for seed in sorted(cases.keys() - wrong))

@@ -7,6 +7,6 @@ from tests.durable.versions.rollout import outcomes_of
 
 @pytest.mark.slow
 def test_an_edit_is_refused_or_all_runs_are_right() -> None:
-    outcomes = outcomes_of(range(20))
-    assert {seed: details for seed, (outcome, details) in outcomes.items() if outcome == "wrong"} == {}
-    assert {"right", "refused"} <= {outcome for outcome, _ in outcomes.values()}
+    outcomes = list(outcomes_of(range(30), patience=120))
+    assert [each for each in outcomes if each[1] == "wrong"] == []
+    assert {"right", "refused"} <= {outcome for _, outcome, _ in outcomes}
