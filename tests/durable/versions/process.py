@@ -48,6 +48,7 @@ async def work(config: LHConfig, deployment: Deployment, held: list[str]) -> Non
 
 if __name__ == "__main__":
     gc.disable()
+    sys.dont_write_bytecode = True
     sys.path.insert(0, str(Path.cwd()))
     WorkflowDefinition.compile = functools.cache(WorkflowDefinition.compile)  # type: ignore[method-assign,assignment]
     with LHConfig() as settings:

@@ -169,11 +169,11 @@ class Case:
         choose = random.Random(seed)
         steps = choose.choices(("build", "read", "fee", "child", *TASKS), k=choose.randint(2, 7))
         steps.insert(0, choose.choice(("make", "build")))
-        steps.insert(choose.randint(0, len(steps)), "wait")
+        steps.insert(min(choose.choices(range(len(steps) + 1), k=2)), "wait")
         if choose.random() < 0.3:
             steps.insert(choose.randint(2, len(steps)), "wait")
         fields = [Field(f"f{at}", choose.choice((None, at))) for at in range(choose.randint(2, 3))]
-        old = Release(seed, steps, {*steps, choose.choice(TASKS)}, fields)
+        old = Release(seed, steps, {*steps, *choose.sample(TASKS, choose.random() < 0.2)}, fields)
         new, edits = copy.deepcopy(old), choose.sample(list(EDITS), choose.randint(1, 2))
         for name in edits:
             EDITS[name][2](new, choose)
