@@ -1,7 +1,7 @@
 """Converts between annotated Python values and values of the contract.
 
 Values are written according to their own type (`json_values`); their annotation determines the type in the contract and
-how they are read (`codec`).
+how they are read (`codec`). `reflection` takes annotations apart, also for `schemas/` and `passing/`.
 
 | Annotation | As a variable | Inside JSON |
 |---|---|---|

@@ -7,16 +7,14 @@ import dataclasses
 import inspect
 import types
 import typing
-from collections.abc import Callable
 from datetime import datetime
 from enum import Enum
 from functools import lru_cache
-from typing import Any, TypeVar, get_args, get_origin, get_type_hints, is_typeddict
+from typing import Any, TypeVar, get_args, get_origin
 
 from littlehorse.lh_struct import fields_of, is_lh_struct
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.object_id_pb2 import WfRunId
-from littlehorse.utils import unwrap_annotation
 from littlehorse.values.converter.codec import (
     TEXTS,
     BytesCodec,
@@ -32,6 +30,16 @@ from littlehorse.values.converter.codec import (
 from littlehorse.values.converter.containers import DictCodec, ListCodec, TupleCodec
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.converter.records import ObjectCodec, PydanticCodec, RecordCodec, StructCodec
+from littlehorse.values.converter.reflection import (
+    Container,
+    container_of,
+    hints_of,
+    is_named_tuple,
+    is_typeddict,
+    is_union,
+    row_of,
+    unwrapped,
+)
 from littlehorse.values.converter.unions import UnionCodec
 
 SEPARATE_MEMBERS = 'give each type a field of its own, or each record a tag such as `kind: Literal["refund"]`'
@@ -48,19 +56,6 @@ _SINGLE_VALUES: dict[Any, TypeCodec] = {
     **{codec.kind: codec for codec in TEXTS},
 }
 _ANYTHING = JsonCodec(VariableType.JSON_OBJ)
-_LISTS: dict[Any, Callable[[Any], Any]] = {
-    list: list,
-    set: set,
-    frozenset: frozenset,
-    collections.abc.Sequence: list,
-    collections.abc.MutableSequence: list,
-    collections.abc.Collection: list,
-    collections.abc.Iterable: list,
-    collections.abc.Set: set,
-    collections.abc.MutableSet: set,
-}
-_DICTS = (dict, collections.abc.Mapping, collections.abc.MutableMapping)
-_MARKS = (typing.Required, typing.NotRequired, typing.Final)
 _VARIADIC = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
 
 
@@ -104,14 +99,13 @@ class _Builder:
             return _ANYTHING
         if isinstance(plain, collections.abc.Hashable) and plain in _SINGLE_VALUES:
             return _SINGLE_VALUES[plain]
-        if origin in (typing.Union, types.UnionType):
+        if is_union(plain):
             return self._union(arguments)
         if origin is typing.Literal:
             return _literal(arguments)
-        kind = origin or plain
-        if kind in _LISTS or kind in _DICTS or kind is tuple:
-            return self._container(kind, arguments)
-        if isinstance(kind, type):
+        if container := container_of(plain):
+            return self._container(container)
+        if isinstance(kind := origin or plain, type):
             return self._class(plain, kind, arguments)
         raise UnsupportedAnnotation(f"Type {plain} not supported")
 
@@ -123,13 +117,11 @@ class _Builder:
         self._unions.append((tuple(self._path), union))
         return union
 
-    def _container(self, kind: Any, arguments: tuple[Any, ...]) -> TypeCodec:
-        if kind in _DICTS:
-            key, value = arguments or (str, Any)
-            return DictCodec(_SINGLE_VALUES[str] if key is Any else self.codec(key), self.codec(value))
-        if kind is tuple and arguments and arguments[-1] is not Ellipsis:
-            return TupleCodec(tuple, [self.codec(argument) for argument in arguments], len(arguments))
-        return ListCodec(self.codec(arguments[0]) if arguments else _ANYTHING, _LISTS.get(kind, tuple))
+    def _container(self, container: Container) -> TypeCodec:
+        parts = [self.codec(each) for each in container.parts]
+        if container.cls is dict:
+            return DictCodec(*parts)
+        return TupleCodec(tuple, parts, len(parts)) if container.is_row else ListCodec(parts[0], container.cls)
 
     def _class(self, plain: Any, kind: type, arguments: tuple[Any, ...]) -> TypeCodec:
         if plain not in self._classes:
@@ -139,7 +131,7 @@ class _Builder:
                 return self._with_fields(plain, _struct_class(kind), {})
             if is_pydantic_model(kind):
                 return self._with_fields(plain, PydanticCodec(kind), {})
-            if issubclass(kind, tuple) and hasattr(kind, "_fields"):
+            if is_named_tuple(kind):
                 return self._named_tuple(kind)
             if not (is_typeddict(kind) or dataclasses.is_dataclass(kind)):
                 raise UnsupportedAnnotation(f"Type {plain} not supported")
@@ -150,8 +142,7 @@ class _Builder:
         """Returns the codec of a NamedTuple, which is represented by an array, as in other JSON libraries."""
         required = len(kind._fields) - len(kind._field_defaults)
         codec = self._classes[kind] = TupleCodec(lambda values: kind(*values), [], required)
-        hints = hints_of(kind)
-        codec.elements += [self._field(name, hints.get(name, Any)) for name in kind._fields]
+        codec.elements += [self._field(name, each) for name, each in row_of(kind).items()]
         return codec
 
     def _with_fields(self, plain: Any, codec: ObjectCodec, type_arguments: dict[Any, Any]) -> TypeCodec:
@@ -186,24 +177,6 @@ class _Builder:
             del self._unions[count:]
 
 
-def unwrapped(annotation: Any) -> Any:
-    """Returns the type inside Annotated, Optional, NewType, type aliases and field qualifiers."""
-    while type(annotation) is not type:
-        plain = unwrap_annotation(annotation)
-        if isinstance(plain, typing.NewType):
-            plain = plain.__supertype__
-        elif type(plain).__name__ == "TypeAliasType":  # `type X = ...`, of Python 3.12 or typing_extensions
-            plain = plain.__value__
-        elif get_origin(plain) in _MARKS:
-            plain = get_args(plain)[0]
-        elif isinstance(plain, TypeVar):
-            plain = plain.__bound__ or Any
-        if plain is annotation:
-            break
-        annotation = plain
-    return annotation
-
-
 def _literal(values: tuple[Any, ...]) -> TypeCodec:
     """Returns the codec of a Literal. One with values of several types is a union."""
     by_type: dict[type, list[tuple[Any, Any]]] = {}
@@ -213,17 +186,6 @@ def _literal(values: tuple[Any, ...]) -> TypeCodec:
             by_type.setdefault(type(data), []).append((data, value))
     codecs: list[TypeCodec] = [ChoiceCodec(f"Literal{list(values)}", members) for members in by_type.values()]
     return codecs[0] if len(codecs) == 1 else UnionCodec(codecs)
-
-
-def hints_of(kind: type) -> dict[str, Any]:
-    """Returns the resolved annotations of a class. Raises UnsupportedAnnotation if a name is undefined at run time."""
-    names = {kind.__name__: kind, "typing": typing}  # for classes in functions, and for `make_dataclass`
-    try:
-        return get_type_hints(kind, localns=names, include_extras=True)
-    except Exception as error:  # evaluating annotations can raise anything
-        raise UnsupportedAnnotation(
-            f"Type {kind} not supported: its annotations cannot be read at run time ({error})"
-        ) from error
 
 
 def _field_names(kind: Any, hints: dict[str, Any]) -> list[str]:
@@ -297,7 +259,7 @@ def aliases_of(field: dataclasses.Field[Any]) -> list[str]:
 
 def _is_optional(annotation: Any) -> bool:
     plain = get_args(annotation)[0] if get_origin(annotation) is typing.Annotated else annotation
-    return get_origin(plain) in (typing.Union, types.UnionType) and types.NoneType in get_args(plain)
+    return is_union(plain) and types.NoneType in get_args(plain)
 
 
 def _struct_class(kind: Any) -> StructCodec:

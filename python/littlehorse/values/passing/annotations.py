@@ -9,16 +9,23 @@ import inspect
 import operator
 import types
 import typing
-from datetime import date, datetime, time, timedelta
-from decimal import Decimal
+from datetime import datetime
 from enum import Enum
 from typing import Any, get_args, get_origin
-from uuid import UUID
 
 from littlehorse.lh_struct import is_lh_struct
 from littlehorse.values.converter import UnsupportedAnnotation, codec_for
-from littlehorse.values.converter.codec_builder import hints_of
-from littlehorse.values.converter.json_values import is_pydantic_model
+from littlehorse.values.converter.json_values import TEXT_WRITERS, is_pydantic_model
+from littlehorse.values.converter.reflection import (
+    container_of,
+    hints_of,
+    is_alias,
+    is_named_tuple,
+    is_typeddict,
+    is_union,
+    row_of,
+    unqualified,
+)
 from littlehorse.values.passing.types import (
     ANY,
     BOOL,
@@ -36,43 +43,32 @@ from littlehorse.values.passing.types import (
 )
 from littlehorse.values.passing.unions import require_distinct_members
 
-TEXT_CLASSES = (Decimal, datetime, date, time, timedelta, UUID, bytes)
+TEXT_CLASSES = (datetime, *TEXT_WRITERS, bytes)
 
 _SINGLE: dict[Any, Type] = {None: NONE, types.NoneType: NONE, bool: BOOL, int: INT, float: FLOAT, str: STR}
 _SINGLE |= {cls: Type(Kind.TEXT, cls=cls) for cls in TEXT_CLASSES}
-_COLLECTIONS: dict[Any, Kind] = {
-    **dict.fromkeys((list, abc.Sequence, abc.MutableSequence, abc.Collection, abc.Iterable), Kind.LIST),
-    **dict.fromkeys((set, abc.Set, abc.MutableSet), Kind.SET),
-    frozenset: Kind.FROZENSET,
-    tuple: Kind.TUPLE,
-}
-_QUALIFIERS = (typing.Annotated, typing.Final, typing.Required, typing.NotRequired)
+_COLLECTIONS = {list: Kind.LIST, set: Kind.SET, frozenset: Kind.FROZENSET, tuple: Kind.TUPLE, dict: Kind.DICT}
 
 
 def type_of(annotation: Any, enclosing: tuple[type, ...] = ()) -> Type:
     """Returns the type of an annotation. Raises UnsupportedAnnotation."""
+    annotation = unqualified(annotation)
     origin, arguments = get_origin(annotation), get_args(annotation)
-    kind = origin or annotation
     if annotation is Any or annotation is object:
         return JSON
-    if origin in _QUALIFIERS:
+    if origin is typing.Annotated:
         return type_of(arguments[0], enclosing)
-    if isinstance(annotation, typing.NewType):
-        return type_of(annotation.__supertype__, enclosing)
-    if type(annotation).__name__ == "TypeAliasType":
+    if is_alias(annotation):
         codec_for(annotation)  # refuses an alias that contains itself
         return type_of(annotation.__value__, enclosing)
     if origin is typing.Literal:
         return _union([type_of_value(each) for each in arguments])
-    if origin in (typing.Union, types.UnionType):
+    if is_union(annotation):
         return _union([type_of(each, enclosing) for each in arguments])
-    if kind in (dict, abc.Mapping, abc.MutableMapping):
-        key, item = (type_of(each, enclosing) for each in arguments or (str, Any))
-        return container(Kind.DICT, STR if key == JSON else key, item)
-    if kind is tuple and arguments and arguments[-1] is not Ellipsis:
-        return container(Kind.ROW, *(type_of(each, enclosing) for each in arguments))
-    if isinstance(kind, type) and kind in _COLLECTIONS:
-        return container(_COLLECTIONS[kind], type_of(arguments[0], enclosing) if arguments else JSON)
+    if found := container_of(annotation):
+        first, *others = (type_of(each, enclosing) for each in found.parts)
+        kind = Kind.ROW if found.is_row else _COLLECTIONS[found.cls]
+        return container(kind, STR if kind is Kind.DICT and first == JSON else first, *others)
     if annotation is None or (isinstance(annotation, type) and origin is None):
         return _SINGLE.get(annotation) or _of_class(annotation, enclosing)
     raise UnsupportedAnnotation(f"a workflow cannot store values of the type {annotation}")
@@ -90,17 +86,19 @@ def _of_class(cls: Any, enclosing: tuple[type, ...]) -> Type:
     if issubclass(cls, Enum):
         codec_for(cls)
         return Type(Kind.ENUM, cls=cls)
-    if typing.is_typeddict(cls):
+    if is_typeddict(cls):
         fields = () if cls in enclosing else hints_of(cls).values()
         if not all(is_plain(type_of(each, (*enclosing, cls))) for each in fields):
             raise UnsupportedAnnotation(f"the TypedDict {cls.__name__} has values that are not JSON: use a dataclass")
         return container(Kind.DICT, STR, JSON)
-    if issubclass(cls, tuple) and hasattr(cls, "_fields") and cls not in enclosing:
-        hints = hints_of(cls)
-        return Type(Kind.ROW, tuple(type_of(hints.get(name, Any), (*enclosing, cls)) for name in cls._fields), cls)
+    if is_named_tuple(cls) and cls not in enclosing:
+        return Type(Kind.ROW, tuple(type_of(each, (*enclosing, cls)) for each in row_of(cls).values()), cls)
     if is_lh_struct(cls):
         return Type(Kind.ANY, cls=cls)
-    if (is_pydantic_model(cls) and not cls.__pydantic_root_model__) or dataclasses.is_dataclass(cls):
+    if getattr(cls, "__pydantic_root_model__", False):
+        codec_for(cls)  # refuses one that is neither a list nor an object
+        return Type(Kind.ANY, cls=cls)
+    if is_pydantic_model(cls) or dataclasses.is_dataclass(cls):
         require_distinct_members(cls)
         return Type(Kind.RECORD, cls=cls)
     instead = "a dataclass or a pydantic model"
@@ -189,8 +187,8 @@ def annotation_of(type: Type) -> Any:
     return cls[(*arguments, ...) if type.kind is Kind.TUPLE else arguments] if arguments else cls
 
 
-_CLASSES: dict[Kind, Any] = {kind: cls for cls, kind in _COLLECTIONS.items() if cls.__module__ == "builtins"}
-_CLASSES |= {Kind.ROW: tuple, Kind.DICT: dict, Kind.BOOL: bool, Kind.INT: int, Kind.FLOAT: float, Kind.STR: str}
+_CLASSES: dict[Kind, Any] = {kind: cls for cls, kind in _COLLECTIONS.items()}
+_CLASSES |= {Kind.ROW: tuple, Kind.BOOL: bool, Kind.INT: int, Kind.FLOAT: float, Kind.STR: str}
 
 
 def class_of(type: Type) -> Any:
@@ -208,7 +206,7 @@ def plain_annotation(annotation: Any, known: dict[Any, Any]) -> Any:
         return plain_annotation(arguments[0], known)
     if isinstance(annotation, typing.NewType):
         return plain_annotation(annotation.__supertype__, known)
-    if type(annotation).__name__ == "TypeAliasType":
+    if is_alias(annotation):
         if annotation not in known:
             known[annotation] = Any  # where it contains itself
             known[annotation] = plain_annotation(annotation.__value__, known)
@@ -216,5 +214,5 @@ def plain_annotation(annotation: Any, known: dict[Any, Any]) -> Any:
     if origin is None or origin is typing.Literal or not arguments:
         return Any if annotation is inspect.Signature.empty else annotation
     plain = tuple(plain_annotation(each, known) for each in arguments)
-    origin = typing.Union if origin is type(int | str) else origin
+    origin = typing.Union if is_union(annotation) else origin
     return known.setdefault((origin, *map(id, plain)), origin[plain])

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from enum import Enum, auto
 from functools import partial
 from inspect import Signature
-from typing import Any, is_typeddict
+from typing import Any
 
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.values.converter import TypeCodec, UnsupportedAnnotation, ValueMismatch, codec_for
@@ -17,6 +17,7 @@ from littlehorse.values.converter.codec import FloatCodec, JsonCodec
 from littlehorse.values.converter.containers import DictCodec, ListCodec, TupleCodec
 from littlehorse.values.converter.json_values import is_record
 from littlehorse.values.converter.records import RecordCodec
+from littlehorse.values.converter.reflection import is_typeddict
 from littlehorse.values.converter.unions import UnionCodec
 
 _JSON_CLASSES = (bool, int, float, str, list, dict)

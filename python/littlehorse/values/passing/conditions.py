@@ -12,7 +12,16 @@ from inspect import Parameter
 from typing import Any, get_args, get_origin
 
 from littlehorse.values.converter import UnsupportedAnnotation, ValueMismatch
-from littlehorse.values.converter.codec_builder import hints_of, unwrapped
+from littlehorse.values.converter.reflection import (
+    container_of,
+    hints_of,
+    is_alias,
+    is_named_tuple,
+    is_typeddict,
+    is_union,
+    unqualified,
+    unwrapped,
+)
 
 Check = Callable[[Any], None]
 
@@ -21,7 +30,6 @@ _CODE = ("AfterValidator", "Not", "Predicate")
 _OF_PYDANTIC = ("AfterValidator", "AllowInfNan", "UuidVersion", "_PydanticGeneralMetadata")
 _CONVERTING = ("BeforeValidator", "PlainValidator", "SkipValidation", "WrapValidator")
 """Metadata that expects another value than the converted one, so that the conditions beside it cannot be applied."""
-_QUALIFIERS = (typing.Final, typing.Required, typing.NotRequired)
 
 
 def flattened(metadata: Iterable[Any]) -> Iterator[Any]:
@@ -48,22 +56,19 @@ class _Conditions:
         self.check = self._of(annotation)
 
     def _of(self, annotation: Any) -> Check:
+        annotation = unqualified(annotation)
         origin, arguments = get_origin(annotation), get_args(annotation)
         if origin is typing.Annotated:
             return self._annotated(arguments[0], list(flattened(arguments[1:])))
-        if origin in _QUALIFIERS:
-            return self._of(arguments[0])
-        if isinstance(annotation, typing.NewType):
-            return self._of(annotation.__supertype__)
-        if origin in (typing.Union, types.UnionType):
-            members = [(_class_of(each), self._of(each)) for each in arguments]
-            return functools.partial(_check_union, members)
-        if origin is tuple and arguments and arguments[-1] is not Ellipsis:
-            return functools.partial(_check_fields, dict(enumerate(map(self._of, arguments))))
-        if isinstance(origin, type) and issubclass(origin, Iterable) and arguments:
-            return functools.partial(_check_items, [self._of(each) for each in arguments])
+        if is_union(annotation):
+            return functools.partial(_check_union, [(_class_of(each), self._of(each)) for each in arguments])
+        if found := container_of(annotation):
+            checks = [self._of(each) for each in found.parts]
+            if found.is_row:
+                return functools.partial(_check_fields, dict(enumerate(checks)))
+            return functools.partial(_check_items, checks)
         named = origin or annotation
-        if not (isinstance(named, type) or type(named).__name__ == "TypeAliasType"):
+        if not (isinstance(named, type) or is_alias(named)):
             return _accept
         if named not in self._known:
             self._known[named] = lambda value: self._known[named](value)  # it may contain itself
@@ -71,7 +76,7 @@ class _Conditions:
         return self._known[named]
 
     def _record(self, cls: type) -> Check:
-        is_record = dataclasses.is_dataclass(cls) or typing.is_typeddict(cls) or hasattr(cls, "_fields")
+        is_record = dataclasses.is_dataclass(cls) or is_typeddict(cls) or is_named_tuple(cls)
         try:
             hints = hints_of(cls) if is_record and not hasattr(cls, "__pydantic_validator__") else {}
         except UnsupportedAnnotation:  # the converter reports it
@@ -110,7 +115,7 @@ def _accept(value: Any) -> None:
 
 def _class_of(annotation: Any) -> Any:
     plain = unwrapped(annotation)
-    cls = dict if typing.is_typeddict(plain) else get_origin(plain) or plain
+    cls = dict if is_typeddict(plain) else get_origin(plain) or plain
     return (int, float) if cls is float else cls if isinstance(cls, type) and cls is not Any else ()
 
 

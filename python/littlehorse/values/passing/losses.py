@@ -10,10 +10,19 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
-from typing import Any, Literal, get_args, get_origin, is_typeddict
+from typing import Any, Literal, get_args, get_origin
 
-from littlehorse.values.converter.codec_builder import SEPARATE_MEMBERS, hints_of
+from littlehorse.values.converter.codec_builder import SEPARATE_MEMBERS
 from littlehorse.values.converter.json_values import is_pydantic_model, is_record
+from littlehorse.values.converter.reflection import (
+    container_of,
+    field_annotations,
+    hints_of,
+    is_named_tuple,
+    is_typeddict,
+    members_of,
+    row_of,
+)
 from littlehorse.values.passing.differences import (
     MEMBER,
     MISSING,
@@ -25,7 +34,7 @@ from littlehorse.values.passing.differences import (
     has_same_origin,
     is_equal,
 )
-from littlehorse.values.passing.unions import field_annotations, has_own_constructor, members_of
+from littlehorse.values.passing.unions import has_own_constructor
 
 JSON_CLASSES = (bool, int, float, str, list, dict)
 
@@ -90,11 +99,11 @@ def _annotations_of_part(members: Sequence[Any], step: Step) -> list[Any]:
         arguments = get_args(member)
         if is_typeddict(member):
             found.append(str if key is MEMBER else hints_of(member).get(key, Any))
-        elif hasattr(member, "_fields") and isinstance(key, int):
-            found.append(hints_of(member).get(member._fields[key], Any))
+        elif is_named_tuple(member) and isinstance(key, int):
+            found.append(row_of(member)[member._fields[key]])
         elif isinstance(owner, Mapping):
             found += arguments[:1] if key is MEMBER else arguments[1:]
-        elif get_origin(member) is tuple and isinstance(key, int) and Ellipsis not in arguments:
+        elif (container := container_of(member)) and container.is_row and isinstance(key, int):
             found += arguments[key : key + 1]
         elif get_origin(member) is not Literal:
             found += arguments[:1]

@@ -15,16 +15,16 @@ from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 from littlehorse.values.converter import UnsupportedAnnotation, codec_for, json_text
 from littlehorse.values.converter.codec import item_from_json
-from littlehorse.values.converter.codec_builder import unwrapped
 from littlehorse.values.converter.json_values import is_record, to_json_value
 from littlehorse.values.converter.records import ObjectCodec
+from littlehorse.values.converter.reflection import field_annotations, unwrapped
 from littlehorse.values.converter.type_hints import has_type, value_writer
 from littlehorse.values.passing.annotations import classes_in, known_fields, type_of
 from littlehorse.values.passing.arguments import Floats, received
 from littlehorse.values.passing.differences import differences
 from littlehorse.values.passing.losses import Unstorable, require_no_loss
 from littlehorse.values.passing.types import ANY, Type
-from littlehorse.values.passing.unions import field_annotations, has_validators
+from littlehorse.values.passing.unions import has_validators
 
 _CONTAINERS = (list, tuple, set, frozenset)
 _SCALARS = (str, int, float, bool)

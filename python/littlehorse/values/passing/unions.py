@@ -9,34 +9,15 @@ from __future__ import annotations
 import dataclasses
 import functools
 import itertools
-import types
 import typing
 from collections.abc import Iterator
 from enum import Enum
 from typing import Any, get_args, get_origin
 
 from littlehorse.values.converter import UnsupportedAnnotation
-from littlehorse.values.converter.codec_builder import SEPARATE_MEMBERS, hints_of, unwrapped
+from littlehorse.values.converter.codec_builder import SEPARATE_MEMBERS
 from littlehorse.values.converter.json_values import is_pydantic_model
-
-
-def members_of(annotation: Any) -> list[Any]:
-    """Returns the members of a union without their metadata; for any other annotation, that one."""
-    plain = unwrapped(annotation)
-    if get_origin(plain) in (typing.Union, types.UnionType):
-        return [member for each in get_args(plain) for member in members_of(each)]
-    return [plain]
-
-
-@functools.lru_cache(maxsize=1024)
-def field_annotations(cls: Any) -> dict[str, Any]:
-    """Returns the annotations of the fields of a record; none if it is no record, or if they cannot be resolved."""
-    if is_pydantic_model(cls):
-        return {name: field.annotation for name, field in cls.model_fields.items()}
-    try:
-        return hints_of(cls) if isinstance(cls, type) and dataclasses.is_dataclass(cls) else {}
-    except UnsupportedAnnotation:  # the converter reports it, unless the dataclass is a part of a model
-        return {}
+from littlehorse.values.converter.reflection import field_annotations, members_of
 
 
 def has_generated_init(cls: Any) -> bool:

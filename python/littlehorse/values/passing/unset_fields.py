@@ -10,7 +10,8 @@ from types import CodeType, FunctionType, MethodType, ModuleType
 from typing import Any
 
 from littlehorse.values.converter.json_values import is_pydantic_model
-from littlehorse.values.passing.unions import field_annotations, unions_in
+from littlehorse.values.converter.reflection import field_annotations
+from littlehorse.values.passing.unions import unions_in
 
 _ASKING = frozenset(("exclude_unset", "model_fields_set", "__pydantic_fields_set__"))
 _FUNCTIONS = (FunctionType, MethodType, classmethod, staticmethod)

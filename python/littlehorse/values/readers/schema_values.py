@@ -99,6 +99,17 @@ def typed_content(text: str, schema: Schema, root: Schema) -> Any:
         return text
 
 
+def has_several_types(schema: Schema) -> bool:
+    """Returns whether the type that the contract declares for a variable does not say how to read it."""
+    return bool(schema.get(WRAPPED)) or len(json_types(schema, schema) - {"null"}) > 1
+
+
+def typed_union(text: str, schema: Schema) -> VariableValue:
+    """Parses the value of such a variable, which may be written in its stored form. Raises ValueError."""
+    content = typed_content(text, schema, schema)
+    return sent_value(unwrapped(content) if schema.get(WRAPPED) else content, schema, schema)
+
+
 def screened(content: Any, schemas: Sequence[Schema], root: Schema, drops_unknown: bool = False) -> Any:
     """Returns JSON from outside without what the server tolerates for the sake of Python. Raises ValueMismatch.
 
@@ -114,6 +125,8 @@ def screened(content: Any, schemas: Sequence[Schema], root: Schema, drops_unknow
     is_decimal = {each.get("format") for each in members} == {"decimal"}
     if is_decimal and type(content) is str and any(word in content.lower() for word in ("nan", "inf")):
         raise ValueMismatch("must be a finite decimal number")
+    if is_decimal and type(content) is float and float(f"{content:.15g}") != content:  # its parser may have rounded it
+        raise ValueMismatch("must be text if it has more than 15 digits")
     kind = "object" if type(content) is dict else "array" if type(content) is list else None
     if not (containers := [each for each in members if each["type"] == kind]):
         return content

@@ -19,7 +19,7 @@ from uuid import UUID
 
 from littlehorse.lh_struct import is_lh_struct
 from littlehorse.values.converter import UnsupportedAnnotation, json_text
-from littlehorse.values.converter.codec_builder import aliases_of, hints_of
+from littlehorse.values.converter.codec_builder import aliases_of
 from littlehorse.values.converter.json_schema import (
     ALIASES,
     FIELDS,
@@ -36,6 +36,17 @@ from littlehorse.values.converter.json_schema import (
     text_schema,
 )
 from littlehorse.values.converter.json_values import is_pydantic_model
+from littlehorse.values.converter.reflection import (
+    Container,
+    container_of,
+    hints_of,
+    is_alias,
+    is_named_tuple,
+    is_typeddict,
+    is_union,
+    row_of,
+    unqualified,
+)
 from littlehorse.values.passing.conditions import flattened, is_field_info
 from littlehorse.values.passing.unions import has_validators
 from littlehorse.values.schemas.constraints import constrained, notes
@@ -65,10 +76,6 @@ _PYDANTIC_TYPES: dict[str, Schema] = {
     **dict.fromkeys(("FutureDate", "PastDate"), _SINGLE[date]),
     **dict.fromkeys(("AnyHttpUrl", "AnyUrl", "EmailStr", "HttpUrl"), _SINGLE[str]),
 }
-_LISTS = (list, tuple, abc.Sequence, abc.MutableSequence, abc.Collection, abc.Iterable)
-_SETS = (set, frozenset, abc.Set, abc.MutableSet)
-_DICTS = (dict, abc.Mapping, abc.MutableMapping)
-_QUALIFIERS = (typing.Final, typing.Required, typing.NotRequired)
 _EMPTY_FACTORIES = (list, dict, set, frozenset, tuple)
 _NO_DEFAULT = Parameter.empty
 
@@ -83,38 +90,31 @@ class SchemaBuilder:
         self._has_defaults = has_defaults
         self._definitions: dict[str, Schema] = {}
         self._names: dict[Any, str] = {}
+        self._tagged: dict[str, tuple[str, str]] = {}  # copies of definitions, which may be unfinished until the end
         self._config: abc.Mapping[str, Any] = {}  # of the model whose fields are being described
 
     def complete(self, schema: Schema) -> Schema:
         """Returns a schema of this builder with the definitions."""
+        for name, (original, tag) in self._tagged.items():
+            self._definitions[name] = _requiring(self._definitions[original], tag)
         return {**schema, "$defs": self._definitions} if self._definitions else schema
 
     def schema(self, annotation: Any) -> Schema:
         """Returns the schema of an annotation."""
+        annotation = unqualified(annotation)
         origin, arguments = get_origin(annotation), get_args(annotation)
-        kind = origin or annotation
         if origin is typing.Annotated:
             return self._annotated(arguments[0], arguments[1:])
-        if origin in _QUALIFIERS:
-            return self.schema(arguments[0])
-        if isinstance(annotation, typing.NewType):
-            return self.schema(annotation.__supertype__)
-        if type(annotation).__name__ == "TypeAliasType":
+        if is_alias(annotation):
             return self._alias(annotation)
         if origin is typing.Literal:
             named = {each.name: each for each in arguments if isinstance(each, Enum)}
             return _with_members(_choices([it.value if isinstance(it, Enum) else it for it in arguments]), named)
-        if origin in (typing.Union, types.UnionType):
+        if is_union(annotation):
             members = [self.schema(each) for each in arguments]
             return {} if {} in members else {"anyOf": members}
-        if kind in _DICTS:
-            key, item = (self.schema(each) for each in arguments or (str, Any))
-            return {"type": "object", "propertyNames": key_schema(key), "additionalProperties": item}
-        if kind is tuple and arguments and arguments[-1] is not Ellipsis:
-            return self._row(arguments, len(arguments))
-        if kind in _LISTS or kind in _SETS:
-            schema: Schema = {"type": "array", "items": self.schema(arguments[0] if arguments else Any)}
-            return {**schema, "uniqueItems": True} if kind in _SETS else schema
+        if container := container_of(annotation):
+            return self._container(container)
         if annotation is None or (isinstance(annotation, type) and origin is None):
             return self._single(annotation) if annotation in _SINGLE else self._class(annotation)
         return {}
@@ -132,7 +132,21 @@ class SchemaBuilder:
             return schema
 
     def _annotated(self, annotation: Any, metadata: abc.Iterable[Any]) -> Schema:
-        return constrained(self.schema(annotation), list(flattened(metadata)), self._config)
+        schema, metadata = self.schema(annotation), list(flattened(metadata))
+        for tag in (getattr(each, "discriminator", None) for each in metadata):
+            schema = self._with_tag(schema, tag) if isinstance(tag, str) else schema
+        return constrained(schema, metadata, self._config)
+
+    def _with_tag(self, schema: Schema, tag: str) -> Schema:
+        """Returns a discriminated union whose members need their tag, even if it has a default (03/E-1376)."""
+        if "anyOf" in schema:
+            return schema | {"anyOf": [self._with_tag(each, tag) for each in schema["anyOf"]]}
+        name = schema.get("$ref", "").removeprefix("#/$defs/")
+        if not name or tag in self._definitions[name].get("required", ()):
+            return schema
+        self._tagged[f"{name}-{tag}"] = name, tag
+        self._definitions[f"{name}-{tag}"] = {}
+        return schema | {"$ref": f"#/$defs/{name}-{tag}"}
 
     def _alias(self, alias: Any) -> Schema:
         if alias in self._names:  # it contains itself
@@ -154,6 +168,16 @@ class SchemaBuilder:
         lengths |= {STRIPPED: True} if lengths and self._config.get("str_strip_whitespace") else {}
         return _SINGLE[cls] | lengths | ({UNCHECKED: True} if has_own_form.get(cls) else {})
 
+    def _container(self, container: Container) -> Schema:
+        if container.is_row:
+            return self._row(container.parts, len(container.parts))
+        parts = [self.schema(each) for each in container.parts]
+        if container.cls is dict:
+            return {"type": "object", "propertyNames": key_schema(parts[0]), "additionalProperties": parts[1]}
+        return {"type": "array", "items": parts[0]} | (
+            {"uniqueItems": True} if container.cls in (set, frozenset) else {}
+        )
+
     def _row(self, annotations: abc.Sequence[Any], required: int) -> Schema:
         items = [self.schema(each) for each in annotations]
         return {"type": "array", "prefixItems": items, "minItems": required, "maxItems": len(items)}
@@ -163,9 +187,8 @@ class SchemaBuilder:
             return _enum(cls)
         if cls.__module__.startswith("pydantic.") and cls.__name__ in _PYDANTIC_TYPES:
             return dict(_PYDANTIC_TYPES[cls.__name__])
-        is_row = issubclass(cls, tuple) and hasattr(cls, "_fields")
-        is_record = is_pydantic_model(cls) or typing.is_typeddict(cls) or dataclasses.is_dataclass(cls)
-        if not (is_row or is_record) or is_lh_struct(cls):  # a StructDef describes its own values
+        is_record = is_pydantic_model(cls) or is_typeddict(cls) or dataclasses.is_dataclass(cls)
+        if not (is_named_tuple(cls) or is_record) or is_lh_struct(cls):  # a StructDef describes its own values
             return {}
         if cls not in self._names:
             try:
@@ -186,11 +209,10 @@ class SchemaBuilder:
                 return self._model(cls)
             finally:
                 self._config = outer
-        if issubclass(cls, tuple):
-            row: Any = cls
-            annotations = [hints.get(each, Any) for each in row._fields]
-            return self._row(annotations, len(annotations) - len(row._field_defaults)) | {FIELDS: list(row._fields)}
-        return self._typed_dict(cls, hints) if typing.is_typeddict(cls) else self._dataclass(cls, hints)
+        if is_named_tuple(cls):
+            row = row_of(cls)
+            return self._row(list(row.values()), len(row) - len(cls._field_defaults)) | {FIELDS: list(row)}
+        return self._typed_dict(cls, hints) if is_typeddict(cls) else self._dataclass(cls, hints)
 
     def _typed_dict(self, cls: Any, hints: dict[str, Any]) -> Schema:
         # `__required_keys__` misses qualifiers in annotations that are strings.
@@ -260,6 +282,14 @@ class SchemaBuilder:
 
 def _record(properties: dict[str, Schema], required: list[str]) -> Schema:
     return {"type": "object", "properties": properties, "required": required}
+
+
+def _requiring(record: Schema, name: str) -> Schema:
+    if name not in record.get("properties", ()):
+        return record
+    field = {keyword: it for keyword, it in record["properties"][name].items() if keyword != "default"}
+    required = list(dict.fromkeys([*record["required"], name]))
+    return record | {"properties": record["properties"] | {name: field}, "required": required}
 
 
 def _choices(values: list[Any]) -> Schema:

@@ -1,0 +1,121 @@
+"""Takes annotations apart. Codecs, schemas, types and conditions are all built from these parts, so they agree."""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+import types
+import typing
+from collections import abc
+from typing import Any, NamedTuple, TypeVar, get_args, get_origin, get_type_hints
+
+from littlehorse.utils import unwrap_annotation
+from littlehorse.values.converter.codec import UnsupportedAnnotation
+from littlehorse.values.converter.json_values import is_pydantic_model
+
+_QUALIFIERS = ("Final", "NotRequired", "ReadOnly", "Required")
+"""By name, because `typing_extensions` has its own objects for some."""
+_CONTAINERS: dict[Any, type] = {
+    **dict.fromkeys((list, abc.Sequence, abc.MutableSequence, abc.Collection, abc.Iterable), list),
+    **dict.fromkeys((set, abc.Set, abc.MutableSet), set),
+    **dict.fromkeys((dict, abc.Mapping, abc.MutableMapping), dict),
+    frozenset: frozenset,
+    tuple: tuple,
+}
+
+
+class Container(NamedTuple):
+    """The class that a container is read as, and the annotations of its items, of its keys and items, or of a row."""
+
+    cls: type
+    parts: tuple[Any, ...]
+    is_row: bool = False
+    """Whether it is a tuple with one annotation for each position."""
+
+
+def container_of(annotation: Any) -> Container | None:
+    """Returns None unless the annotation is a list, a set, a tuple or a dict."""
+    kind, arguments = get_origin(annotation) or annotation, get_args(annotation)
+    if (cls := _CONTAINERS.get(kind) if isinstance(kind, type) else None) is None:
+        return None
+    if cls is dict:
+        key, item = arguments or (str, Any)
+        return Container(dict, (str if key is Any else key, item))
+    is_row = cls is tuple and bool(arguments) and arguments[-1] is not Ellipsis
+    return Container(cls, arguments if is_row else arguments[:1] or (Any,), is_row)
+
+
+def is_union(annotation: Any) -> bool:
+    """Returns whether this is `A | B`, `Union` or `Optional`."""
+    return get_origin(annotation) in (typing.Union, types.UnionType)
+
+
+def is_alias(annotation: Any) -> bool:
+    """Returns whether this is `type X = ...`, of Python 3.12 or of `typing_extensions`."""
+    return type(annotation).__name__ == "TypeAliasType"
+
+
+def is_typeddict(annotation: Any) -> bool:
+    """Returns whether this is a TypedDict of `typing`, or of `typing_extensions`, which Pydantic asks for."""
+    return isinstance(annotation, type) and issubclass(annotation, dict) and hasattr(annotation, "__required_keys__")
+
+
+def is_named_tuple(annotation: Any) -> bool:
+    """Returns whether this is the class of a named tuple."""
+    return isinstance(annotation, type) and issubclass(annotation, tuple) and hasattr(annotation, "_fields")
+
+
+def unqualified(annotation: Any) -> Any:
+    """Returns the type inside NewType and the qualifiers of a field."""
+    if isinstance(annotation, typing.NewType):
+        return unqualified(annotation.__supertype__)
+    is_qualified = getattr(get_origin(annotation), "_name", None) in _QUALIFIERS
+    return unqualified(get_args(annotation)[0]) if is_qualified else annotation
+
+
+def unwrapped(annotation: Any) -> Any:
+    """Like `unqualified`, and also looks inside Annotated, Optional, type aliases and type variables."""
+    while type(annotation) is not type:
+        plain = unqualified(unwrap_annotation(annotation))
+        if is_alias(plain):
+            plain = plain.__value__
+        elif isinstance(plain, TypeVar):
+            plain = plain.__bound__ or Any
+        if plain is annotation:
+            break
+        annotation = plain
+    return annotation
+
+
+def members_of(annotation: Any) -> list[Any]:
+    """Returns the members of a union without their metadata; for any other annotation, that one."""
+    plain = unwrapped(annotation)
+    return [member for each in get_args(plain) for member in members_of(each)] if is_union(plain) else [plain]
+
+
+def hints_of(kind: type) -> dict[str, Any]:
+    """Returns the resolved annotations of a class. Raises UnsupportedAnnotation if a name is undefined at run time."""
+    names = {kind.__name__: kind, "typing": typing}  # for classes in functions, and for `make_dataclass`
+    try:
+        return get_type_hints(kind, localns=names, include_extras=True)
+    except Exception as error:  # evaluating annotations can raise anything
+        raise UnsupportedAnnotation(
+            f"Type {kind} not supported: its annotations cannot be read at run time ({error})"
+        ) from error
+
+
+def row_of(named_tuple: Any) -> dict[str, Any]:
+    """Returns the annotations of all fields of a named tuple. Raises as `hints_of`."""
+    hints = hints_of(named_tuple)
+    return {name: hints.get(name, Any) for name in named_tuple._fields}
+
+
+@functools.lru_cache(maxsize=1024)
+def field_annotations(cls: Any) -> dict[str, Any]:
+    """Returns the annotations of the fields of a record; none if it is no record, or if they cannot be resolved."""
+    if is_pydantic_model(cls):
+        return {name: field.annotation for name, field in cls.model_fields.items()}
+    try:
+        return hints_of(cls) if isinstance(cls, type) and dataclasses.is_dataclass(cls) else {}
+    except UnsupportedAnnotation:  # the converter reports it, unless the dataclass is a part of a model
+        return {}
