@@ -25,9 +25,15 @@ SOURCES = {
     "helper": "got = await helper_NAME()",
     "child": "got = await child_NAME()",
     "function": "got = stored('NAME')",
+    "default": "pass",
+    "default of a task": "got = await reveal_NAME()",
+    "prefill": "secret = await fetch_NAME()\ngot = (await ask(Form, group='clerks', prefill={'pin': secret})).pin",
+    "prefill of a child": "secret = await fetch_NAME()\ngot = await asking_NAME(secret)",
+    "correction": "secret = 'none'\nawait receive('NAME', bool)\ngot = secret",
 }
 """The statements that give `got` the secret."""
 
+_TEXT_SOURCES = ("answer", "default", "default of a task", "prefill", "prefill of a child", "correction")
 _WAYS = ["secret = got", "secret = [got][0]", "secret = {'a': got}['a']", "secret = same(got)"]
 _USES = [
     "await use_NAME(secret, 'return')",
@@ -86,6 +92,14 @@ async def use_NAME(value: TYPE, how: str, context: WorkerContext = CONTEXT) -> N
     if how != "return":
         raise Refused(value) if how == "error" else LHTaskException("refused", f"not {value!r}")
 
+@task(masked=["value", "return"])
+async def reveal_NAME(value: str = LITERAL) -> str:
+    return value
+
+@workflow
+async def asking_NAME(value: str) -> str:
+    return (await ask(Form, group='clerks', prefill={'pin': value})).pin
+
 async def helper_NAME() -> TYPE:
     return await fetch_NAME()
 
@@ -138,15 +152,16 @@ def planted(seed: int) -> Planted:
     """Returns a workflow. Consecutive seeds have different sources."""
     chance, name, source = random.Random(seed), f"planted{seed}", list(SOURCES)[seed % len(SOURCES)]
     kinds = ["str", "int", "Decimal", "bytes", "date", "datetime", "list[str]", "Card"]
-    kind = "str" if source == "answer" else chance.choice(kinds)
+    kind = "str" if source in _TEXT_SOURCES else chance.choice(kinds)
     value, patterns = _secret(kind, chance)
     use = chance.choice([it for it in _USES if source != "function" or "got" not in it])
     body = "\n".join([SOURCES[source], chance.choice(_WAYS), use])
     if source == "function":  # only a variable that is listed masks what the workflow computes itself
         body = body.replace("got = ", "secret = ").replace("got", "secret")
     text = _PROGRAM.replace("BODY", body.replace("\n", "\n    "))
-    text = text.replace("PARAMETERS", "got: TYPE" if source == "input" else "")
-    text = text.replace("MASKED", repr("got" if source == "input" else "secret"))
+    parameters = {"input": "got: TYPE", "default": "got: str = LITERAL"}.get(source, "")
+    text = text.replace("PARAMETERS", parameters).replace("MASKED", repr("got" if parameters else "secret"))
+    text = text.replace("LITERAL", repr(value if kind == "str" else ""))
     return Planted(name, source, value, tuple(patterns), text.replace("NAME", name).replace("TYPE", kind))
 
 

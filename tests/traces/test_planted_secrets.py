@@ -19,7 +19,7 @@ import pytest
 
 from littlehorse.cli.main import main
 from littlehorse.client import Client, Run
-from littlehorse.model import WfRunId
+from littlehorse.model import GetLatestWfSpecRequest, WfRunId
 from littlehorse.testing import Server
 from littlehorse.web.dashboard import ServerTarget
 from littlehorse.web.in_process import serve_with
@@ -31,7 +31,7 @@ from tests.support.driver import DEADLINE_SECONDS, eventually
 from tests.traces.collector import Collector
 from tests.traces.planted_secrets import SOURCES, Planted, module_text, planted
 
-FIRST, LAST = map(int, os.environ.get("LH_SECRET_SEEDS", f"0-{len(SOURCES)}").split("-"))
+FIRST, LAST = map(int, os.environ.get("LH_SECRET_SEEDS", f"0-{2 * len(SOURCES)}").split("-"))
 
 
 def finish(client: Client, web: httpx.Client, module: Any, each: Planted) -> Run:
@@ -47,29 +47,42 @@ def finish(client: Client, web: httpx.Client, module: Any, each: Planted) -> Run
         task.save("ann", {"pin": value})
         assert json.dumps(value) in web.get(f"v1/user-tasks/{task.id}").text, "the form has its draft"
         task.complete("ann", {"pin": value})
+    elif each.source.startswith("prefill"):
+        [task] = eventually(lambda: list(client.user_tasks(group="clerks")), "the user task exists")
+        assert json.dumps(value) in web.get(f"v1/user-tasks/{task.id}").text, "the clerk sees it"
+        task.complete("ann", {"pin": value})
+    elif each.source == "correction":
+        eventually(lambda: run.waits_for(name), "the run waits")
+        run.set_variable("secret", value)
+        run.send_event(name, True)
     run.wait(DEADLINE_SECONDS)
     return run
 
 
 def pages_of(web: httpx.Client, runs: list[Run], capsys: pytest.CaptureFixture[str]) -> dict[str, str]:
     """Returns what the dashboard, the HTTP API and `lh` show."""
-    paths = ["api/view/now", "api/view/runs", "api/view/events", "v1/user-tasks?list=done&user=ann"]
+    paths = ["v1/openapi.json", "api/view/now", "api/view/runs", "api/view/events", "v1/user-tasks?list=done&user=ann"]
     for run in runs:
         paths += [f"api/{view}?id={run.id}" for view in ("download/run", "view/run", "view/timeline")]
         paths += [f"api/download/runs?workflow={run.id}", f"v1/runs/{run.id}"]
-        assert main(["runs", "describe", run.id]) == 0
+        paths += [f"api/view/workflow?name={run.id}"]
+        assert main(["runs", "describe", run.id]) == main(["workflows", "get", run.id, "-o", "json"]) == 0
     return {path: web.get(path).raise_for_status().text for path in paths} | {"lh": capsys.readouterr().out}
 
 
+@pytest.mark.parametrize(
+    "seeds", [range(0, len(SOURCES), 2), pytest.param(range(FIRST, LAST), marks=pytest.mark.slow)], ids=["some", "all"]
+)
 def test_a_planted_secret_is_found_nowhere(
+    seeds: range,
     server: Server,
     collector: Collector,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    """01/MSK-5, MSK-7, 03/E-1285, E-1286, E-1287."""
-    workflows = [planted(seed) for seed in range(FIRST, LAST)]
+    """01/MSK-5, MSK-7, 03/E-1285, E-1286, E-1287, E-1370, E-1371."""
+    workflows = [planted(seed) for seed in seeds]
     (tmp_path / "planted_workflows.py").write_text(module_text(workflows))
     monkeypatch.syspath_prepend(tmp_path)
     module = importlib.import_module("planted_workflows")
@@ -91,6 +104,8 @@ def test_a_planted_secret_is_found_nowhere(
         before = readable_data(caller_on(channel), *(WfRunId(id=each.name) for each in early))
         runs = [finish(client, pages, module, each) for each in workflows]
         texts = readable_data(caller_on(channel)) | pages_of(pages, runs, capsys) | {"before": str(before)}
+        specs = [caller_on(channel)("GetLatestWfSpec", GetLatestWfSpecRequest(name=it.name)) for it in workflows]
+        texts["sources"] = str([caller_on(channel)("GetWfSpecSource", each.id) for each in specs])
         eventually(lambda: any(message["problems"] for message in messages), "a failure is reported")
         eventually(lambda: runs[-1].id.encode() in b"".join(collector.bodies), "the last run has a span")
     texts |= {"log": server.log(), "spans": str(collector.bodies), "notifications": str(messages)}

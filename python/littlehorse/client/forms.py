@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Literal
@@ -9,12 +10,12 @@ from typing import Any, Literal
 import grpc
 
 from littlehorse.client.errors import ClientError, InvalidRequest
-from littlehorse.client.values import to_request_value
+from littlehorse.client.values import read, to_request_value
 from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.model import UserTaskField, UserTaskRun, VariableValue
 from littlehorse.utils import to_type
 from littlehorse.values.converter import json_text
-from littlehorse.values.readers.json_text import read_json
+from littlehorse.values.readers.json_text import read_json, write_json
 
 UserTaskStatus = Literal["UNASSIGNED", "ASSIGNED", "DONE", "CANCELLED"]
 """Assigned to a group only, assigned to a user, completed, or cancelled."""
@@ -67,6 +68,21 @@ def _is_only_text(answer: Any) -> bool:
     return text not in ("true", "false", "null") and not text.startswith(tuple('"[{-0123456789'))
 
 
+def may_have_json(results: Mapping[str, VariableValue]) -> bool:
+    """Returns whether only the form's schema says how to read some results."""
+    return any(each.HasField("str") and not _is_only_text(each.str) for each in results.values())
+
+
+def answers_in(results: Mapping[str, VariableValue], task: InboxTask | None) -> dict[str, Any]:
+    """Returns the results of a user task. With its schema, a field that has JSON is parsed (03/E-1377)."""
+    if task is None or not task.form_schema:
+        return {name: read(value) for name, value in results.items()}
+    from littlehorse.client.catalog.answers import Answers  # slow to import
+
+    answers: dict[str, Any] = json.loads(write_json(Answers(task).contents(results)))
+    return answers
+
+
 def has_no_inbox(error: ClientError) -> bool:
     """Returns whether a call has failed because the server has only the RPCs of the contract, and so no schemas."""
     return isinstance(error.__cause__, grpc.RpcError) and error.__cause__.code() is grpc.StatusCode.UNIMPLEMENTED
@@ -75,7 +91,7 @@ def has_no_inbox(error: ClientError) -> bool:
 def answers_by_schema(task: InboxTask, answers: Mapping[str, Any]) -> Mapping[str, Any]:
     """Returns the answers as values of the contract, if their form has a schema. Raises InvalidRequest.
 
-    Text for a field whose values are never text is their JSON, as in the saved answers.
+    Text for a field whose values are never text is their JSON.
     """
     if not task.form_schema:
         return answers

@@ -11,7 +11,7 @@ from typing import Any, Protocol
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.job_workflow import TIMEOUT_SECONDS_DEFAULT, Job
 from littlehorse.client.values import to_request_value
-from littlehorse.client.workflow_call import checked_input
+from littlehorse.client.workflow_call import checked_input, require_valid
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.durable.options import TaskOptions, whole_seconds
 from littlehorse.exceptions import SerdeException
@@ -135,6 +135,7 @@ class JobCall:
                 if is_checked(annotations.get(keyword)) and not isinstance(values[keyword], VariableValue):
                     value = values[keyword] if isinstance(self.task, TaskDefinition) else _in_utc(values[keyword])
                     checked_input(value, annotations[keyword], keyword)
+                    require_valid(value, next(each for each in parameters if each.name == keyword))
         inputs = {
             input.name: _to_value(values[keyword], annotations.get(keyword, Any), input)
             for keyword, input in zip(keywords, declared, strict=True)

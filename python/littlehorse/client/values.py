@@ -13,8 +13,10 @@ from littlehorse.client.errors import InvalidRequest
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TypeDefinition, VariableValue, WfSpec
 from littlehorse.utils import with_escaped_json
+from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.converter.type_hints import from_typed_value, to_typed_value
 from littlehorse.values.passing.booleans import written_with_numbers
+from littlehorse.values.passing.unions import has_validators
 
 _ANY_TYPE = TypeDefinition()
 
@@ -22,9 +24,24 @@ _ANY_TYPE = TypeDefinition()
 def to_request_value(value: Any, name: str, definition: TypeDefinition = _ANY_TYPE) -> VariableValue:
     """Converts a value for a request; raises InvalidRequest that contains `name`."""
     try:
-        return written_with_numbers(partial(to_typed_value, definition=definition), value)
+        written = written_with_numbers(partial(to_typed_value, definition=definition), value)
     except (SerdeException, ValueError, TypeError) as error:
         raise InvalidRequest(f"{name} cannot be sent: {error}") from error
+    require_valid_model(value, name)
+    return written
+
+
+def require_valid_model(value: Any, name: str) -> None:
+    """Raises InvalidRequest for a model that its own validators refuse, as after an assignment (03/E-1372)."""
+    if is_pydantic_model(type(value)) and has_validators(type(value)):
+        try:
+            value.model_validate_json(value.model_dump_json(round_trip=True), by_alias=True, by_name=True)
+        except ValueError as error:
+            # The server checks the rest by the receiver's class, which may be another one.
+            for each in getattr(error, "errors", list)():
+                if each["type"] in ("value_error", "assertion_error"):
+                    path = ".".join(map(str, (name, *each["loc"])))
+                    raise InvalidRequest(f"Invalid value of {path}: {each['msg']}") from None
 
 
 def to_request_values(inputs: Mapping[str, Any]) -> dict[str, VariableValue]:

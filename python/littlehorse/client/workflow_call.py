@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from inspect import Parameter
 from typing import Any
 
 from littlehorse.client.errors import InvalidRequest
@@ -10,8 +11,11 @@ from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableValue
 from littlehorse.utils import to_variable_value
+from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.type_hints import type_definition, value_writer
+from littlehorse.values.passing.arguments import Floats, received
 from littlehorse.values.passing.booleans import written_with_numbers
+from littlehorse.values.passing.conditions import has_own_code, require_conditions
 from littlehorse.values.passing.passage import Passage, is_checked
 from littlehorse.worker.task_definition import input_name
 
@@ -44,7 +48,17 @@ def inputs_of_call(
     for name, value in bound.arguments.items():
         parameter = workflow.signature.parameters[name]
         inputs[input_name(parameter)] = checked_input(value, parameter.annotation, name)
+        require_valid(value, parameter)
     return inputs
+
+
+def require_valid(value: Any, parameter: Parameter) -> None:
+    """Raises InvalidRequest if a validator in the annotation refuses an argument. The server checks the rest."""
+    try:
+        if has_own_code(parameter):
+            require_conditions(received(value, parameter.annotation, Floats.OUTSIDE_JSON), parameter)
+    except ValueMismatch as mismatch:
+        raise InvalidRequest(f"Invalid value of {mismatch}") from mismatch
 
 
 def checked_input(value: Any, annotation: Any, name: str) -> VariableValue:

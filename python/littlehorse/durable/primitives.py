@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import inspect
-import logging
 from collections.abc import Callable, Coroutine, Iterable, Mapping
 from typing import Any, TypeVar, overload
 
@@ -212,12 +211,13 @@ async def ask(
     """
     if user is None and group is None:
         raise ValueError("ask() needs a user or a group")
-    from littlehorse.durable.library.primitives import reminder_delays  # these are slow to import
+    from littlehorse.durable.library.primitives import _remind, reminder_delays  # these are slow to import
     from littlehorse.durable.values.prefill import prefilled_results
 
     prefilled_results(form, prefill)
     mailbox, delays = _mailbox(f"the form {form.__name__}"), reminder_delays(remind, remind_after)
-    reminding = asyncio.create_task(_remind(remind, delays)) if delays else None
+    now = asyncio.get_running_loop().time()
+    reminding = asyncio.create_task(_remind(remind, [now + each for each in delays])) if delays else None
     try:
         given = await mailbox.take(form)
     finally:
@@ -225,19 +225,6 @@ async def ask(
             reminding.cancel()
     answer: T = read_data(as_sent(given), form, f"The form {form.__name__}")
     return answer
-
-
-async def _remind(remind: Any, delays: list[float]) -> None:
-    clock = asyncio.get_running_loop().time
-    for due in [clock() + each for each in delays]:
-        await asyncio.sleep(due - clock())
-        try:
-            if inspect.isawaitable(result := remind()):
-                await result
-        except Exception:  # the user can answer without it
-            logging.getLogger("littlehorse.workflow").exception("A reminder of a user task failed")
-        if (task := asyncio.current_task()) and task.cancelling():  # a failure may have hidden the cancellation
-            return
 
 
 async def emit(name: str, content: object = None, /) -> None:

@@ -29,10 +29,11 @@ from littlehorse.client.catalog.descriptions import describe_user_task, fetch_us
 from littlehorse.client.catalog.schemas import invalid_value
 from littlehorse.client.catalog.workflow import Workflow
 from littlehorse.client.connection import AsyncConnection
-from littlehorse.client.forms import answers_for
+from littlehorse.client.forms import answers_for, answers_in
 from littlehorse.client.keys import user_task_id_of
-from littlehorse.client.values import read, timestamp
+from littlehorse.client.values import timestamp
 from littlehorse.config import LHConfig
+from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.mcp_server.catalog import KEY
 from littlehorse.mcp_server.run_state import describe, wait_for_end
 from littlehorse.model import CompleteUserTaskRunRequest, SearchWfRunRequest, VariableMatch, WfRunId
@@ -163,23 +164,24 @@ class Tools:
         if user:
             await task.complete(user, values)
         else:
-            await self._complete_as_caller(task, values)
+            await self._complete_as_caller(task, found, values)
         done = {"status": task.status, "user": task.user, "saved_answers": form.contents(found.task.results) | answers}
         return {**describe_user_task(found), **done, "run": user_task.rpartition("/")[0]}
 
-    async def _complete_as_caller(self, task: AsyncUserTask, answers: dict[str, Any]) -> None:
+    async def _complete_as_caller(self, task: AsyncUserTask, found: InboxTask, answers: dict[str, Any]) -> None:
         """Completes a user task in the name that the server knows from the certificate or login (06/U-45a)."""
         if not self._connection.config.is_secure():  # only encrypted connections have an identity
             raise InvalidRequest("The server does not know your name: give the user that answers")
         results = answers_for(task.fields, answers)
         request = CompleteUserTaskRunRequest(user_task_run_id=user_task_id_of(task.id), results=results)
         await self._connection.call(self._connection.rpcs.CompleteUserTaskRun, request)
+        sent = answers_in(results, found)
         # The server returns OK even if it drops answers that arrive too late (06/U-29).
         try:
             await task.refresh()
         except NotFound:  # the run has gone on and deleted the task, as `continue_as_new` does
-            task.status, task.answers = "DONE", {name: read(value) for name, value in results.items()}
-        if task.status != "DONE" or any(task.answers.get(name) != read(value) for name, value in results.items()):
+            task.status, task.answers = "DONE", sent
+        if task.status != "DONE" or any(task.answers.get(name) not in (it, "*****") for name, it in sent.items()):
             raise Conflict(f"User task {task.id} has already been completed or cancelled: these answers were dropped")
 
     async def _state_after_waiting(self, run: AsyncRun) -> State:

@@ -18,7 +18,7 @@ impl MachineVersion {
     pub const FIRST: Self = Self(0);
 
     /// Version that this machine stamps its batches with.
-    pub const CURRENT: Self = Self(12);
+    pub const CURRENT: Self = Self(13);
 
     /// Returns the version that a batch was written with.
     pub fn from_stamp(stamp: &Stamp) -> Self {
@@ -380,6 +380,23 @@ impl MachineVersion {
     /// Returns whether retention spares a child that its parent still needs. Before version 12, it did not (03/E-1203).
     pub fn spares_needed_children(self) -> bool {
         self.0 >= 12
+    }
+
+    /// Returns whether a prefill can mask the answers of its user task. Before version 13, it could not (03/E-1371).
+    pub fn masks_prefills(self) -> bool {
+        self.0 >= 13
+    }
+
+    /// Returns whether a rescue retries or skips a task whose result was unreadable. Before version 13, it left that to
+    /// the worker (03/E-1373).
+    pub fn retries_unreadable_results(self) -> bool {
+        self.0 >= 13
+    }
+
+    /// Returns whether an INT for a `float` input becomes a DOUBLE, and a job returns a list as JSON. Before version 13,
+    /// both kept their form (03/E-1374, E-1375).
+    pub fn unifies_value_forms(self) -> bool {
+        self.0 >= 13
     }
 
     /// Returns whether a worker can decline a task. Before version 12, it could only fail the attempt (04/E-1300).

@@ -15,7 +15,7 @@ from pydantic import BaseModel, ConfigDict, Field, NaiveDatetime, PastDate
 from littlehorse.client import Client, InvalidRequest, Run, RunFailed
 from littlehorse.client.catalog.answers import Answers
 from littlehorse.connection.admin.admin_pb2 import InboxTask
-from littlehorse.durable import ask, deploy, on, receive, until, workflow
+from littlehorse.durable import ask, on, receive, until, workflow
 from littlehorse.model import PutExternalEventDefRequest
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import record_schema
@@ -28,7 +28,7 @@ from littlehorse.web.dashboard.forms.sources import Form
 from littlehorse.web.dashboard.response import RequestError
 from tests.dashboard.conftest import Browser
 from tests.dashboard.forms.conftest import open_task, serve
-from tests.dashboard.forms.test_schemas import answer
+from tests.dashboard.forms.test_schemas import answer, submit
 from tests.support import driver
 
 
@@ -122,8 +122,8 @@ async def corrected(reference: int | str) -> str:
 
 
 @workflow(masked=["iban"])
-async def confirm_account(iban: str) -> None:
-    await ask(Grant, group="grants", prefill={"note": iban})
+async def confirm_account(iban: str) -> int:
+    return (await ask(Grant, group="grants", prefill={"note": iban})).days
 
 
 @pytest.fixture(scope="module")
@@ -131,7 +131,7 @@ def client(shop: driver.Client) -> Iterator[Client]:
     """A client of the server."""
     as_earlier = PutExternalEventDefRequest(name="step", content_type={"return_type": {"primitive_type": "INT"}})
     shop.stub.PutExternalEventDef(as_earlier)
-    serve(shop, [grant, ask_twice, receive_even, wizard, bounded, corrected])
+    serve(shop, [grant, ask_twice, receive_even, wizard, bounded, corrected, confirm_account])
     with Client(shop.config) as opened:
         yield opened
 
@@ -222,6 +222,16 @@ def test_lh_reads_unions_by_their_schemas(client: Client, shop: driver.Client) -
     assert result_of(run) == "('seven', None)"
 
 
+@pytest.mark.parametrize(("text", "expected"), [("seven", "seven"), ("7", 7), ('{"value": "7"}', "7")])
+def test_the_dashboard_corrects_unions_as_lh_does(browser: Browser, client: Client, text: str, expected: Any) -> None:
+    """03/E-1354."""
+    run = client.start(corrected, 1)
+    request = {"wfRunId": {"id": run.id}, "name": "reference"}
+    assert submit(browser, "SetVariable", request, texts={"reference": text}).status == 200
+    run.send_event("maybe", True)
+    assert result_of(run) == repr((expected, True))
+
+
 def test_a_model_may_allow_other_fields_and_aliases() -> None:
     """03/E-1354."""
     schema = _closed(schema_of(Paint))  # as the HTTP API has it
@@ -258,7 +268,16 @@ def test_a_form_reads_a_time_without_a_zone_as_it_is_typed() -> None:
         Reading(form, FormInput({"slot/at": "2026-07-01T10:00:00+02:00"}), {})
 
 
-def test_a_deployment_warns_of_a_masked_prefill(shop: driver.Client, caplog: pytest.LogCaptureFixture) -> None:
-    """01/MSK-3: whoever may read the task sees it."""
-    deploy(confirm_account, config=shop.config)
-    assert "the value of the masked variable iban is shown in the user task" in caplog.text
+def test_a_masked_prefill_masks_the_answers_but_not_a_result_that_is_computed_from_them(client: Client) -> None:
+    """03/E-1371."""
+    run = client.start(confirm_account, "DE02")
+    (task := open_task(run)).complete("ann", {"days": 4})
+    assert (task.answers["note"], result_of(run)) == ("*****", 4)
+
+
+def test_the_client_reads_answers_as_data(client: Client) -> None:
+    """03/E-1377."""
+    task = open_task(client.start(grant, {"copies": [1, 2], "reference": "7", "note": "[1]"}))
+    assert task.answers == {"copies": [1, 2], "reference": "7", "note": "[1]"}
+    task.complete("ann", task.answers | {"reference": 7})
+    assert task.answers["reference"] == 7

@@ -137,7 +137,7 @@ def test_a_model_is_a_form(browser: Browser, client: Client, shop: driver.Client
         ("Lines", "STR", False),
         ("Reason", "STR", False),
     ]
-    assert task.answers == {"amount": "1.125", "lines": '[{"item": "tea", "price": "9.90", "quantity": 1}]'}
+    assert task.answers == {"amount": "1.125", "lines": [{"item": "tea", "price": "9.90", "quantity": 1}]}
     draft = {"lines/": "0,1", "lines/1/item": "cocoa"}
     assert answer(browser, task, draft, "SaveUserTaskRunProgress").status == 200
     assert answer(browser, task, {}).json["fields"].keys() == {"decision", "lines/1/price"}

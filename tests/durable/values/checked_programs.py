@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from typing import Annotated, Literal
 
-from pydantic import BaseModel, ConfigDict, Field, field_validator
+from pydantic import AfterValidator, BaseModel, ConfigDict, Field, RootModel, field_validator
+from typing_extensions import TypedDict
 
-from littlehorse.durable import ask, external_task, receive, task, workflow
+from littlehorse.durable import ask, external_task, on_request, receive, task, workflow
 
 
 @dataclass
@@ -132,4 +134,74 @@ def price_of(prices: dict, article: int) -> str:  # type: ignore[type-arg]
     return repr(prices.get(article))
 
 
+def even(n: int) -> int:
+    if n % 2:
+        raise (KeyError if n == 5 else ValueError)("odd")
+    return n
+
+
+class Pair(BaseModel):
+    n: Annotated[int, AfterValidator(even)]
+
+
+@external_task(retries=0)
+async def count_pairs() -> Pair: ...
+
+
+@task
+async def halve(n: Annotated[int, AfterValidator(even)]) -> int:
+    return n // 2
+
+
+@workflow
+async def paired(pair: Pair, way: str = "", n: Annotated[int, AfterValidator(even)] = 0) -> int:
+    if way == "task":
+        pair = await count_pairs()
+    elif way == "gather":
+        pair, _ = await asyncio.gather(count_pairs(), asyncio.sleep(0))
+    elif way == "skip":
+        await count_pairs()
+    elif way == "event":
+        pair = await receive("pair", Pair)
+    return pair.n + await halve(n)
+
+
+class Size(TypedDict):
+    width: int
+
+
+class Tags(RootModel[list[int]]):
+    pass
+
+
+class Pay(BaseModel):
+    kind: Literal["pay"] = "pay"
+
+
+class Refund(BaseModel):
+    kind: Literal["refund"] = "refund"
+
+
+@workflow
+async def assorted(
+    size: Size | None = None,
+    tags: Tags | None = None,
+    order: Annotated[Pay | Refund, Field(discriminator="kind")] | None = None,
+    names: dict[int, str] | None = None,
+    rate: float | None = None,
+) -> str:
+    @on_request("resize")
+    def resize(other: Size) -> None:
+        pass
+
+    await receive("go", bool)
+    return repr([each for each in (size, tags, order, names, rate) if each is not None])
+
+
+@task
+async def by_number() -> dict[int, str]:
+    return {1: "a"}
+
+
 WORKFLOWS = [total, decide, decide_by_number, review, tolerant, costly, same_day, next_day, measured]
+WORKFLOWS += [paired, assorted, by_number]

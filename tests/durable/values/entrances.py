@@ -91,10 +91,14 @@ class Sender:
     def correct(self, run: str, name: str, text: str) -> None:
         self._admin("SetVariable")(SetVariableRequest(wf_run_id={"id": run}, name=name, value=wire_value(text)))
 
+    def step_of(self, run: str) -> str:
+        """Returns the thread and the position of the event of a run."""
+        [step] = [each.id for each in self._node_runs(run) if each.HasField("external_event")]
+        return f"{step.thread_run_number}:{step.position}"
+
     def rerun(self, run: str, name: str, text: str) -> str:
         """Starts a run again from its event with another value, and returns the new id."""
-        [step] = [each.id for each in self._node_runs(run) if each.HasField("external_event")]
-        place = {"thread_run_number": step.thread_run_number, "position": step.position}
+        place = dict(zip(("thread_run_number", "position"), map(int, self.step_of(run).split(":")), strict=True))
         request = RerunWfRunRequest(wf_run_id={"id": run}, **place, variables={name: wire_value(text)})
         return str(self._admin("RerunWfRun")(request).id.id)
 

@@ -77,7 +77,7 @@ class Forms:
     """Draws forms. `classes` has the source of the records that they need."""
 
     def __init__(self, seed: int) -> None:
-        self._draw = random.Random(seed)
+        self._draw, self._seed = random.Random(seed), seed
         self.classes: list[str] = []
 
     def form(self, depth: int, in_model: bool) -> Form:
@@ -127,7 +127,7 @@ class Forms:
     def record(self, depth: int, is_model: bool, tag: str | None = None) -> Form:
         """Returns a record with a required field, one that may be null, and one with a default."""
         draw, part = self._draw, self.form(depth - 1, is_model)
-        name, has_aliases = f"Record{len(self.classes)}", is_model and draw.random() < 0.5
+        name, has_aliases = f"Record{self._seed}x{len(self.classes)}", is_model and draw.random() < 0.5
         self.classes.append(
             (f"class {name}(BaseModel):\n" if is_model else f"@dataclass\nclass {name}:\n")
             + "    model_config = ConfigDict(alias_generator=to_camel, populate_by_name=True)\n" * has_aliases

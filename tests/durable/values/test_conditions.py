@@ -9,7 +9,9 @@ from typing import Any
 import pytest
 
 from littlehorse.client import AsyncClient, InvalidRequest, RunFailed
+from littlehorse.client.catalog.workflow import Workflow
 from littlehorse.durable.compiler import CompileError, compile_workflow
+from littlehorse.model import WfSpec
 from tests.durable.values.modules import SECONDS, main_with, module_of, serving
 
 pytestmark = pytest.mark.anyio
@@ -145,6 +147,19 @@ def test_no_wf_spec_has_the_computed_default_of_a_masked_parameter(tmp_path: Pat
     module = module_of(SOURCE, tmp_path)
     assert b"run-secret" not in compile_workflow(module.comparing).request.SerializeToString()
     assert b"task-secret" not in compile_workflow(module.signing).request.SerializeToString()
+
+
+def test_a_masked_default_is_neither_in_the_source_nor_replaced_by_null(tmp_path: Path) -> None:
+    """03/E-1370."""
+    header = 'a: str = "é", key: str | None = (\n"SEC"\n"RET"), *, other: str, pin: int = 4711'
+    module = module_of(main_with("return 1", header).replace("@workflow", '@workflow(masked=["key", "pin"])'), tmp_path)
+    compiled = compile_workflow(module.main)
+    assert compiled.source is not None
+    assert (
+        '"é", key: str | None = (\n"*****"\n), *, other: str, pin: int = "*****")' in compiled.source.functions[0].text
+    )
+    described = Workflow(WfSpec(thread_specs=compiled.request.thread_specs, entrypoint_thread_name="entrypoint"))
+    assert "key" not in described.completed({})
 
 
 @pytest.mark.parametrize("call", ["changes(it)", "Store.save(it)", "STORE.write(it)"])

@@ -8,7 +8,7 @@ from typing import Any
 import grpc
 import pytest
 
-from littlehorse.client import InvalidRequest
+from littlehorse.client import InvalidRequest, Run, RunFailed
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.connection.refusals import reason_of
 from littlehorse.definitions.spec_schemas import schemas_of, set_schemas
@@ -25,7 +25,7 @@ from tests.durable.values.entrances import Sender, sending
 
 @pytest.fixture(scope="module")
 def sender(lh_server_of_session: Server) -> Iterator[Sender]:
-    with sending(lh_server_of_session, programs.WORKFLOWS, [programs.screen]) as sender:
+    with sending(lh_server_of_session, programs.WORKFLOWS, [programs.screen, programs.count_pairs]) as sender:
         yield sender
 
 
@@ -116,6 +116,69 @@ def test_jobs_are_checked(sender: Sender) -> None:
     assert "words.0: it must be one of" in refusal(sender.start, "task-sizes", words='["coffee"]')
     with pytest.raises(InvalidRequest, match="prices"):
         sender.client.run_task(programs.price_of, {7: Decimal("1.10")}, 7)
+
+
+def test_a_job_returns_json_unless_that_would_change_its_result(sender: Sender) -> None:
+    """03/E-1375: published clients read no native map."""
+    runs = [sender.client.run_task("sizes", ["tea"]), sender.client.run_task("by-number")]
+    assert [run.result(timeout=60) for run in runs] == [{"tea": 3}, {1: "a"}]
+    outputs = [sender.stub.GetWfRun(run.wf_run_id).thread_runs[0].output for run in runs]
+    assert [each.WhichOneof("value") for each in outputs] == ["json_obj", "map"]
+
+
+def test_our_client_calls_the_validators_that_it_has(sender: Sender) -> None:
+    """03/E-1372"""
+    client, changed = sender.client, programs.Pair(n=2)
+    run = client.start(programs.paired, changed, "event")
+    changed.n = 3
+    for send in (
+        lambda: client.start(programs.paired, changed),
+        lambda: client.start(programs.paired, programs.Pair(n=2), n=3),
+        lambda: client.run_task(programs.halve, 3),
+        lambda: run.send_event("pair", changed),
+        lambda: run.set_variable("pair", changed),
+    ):
+        with pytest.raises(InvalidRequest, match="n: Value error, odd"):
+            send()
+
+
+def failed(sender: Sender, id: str) -> Run[Any]:
+    with pytest.raises(RunFailed, match="odd"):
+        sender.result(id)
+    return sender.client.run_by_id(id)
+
+
+@pytest.mark.parametrize("wrong", ['{"n": 3}', '{"n": 5}'])
+def test_an_input_that_a_validator_refuses_can_be_corrected(sender: Sender, wrong: str) -> None:
+    """03/E-1372: whatever the validator raises."""
+    run = failed(sender, sender.start("paired", pair=wrong))
+    run.set_variable("pair", {"n": 4})
+    run.rescue()
+    assert sender.result(run.id) == 4
+
+
+@pytest.mark.parametrize(("way", "expected"), [("task", 4), ("gather", 4), ("skip", 2)])
+def test_a_result_that_a_validator_refuses_can_be_rescued(sender: Sender, way: str, expected: int) -> None:
+    """03/E-1373"""
+    id = sender.start("paired", pair='{"n": 2}', way=f'"{way}"')
+    sender.execute("count-pairs", '{"n": 3}')
+    failed(sender, id).rescue(skip=way == "skip")
+    if way != "skip":
+        sender.execute("count-pairs", '{"n": 4}')
+    assert sender.result(id) == expected
+
+
+def test_less_common_annotations_mean_what_they_mean_to_pydantic(sender: Sender) -> None:
+    """03/E-1250, E-1374, E-1376."""
+    assert "size.width: it must be given" in refusal(sender.start, "assorted", size="{}")
+    assert "tags.0: it must be a whole number" in refusal(sender.start, "assorted", tags='["a"]')
+    assert "order.kind: it must be given" in refusal(sender.start, "assorted", order="{}")
+    assert "two keys with the same meaning" in refusal(sender.start, "assorted", names='{"1": "a", "01": "b"}')
+    run = sender.start("assorted", size='{"width": 1}', tags="[2]", order='{"kind": "refund"}', rate="1")
+    with pytest.raises(InvalidRequest, match=r"of content\.width: it"):
+        sender.client.run_by_id(run).request("resize", {"width": "a"})
+    sender.post(run, "go", "true")
+    assert sender.result(run) == "[{'width': 1}, Tags(root=[2]), Refund(kind='refund'), 1.0]"
 
 
 def test_a_version_has_its_schemas(sender: Sender) -> None:

@@ -3,22 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, cast
 
 from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
-from littlehorse.client.errors import ClientError, Conflict, NotFound
+from littlehorse.client.errors import ClientError, Conflict, NotAllowed, NotFound
 from littlehorse.client.forms import (
     OPEN,
     Field,
     UserTaskStatus,
     answers_by_schema,
     answers_for,
+    answers_in,
     field_of,
     has_answers,
     has_no_inbox,
+    may_have_json,
     needs_schema,
 )
-from littlehorse.client.values import moment, read
+from littlehorse.client.values import moment, require_valid_model
+from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.model import (
     AssignUserTaskRunRequest,
     CancelUserTaskRunRequest,
@@ -46,13 +50,30 @@ class AsyncUserTask:
     def __init__(self, connection: AsyncConnection, task: UserTaskRun, form: UserTaskDef) -> None:
         self._connection = connection
         self._id = task.id
+        self._described: InboxTask | None = None
         self.form: str = form.name
         """Name of the form, as in the workflow."""
         self.fields: tuple[Field, ...] = tuple(field_of(field) for field in form.fields)
         """The fields, in the order of the form."""
-        self._update(task)
+        self._show(task)
 
-    def _update(self, task: UserTaskRun) -> None:
+    async def _update(self, task: UserTaskRun) -> None:
+        if may_have_json(task.results):
+            with suppress(NotAllowed, NotFound):  # without the schema, the answers stay text
+                await self._describe()
+        self._show(task)
+
+    async def _describe(self) -> InboxTask:
+        """Returns the form with its schema, if it has one, which is requested once."""
+        try:
+            if self._described is None:
+                self._described = await self._connection.call_admin("GetInboxTask", self._id, CALL_SECONDS, "default")
+        except ClientError as error:
+            if not has_no_inbox(error):
+                raise
+        return self._described or InboxTask()
+
+    def _show(self, task: UserTaskRun) -> None:
         self.status = cast(UserTaskStatus, UserTaskRunStatus.Name(task.status))
         self.user = task.user_id
         """The present assignee; empty if there is none."""
@@ -60,8 +81,8 @@ class AsyncUserTask:
         """The group whose members may claim the task; empty if there is none."""
         self.notes = task.notes
         """Notes of the workflow on this task."""
-        self.answers = {name: read(value) for name, value in task.results.items()}
-        """The answers that were saved or submitted so far, by the names of the fields."""
+        self.answers = answers_in(task.results, self._described)
+        """The answers that were saved or submitted so far, as JSON data by the names of the fields."""
         self.since = moment(task.scheduled_time)
         """The time at which the run reached this task."""
 
@@ -80,7 +101,7 @@ class AsyncUserTask:
 
     async def refresh(self) -> None:
         """Requests the current state from the server. Raises NotFound if the run was deleted."""
-        self._update(await self._connection.call(self._connection.rpcs.GetUserTaskRun, self._id))
+        await self._update(await self._connection.call(self._connection.rpcs.GetUserTaskRun, self._id))
 
     async def claim(self, user: str) -> None:
         """Assigns the task to a user; its group stays. Raises Conflict if it has a user: of two claims, one succeeds.
@@ -106,12 +127,7 @@ class AsyncUserTask:
 
     async def _results(self, answers: Mapping[str, Any]) -> dict[str, VariableValue]:
         if needs_schema(self.fields, answers):
-            try:
-                task = await self._connection.call_admin("GetInboxTask", self._id, CALL_SECONDS, "default")
-                answers = answers_by_schema(task, answers)
-            except ClientError as error:
-                if not has_no_inbox(error):
-                    raise
+            answers = answers_by_schema(await self._describe(), answers)
         return answers_for(self.fields, answers)
 
     async def save(self, user: str, answers: Mapping[str, Any]) -> None:
@@ -126,7 +142,7 @@ class AsyncUserTask:
         request = SaveUserTaskRunProgressRequest(
             user_task_run_id=self._id, user_id=user, results=await self._results(answers)
         )
-        self._update(await self._connection.call(self._connection.rpcs.SaveUserTaskRunProgress, request))
+        await self._update(await self._connection.call(self._connection.rpcs.SaveUserTaskRunProgress, request))
 
     async def complete(self, user: str, answers: Mapping[str, Any] | DataclassInstance | BaseModel) -> None:
         """Submits the form, and the run continues. Calling it twice with the same answers is safe.
@@ -138,6 +154,7 @@ class AsyncUserTask:
             user: Id of the user that filled in the form.
             answers: Values by the names of the fields; optional fields may be omitted. Or an instance of the form.
         """
+        require_valid_model(answers, self.form)
         results = await self._results(answers if isinstance(answers, Mapping) else to_json_step(answers))
         request = CompleteUserTaskRunRequest(user_task_run_id=self._id, user_id=user, results=results)
         await self._connection.call(self._connection.rpcs.CompleteUserTaskRun, request)
@@ -146,9 +163,9 @@ class AsyncUserTask:
             current = await self._connection.call(self._connection.rpcs.GetUserTaskRun, self._id)
         except NotFound:  # the run has gone on and deleted the task, as `continue_as_new` does
             self.status, self.user = "DONE", user
-            self.answers = {name: read(value) for name, value in results.items()}
+            self.answers = answers_in(results, self._described)
             return
-        self._update(current)
+        await self._update(current)
         if self.status == "CANCELLED":
             raise Conflict(f"User task {self.id} was cancelled: the server did not accept the answers")
         if current.user_id != user or not has_answers(current, results):
@@ -172,7 +189,7 @@ class AsyncUserTask:
             text: Text of the comment.
         """
         request = PutUserTaskRunCommentRequest(user_task_run_id=self._id, user_id=user, comment=text)
-        self._update(await self._connection.call(self._connection.rpcs.PutUserTaskRunComment, request))
+        await self._update(await self._connection.call(self._connection.rpcs.PutUserTaskRunComment, request))
 
 
 class AsyncForms:
@@ -192,4 +209,6 @@ class AsyncForms:
         if key not in self._definitions:
             id = UserTaskDefId(name=key[0], version=key[1])
             self._definitions[key] = await self._connection.call(self._connection.rpcs.GetUserTaskDef, id)
-        return AsyncUserTask(self._connection, task, self._definitions[key])
+        found = AsyncUserTask(self._connection, task, self._definitions[key])
+        await found._update(task)
+        return found

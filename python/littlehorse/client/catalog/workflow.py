@@ -220,13 +220,17 @@ class Workflow:
                 read(json.loads(_TIME_WITHOUT_ZONE.sub(r'\1Z"', json.dumps(content))))
 
     def completed(self, values: Mapping[str, VariableValue]) -> dict[str, VariableValue]:
-        """Adds the inputs that the contract requires although they have a default or may be null."""
+        """Adds the inputs that the contract requires although they have a default or may be null.
+
+        Null cannot stand for a masked default, so such an input must be given.
+        """
+        without_default = self._described.get("inputs", self.schema).get("required", ())
         omitted = {
             name: self.declared_value(name, schema.get("default"))
             for name, schema in self.schema["properties"].items()
             if name not in values
             and self.inputs[name].required
-            and ("default" in schema or "null" in json_types(schema, self.schema))
+            and ("default" in schema or (name in without_default and "null" in json_types(schema, self.schema)))
         }
         return {**values, **omitted}
 

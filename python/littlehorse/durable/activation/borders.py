@@ -49,6 +49,7 @@ from littlehorse.utils import extract_value
 from littlehorse.values.converter import codec_for, json_text
 from littlehorse.values.converter.codec import keeps_integers
 from littlehorse.values.converter.json_values import to_json_value
+from littlehorse.values.converter.reflection import members_of
 from littlehorse.values.converter.type_hints import to_typed_value, type_definition, value_reader, value_writer
 from littlehorse.values.converter.unions import WRAPPER, UnionCodec
 from littlehorse.values.passing.annotations import plain_annotation
@@ -57,11 +58,10 @@ from littlehorse.values.passing.conditions import require_conditions
 from littlehorse.values.passing.contents import form_name, read_data, recipient
 from littlehorse.values.passing.losses import Unstorable
 from littlehorse.values.passing.passage import Passage, is_checked
-from littlehorse.values.passing.unions import members_of
 from littlehorse.worker.task_definition import input_name
 
 UNREADABLE = "_lh_unreadable"
-"""Attribute of an exception that the reading of an event has raised: the number of its operation (03/E-1352)."""
+"""Attribute of an exception from reading an event or a result: the number of its operation (03/E-1352, E-1373)."""
 
 _LAST_MILLISECOND = 253_402_300_799_000
 """The end of the year 9999, which stands for any later time."""
@@ -84,11 +84,12 @@ class _Converting(NamedTuple):
         pass
 
     def __exit__(self, cls: object, error: BaseException | None, traceback: object) -> None:
-        if not isinstance(error, (SerdeException, TypeError, ValueError, RecursionError)):
+        if not isinstance(error, Exception):  # a validator may raise any
             return
         if self.is_masked:
             raise Fault(f"{self.what}: {MASK}") from None
-        raise Fault(str(error) if isinstance(error, Unstorable) else f"{self.what}: {error}") from error
+        reason = error if isinstance(error, (SerdeException, TypeError, ValueError, RecursionError)) else repr(error)
+        raise Fault(str(error) if isinstance(error, Unstorable) else f"{self.what}: {reason}") from error
 
 
 def json_data(value: VariableValue) -> Any:
@@ -250,8 +251,9 @@ class Borders:
                     VariableValue(str=text, wf_run_id=None if id is None else run_id_of(id)), content
                 )
         else:
-            prefill = UserTaskPrefill(results=prefilled_results(target, given[5])).SerializeToString()
-            return Request(node, self._user_task(node, *given[:5]).SerializeToString() + prefill)
+            prefill = UserTaskPrefill(results=prefilled_results(target, given[5]))
+            prefill.is_masked = bool(prefill.results) and self.masks.hides_argument(node, "prefill", given[5])
+            return Request(node, self._user_task(node, *given[:5]).SerializeToString() + prefill.SerializeToString())
         return Request(node, arguments.SerializeToString())
 
     def _inputs(self, call: Call, node: str) -> dict[str, Any]:

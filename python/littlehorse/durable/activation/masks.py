@@ -177,7 +177,8 @@ def shown_values(bundle: Bundle, tasks: Iterable[Any], children: Iterable[Any]) 
     showing = {child.name for child in children if RESULT not in child.options.masked}
     for name, node in bundle.code["nodes"].items():
         calls = bundle.lines["flows"]["arguments"].get(f"#{node['place']}", {}) if node["kind"] in _READ else {}
-        for source in sorted({it for call in calls.values() for sources in call.values() for it in sources}):
+        shown = (sources for call in calls.values() for key, sources in call.items() if key != "prefill")
+        for source in sorted({it for sources in shown for it in sources}):
             task, is_result, _ = source.partition("#")
             if task in results if is_result else source in bundle.code["masked"]:
                 origin = f"result of task {task}" if is_result else f"variable {source}"

@@ -8,7 +8,7 @@ from typing import Any
 
 from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
 from littlehorse.durable.activation import failures
-from littlehorse.durable.activation.borders import json_data, read_value, writer_of
+from littlehorse.durable.activation.borders import UNREADABLE, json_data, read_value, writer_of
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.repairs import Repairs
 from littlehorse.durable.activation.run_state import RunState
@@ -120,8 +120,7 @@ class Delivery:
         elif outcome.kind != OperationOutcome.FINISHED:
             self._repairs.redirect(operation, outcome)
         elif operation.kind in (kinds.TASK, kinds.CHILD):
-            what = f"the result of {operation.target.__name__}"
-            operation.set_result(read_value(outcome.value, operation.target.result, what, outcome.is_masked))
+            operation.set_result(self._result(operation, outcome))
         elif operation.kind == kinds.START:
             operation.set_result(outcome.value.wf_run_id.id)
         elif operation.kind in (kinds.SLEEP, kinds.DEADLINE):
@@ -129,6 +128,16 @@ class Delivery:
                 self._expire_until(operation)
         else:
             operation.set_result(json_data(outcome.value) if operation.kind == kinds.ASK else None)
+
+    def _result(self, operation: Operation, outcome: OperationOutcome) -> Any:
+        """Reads a result. Raises Fault, after which a rescue retries an external task (03/E-1373)."""
+        target = operation.target
+        try:
+            return read_value(outcome.value, target.result, f"the result of {target.__name__}", outcome.is_masked)
+        except Fault as fault:
+            if operation.kind == kinds.TASK and target.name in self._program.facts["external"]:
+                vars(fault)[UNREADABLE] = operation.number
+            raise
 
     def _expire_until(self, last: Operation) -> None:
         """Ends a timer after all earlier ones, which the server may report in any order if they expire together."""

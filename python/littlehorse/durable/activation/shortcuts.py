@@ -42,8 +42,8 @@ from littlehorse.durable.machine.operations import (
 from littlehorse.durable.machine.scope import Fault, Request, scope
 from littlehorse.durable.machine.tracking import touch
 from littlehorse.model import VariableValue
+from littlehorse.values.converter.reflection import members_of
 from littlehorse.values.passing.differences import differences
-from littlehorse.values.passing.unions import members_of
 
 HIDDEN = "_@"
 """Prefix of the variables that have the cursors and temporaries of the function."""

@@ -46,7 +46,7 @@ from littlehorse.durable.compiler.interfaces import (
 )
 from littlehorse.durable.compiler.lowering.assembly import Lowering
 from littlehorse.durable.compiler.lowering.blocks import Blocks
-from littlehorse.durable.compiler.masked_defaults import hidden_defaults
+from littlehorse.durable.compiler.masked_defaults import hidden_defaults, masked_defaults, without_defaults
 from littlehorse.durable.compiler.masked_sources import MaskedSources
 from littlehorse.durable.compiler.names import UNKNOWN, local_names, own_nodes
 from littlehorse.durable.compiler.places import Place, Places
@@ -133,6 +133,8 @@ def _compile(definition: WorkflowDefinition[..., Any], location: Location, may_e
     typed = {name: stated[name] for name in named if name in stated and name not in given}
     set_schemas(graph.request, interfaces.schemas(definition, typed))
     source = source_map(main, graph, places.all, named)
+    for each in (it for it in source.functions if it.name == definition.__name__):
+        each.text = without_defaults(each.text, masked_defaults(definition))
     mark_returns(main.tree)
     facts["external"] = sorted(it.name for it in freezer.definitions.values() if getattr(it, "is_external", False))
     classes = (it.value for it in freezer.units if isinstance(it.value, type) and not it.is_library)

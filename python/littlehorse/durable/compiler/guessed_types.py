@@ -10,7 +10,7 @@ from typing import Any, get_args, get_origin
 
 from littlehorse.durable.compiler.names import UNKNOWN, own_nodes, static_value
 from littlehorse.durable.compiler.trees import children
-from littlehorse.values.passing.unions import field_annotations, members_of
+from littlehorse.values.converter.reflection import field_annotations, members_of
 
 _CLASSES: dict[Any, Any] = {
     **dict.fromkeys((ast.List, ast.ListComp, ast.Set, ast.SetComp, ast.Tuple, sorted), list),

@@ -8,7 +8,7 @@ import inspect
 from typing import Any
 
 from littlehorse.durable.compiler.freezing import Freezer, Unit
-from littlehorse.durable.compiler.masked_defaults import hidden_defaults
+from littlehorse.durable.compiler.masked_defaults import masked_defaults
 from littlehorse.durable.compiler.names import UNKNOWN, static_value
 from littlehorse.durable.compiler.places import Place
 from littlehorse.durable.compiler.refusal import Location
@@ -169,7 +169,7 @@ class Interfaces:
     def schemas(self, definition: WorkflowDefinition[..., Any], variables: dict[str, Any]) -> dict[str, Any]:
         """Returns the schemas of a workflow whose events and forms were added. `variables` has annotations."""
         schemas = function_schemas(definition.signature, input_name) | {"tasks": {}, "children": {}}
-        for name in hidden_defaults(definition):
+        for name in masked_defaults(definition):
             schemas["inputs"]["properties"][input_name(definition.signature.parameters[name])].pop("default", None)
         for each in sorted(self._freezer.definitions.values(), key=lambda it: it.name):
             expected = function_schemas(each.signature, input_name, has_defaults=False)

@@ -26,13 +26,17 @@ class MaskedSources:
         named = {it for name in options.masked for it in flows["variables"].get(name, ())}
         named |= set(flows["results"][""] if RESULT in options.masked else ())
         steps = [it for it in graph.steps if it.place.kind in (TASK, RECEIVE, HANDLE, ASK)]
+        secrets = {*options.masked, *named, *(_source_of(it) for it in steps if _has_masked_result(it))}
+        for source in (_source_of(it) for it in steps if it.place.kind == ASK):  # the answers have the prefill
+            if any(secrets.intersection(it.get("prefill", ())) for it in flows["arguments"].get(source, {}).values()):
+                named.add(source)
         # Any of the nodes of an event may claim it.
         events = {it.target for it in steps if it.place.kind in (RECEIVE, HANDLE) and _source_of(it) in named}
         self._steps = [
             it
             for it in steps
             if (_source_of(it) in named or (it.place.kind in (RECEIVE, HANDLE) and it.target in events))
-            and not (it.place.kind == TASK and RESULT in it.target.options.masked)
+            and not _has_masked_result(it)
         ]
         sources = set(map(_source_of, self._steps))
         is_returned = not sources.isdisjoint(returned)
@@ -52,6 +56,10 @@ class MaskedSources:
         for thread in self._graph.request.thread_specs.values():
             for name in sorted({step.name for step in self._steps}.intersection(thread.nodes)):
                 thread.nodes[name].failure_handlers.add(specific_failure=MASKED)
+
+
+def _has_masked_result(step: Step) -> bool:
+    return step.place.kind == TASK and RESULT in step.target.options.masked
 
 
 def _source_of(step: Step) -> str:

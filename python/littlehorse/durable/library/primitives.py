@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import logging
-from asyncio import CancelledError
+from asyncio import CancelledError, current_task, get_running_loop, sleep
 from collections import abc
 from typing import Any
 
 from littlehorse.durable.direct import CANCELLED_HANDLER, RunIdentity
 from littlehorse.durable.library.timeouts import TaskGroup
-from littlehorse.durable.machine.runtime import Call, Operation, Task, due_time, pause, placed, scope
+from littlehorse.durable.machine.runtime import Call, Operation, Task, due_time, placed, scope
 from littlehorse.exceptions import SerdeException
 
 
@@ -111,14 +111,15 @@ def reminder_delays(remind: Any, remind_after: Any) -> list[float]:
 
 
 async def _remind(remind: Any, times: list[float]) -> None:
+    """Calls a function at times of the loop's clock. Direct calls execute this, too, with asyncio itself."""
     for due in times:
-        await pause(due - due_time(0), None)
+        await sleep(due - get_running_loop().time())
         try:
             if isinstance(result := remind(), abc.Awaitable):
                 await result
         except Exception:  # the user can answer without it
             logging.getLogger("littlehorse.workflow").exception("A reminder of a user task failed")
-        if scope.task is not None and scope.task.cancelling():  # a failure has taken the place of the cancellation
+        if (task := current_task()) and task.cancelling():  # a failure has taken the place of the cancellation
             return
 
 

@@ -52,7 +52,7 @@ impl CommandBehavior for internal::RunWf {
         let definitions = state.definitions.of(tenant);
         let inputs = match request.variables.clone() {
             inputs if self.is_from_node => inputs, // the node has checked them
-            inputs => entrances::inputs(&spec, inputs, &state.definitions, tenant)?,
+            inputs => entrances::inputs(&spec, inputs, &state.definitions, tenant, MachineVersion::from_stamp(stamp))?,
         };
         let values = start::initial_values(&spec, &spec.wf_spec.entrypoint_thread_name, inputs, &definitions)?;
         let run_key = key::run(tenant, &id);

@@ -103,7 +103,7 @@ impl CommandBehavior for internal::ScheduleWf {
         require_supported(&spec)?;
         let machine_version = MachineVersion::from_stamp(stamp);
         if machine_version.checks_schedules() {
-            require_startable(state, tenant, request, &spec)?;
+            require_startable(state, tenant, request, &spec, machine_version)?;
             let doubt = Cron::parse(&request.cron_expression).ok().and_then(|cron| cron.doubt);
             doubt.map_or(Ok(()), |reason| Err(invalid_cron(&request.cron_expression, &reason)))?;
         }
@@ -134,12 +134,14 @@ fn require_startable(
     tenant: &str,
     request: &pb::ScheduleWfRequest,
     spec: &CompiledWfSpec,
+    version: MachineVersion,
 ) -> Result<(), Rejection> {
     if request.parent_wf_run_id.is_none() {
         require_parent(&spec.wf_spec, None)?;
     }
     let thread = &spec.wf_spec.entrypoint_thread_name;
-    let inputs = crate::schema::entrances::inputs(spec, request.variables.clone(), &state.definitions, tenant)?;
+    let inputs =
+        crate::schema::entrances::inputs(spec, request.variables.clone(), &state.definitions, tenant, version)?;
     initial_values(spec, thread, inputs, &state.definitions.of(tenant)).map(drop)
 }
 

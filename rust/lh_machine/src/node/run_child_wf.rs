@@ -63,7 +63,9 @@ fn checked_inputs(
         values if run.spec_of(thread).has_python_rules => {
             crate::schema::entrances::require_bounds(&spec, &values).map(|()| values)
         }
-        values => crate::schema::entrances::inputs(&spec, values, context.definitions, &run.tenant),
+        values => {
+            crate::schema::entrances::inputs(&spec, values, context.definitions, &run.tenant, context.machine_version)
+        }
     };
     let values = values
         .and_then(|values| start::initial_values(&spec, entrypoint, values, &context.definitions.of(&run.tenant)))

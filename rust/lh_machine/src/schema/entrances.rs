@@ -13,14 +13,19 @@ use super::{
 use crate::{
     Rejection,
     pb::{self, VariableValue, variable_value::Value},
+    run::Run,
     spec::CompiledWfSpec,
-    state::Definitions,
+    state::{Context, Definitions},
     value::StructDefs,
+    version::MachineVersion,
 };
 
 /// Start of the name of the workflow whose runs are the jobs of a task, and a variable that only it has (09/PY-60).
 const JOB_PREFIX: &str = "task-";
 const JOB_VARIABLE: &str = "delay-seconds";
+
+/// Start of the name of the event that carries a request (03/E-1164).
+const REQUEST_PREFIX: &str = "request-";
 
 type Values = BTreeMap<String, VariableValue>;
 
@@ -49,6 +54,22 @@ fn read_named(
     stored.map(|it| it.unwrap_or(value)).map_err(|mismatch| refusal(mismatch.inside(name), shows_keys))
 }
 
+/// Returns the name of the task whose jobs are the runs of a workflow, if any.
+fn task_of_jobs(spec: &CompiledWfSpec) -> Option<&str> {
+    spec.id.name.strip_prefix(JOB_PREFIX).filter(|_| spec.variable_types.contains_key(JOB_VARIABLE))
+}
+
+/// Returns an INT as a DOUBLE if its rule has only floats, as a direct call converts it (03/E-1374).
+fn widened(value: VariableValue, rule: &Rule, version: MachineVersion) -> VariableValue {
+    let is_float = || rule.present_members().all(|it| matches!(it.kind, RuleKind::Double(_)));
+    match value.value {
+        Some(Value::Int(whole)) if version.unifies_value_forms() && is_float() => {
+            crate::value::of(Value::Double(whole as f64))
+        }
+        _ => value,
+    }
+}
+
 /// Returns the inputs of a run or a job in their stored form.
 ///
 /// # Errors
@@ -58,9 +79,9 @@ pub fn inputs(
     mut values: Values,
     definitions: &Definitions,
     tenant: &str,
+    version: MachineVersion,
 ) -> Result<Values, Rejection> {
-    let task = spec.id.name.strip_prefix(JOB_PREFIX).filter(|_| spec.variable_types.contains_key(JOB_VARIABLE));
-    let schemas = spec.schemas().or_else(|| definitions.task_schemas(tenant, task?));
+    let schemas = spec.schemas().or_else(|| definitions.task_schemas(tenant, task_of_jobs(spec)?));
     let Some(schema) = schemas.and_then(|it| it.inputs.as_ref()) else { return Ok(values) };
     let defs = definitions.of(tenant);
     for field in schema.fields() {
@@ -73,7 +94,7 @@ pub fn inputs(
             None if !field.is_required => value, // it stands for the default
             _ => read_named((schema, &field.rule), &field.name, value, Some((declared, &defs)), !declared.masked)?,
         };
-        values.insert(field.name.clone(), value);
+        values.insert(field.name.clone(), widened(value, &field.rule, version));
     }
     Ok(values)
 }
@@ -104,13 +125,14 @@ pub fn variable(
     name: &str,
     value: VariableValue,
     declared: DeclaredType<'_>,
+    version: MachineVersion,
 ) -> Result<VariableValue, Rejection> {
     let rule = spec.schemas().and_then(|schemas| {
         let input = |schema| Some((schema, &Schema::fields(schema).iter().find(|it| it.name == name)?.rule));
         schemas.inputs.as_ref().and_then(input).or_else(|| schemas.variables.get(name).map(|it| (it, &it.root)))
     });
     match rule {
-        Some(rule) => read_named(rule, name, value, declared, false),
+        Some(rule) => read_named(rule, name, value, declared, false).map(|it| widened(it, rule.1, version)),
         None => Ok(value),
     }
 }
@@ -138,7 +160,12 @@ pub fn event<'a>(
         (_, Some(schema)) if wire::has_long_number(schema, &content) => {
             Err(refusal(Mismatch::long_number().inside("content"), false))
         }
-        (Some(schema), None) => read_named((schema, &schema.root), "content", content, declared, false),
+        (Some(schema), None) => match wire::read((schema, &schema.root), &content, declared, Strictness::Strict) {
+            Ok(stored) => Ok(stored.unwrap_or(content)),
+            // A request has its content in a field of that name.
+            Err(it) if name.starts_with(REQUEST_PREFIX) && it.is_inside("content") => Err(refusal(it, false)),
+            Err(it) => Err(refusal(it.inside("content"), false)),
+        },
         _ => Ok(content),
     }
 }
@@ -205,7 +232,15 @@ pub fn task_result(
 }
 
 /// Returns the result of a run in the form of its type, whether a worker or a shortcut has computed it.
-pub fn run_result(spec: &CompiledWfSpec, output: VariableValue) -> VariableValue {
+pub fn run_result(run: &Run, spec: &CompiledWfSpec, output: VariableValue, context: &Context<'_>) -> VariableValue {
+    let of_job = || {
+        // A parent may assign the result to a variable of the TaskDef's type.
+        let task = task_of_jobs(spec)
+            .filter(|_| context.machine_version.unifies_value_forms() && run.id().parent_wf_run_id.is_none())?;
+        let task_def = context.definitions.task_def(&run.tenant, task)?;
+        task_def.return_type.as_ref()?.return_type.as_ref().filter(|it| wire::is_json(it))?;
+        wire::container_as_json(&output)
+    };
     let schema = spec.schemas().and_then(|it| it.result.as_ref());
-    schema.and_then(|it| wire::result_of(&it.root, &output)).unwrap_or(output)
+    schema.map_or_else(of_job, |it| wire::result_of(&it.root, &output)).unwrap_or(output)
 }

@@ -141,7 +141,10 @@ pub fn value_of(text: &str, declared: DeclaredType<'_>) -> Result<VariableValue,
     };
     let too_large = |_| Mismatch::new("must be smaller");
     value::check_bytes(text.len()).map_err(too_large)?;
-    let json = json::parse_any(text).map_err(|_| Mismatch::new("must be JSON whose numbers fit into doubles"))?;
+    let json = json::parse_any(text).map_err(|_| match Data::parse(text) {
+        Some(data) if !has_distinct_keys(&data) => Mismatch::new("must not have two keys with the same meaning"),
+        _ => Mismatch::new("must be JSON whose numbers fit into doubles"),
+    })?;
     match declared {
         Some((declared, defs)) => json_conversion::to_native(&json, Some(declared), defs).map_err(|_| unfit(declared)),
         None => json::to_value(&json).map_err(too_large),
@@ -152,12 +155,30 @@ pub fn value_of(text: &str, declared: DeclaredType<'_>) -> Result<VariableValue,
 pub fn result_of(rule: &Rule, value: &VariableValue) -> Option<VariableValue> {
     let is = |format| rule.present_members().all(|it| matches!(it.kind, RuleKind::Formatted(own, _) if own == format));
     match value.value.as_ref()? {
-        Value::Array(_) | Value::Map(_) if !has_struct(value) => value_of(&text_of(value)?, None).ok(),
         // A TIMESTAMP would lose any other zone.
         Value::Str(text) if is(TextFormat::DateTime) && (text.ends_with("+00:00") || text.ends_with('Z')) => {
             instant::parse(text).map(|it| value::of(Value::UtcTimestamp(it)))
         }
         Value::Str(text) if is(TextFormat::Bytes) => BASE64.decode(text).ok().map(|it| value::of(Value::Bytes(it))),
-        _ => None,
+        _ => container_as_json(value),
+    }
+}
+
+/// Returns an Array or a Map as JSON, unless it has a Struct.
+pub fn container_as_json(value: &VariableValue) -> Option<VariableValue> {
+    let is_container = matches!(value.value, Some(Value::Array(_) | Value::Map(_))) && !has_struct(value);
+    value_of(&text_of(Some(value).filter(|_| is_container)?)?, None).ok()
+}
+
+/// Returns whether a reader without annotations gets the same values of a type from JSON.
+pub fn is_json(declared: &TypeDefinition) -> bool {
+    use VariableType::{Bool, Double, Int, JsonArr, JsonObj, Str};
+    match types::kind(declared) {
+        types::TypeKind::Primitive(kind) => matches!(kind, Bool | Double | Int | JsonArr | JsonObj | Str),
+        types::TypeKind::Array(item) => item.is_some_and(is_json),
+        types::TypeKind::Map(key, item) => {
+            matches!(key.map(types::kind), Some(types::TypeKind::Primitive(Str))) && item.is_some_and(is_json)
+        }
+        _ => false,
     }
 }

@@ -149,14 +149,12 @@ def _parse(
     """Parses a value by its schema if it may have several types, or else by the declared one. Raises CliError."""
     if name not in declared:
         raise CliError(f"The run has no variable {name!r}; it has: {', '.join(declared) or 'none'}.")
-    from littlehorse.values.converter.json_schema import WRAPPED  # these are slow to import
-    from littlehorse.values.readers.schema_values import json_types, sent_value, typed_content, unwrapped
+    from littlehorse.values.readers.schema_values import has_several_types, typed_union  # slow to import
 
     schema = fetch_variable_schema(connection.call, run, name)
-    if schema and (schema.get(WRAPPED) or len(json_types(schema, schema) - {"null"}) > 1):
+    if schema and has_several_types(schema):
         try:
-            content = typed_content(value, schema, schema)
-            return sent_value(unwrapped(content) if schema.get(WRAPPED) else content, schema, schema)
+            return typed_union(value, schema)
         except ValueError as error:
             raise CliError(f"{quoted(value)} is not a value for variable {name!r}: {error}.") from error
     return parse_value(value, declared[name].type_def, name, struct_defs=connection.struct_def)

@@ -4,19 +4,16 @@ from __future__ import annotations
 
 import dataclasses
 import enum
-from datetime import date, time, timedelta
-from decimal import Decimal
 from types import GenericAlias, NoneType
-from typing import Any, Literal, NamedTuple, get_args, get_origin, get_type_hints, is_typeddict
-from uuid import UUID
+from typing import Any, Literal, NamedTuple, get_args, get_origin, get_type_hints
 
 from littlehorse.durable.compiler.shortcuts.terms import SCALARS, Term, Unsupported, constant
 from littlehorse.lh_struct import is_lh_struct
-from littlehorse.values.converter.json_values import is_pydantic_model
+from littlehorse.values.converter.json_values import TEXT_WRITERS, is_pydantic_model
+from littlehorse.values.converter.reflection import is_typeddict, members_of
 from littlehorse.values.passing.passage import classes_with_validators, is_checked
-from littlehorse.values.passing.unions import members_of
 
-TEXTS = (Decimal, date, time, timedelta, UUID)
+TEXTS = tuple(TEXT_WRITERS)
 """The classes whose values are stored as texts."""
 
 

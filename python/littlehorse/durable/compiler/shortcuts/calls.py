@@ -7,6 +7,7 @@ import contextlib
 import math
 from collections.abc import Callable
 from functools import partial
+from inspect import Parameter
 from types import NoneType
 from typing import Any, get_origin
 
@@ -14,7 +15,7 @@ from littlehorse.definitions.spec_extensions import NOW
 from littlehorse.durable.activation.borders import user_task_node
 from littlehorse.durable.compiler.graph import Graph, Step
 from littlehorse.durable.compiler.interfaces import evaluated
-from littlehorse.durable.compiler.masked_defaults import hidden_defaults
+from littlehorse.durable.compiler.masked_defaults import hidden_defaults, masked_defaults
 from littlehorse.durable.compiler.names import static_value
 from littlehorse.durable.compiler.shortcuts import terms
 from littlehorse.durable.compiler.shortcuts.annotations import is_json, plain
@@ -26,7 +27,7 @@ from littlehorse.durable.compiler.trees import walk
 from littlehorse.durable.machine.operations import ASK, CHILD, EMIT, RECEIVE, SLEEP, TASK
 from littlehorse.model.wf_spec_pb2 import Node, ThreadSpec
 from littlehorse.values.converter.json_values import is_pydantic_model
-from littlehorse.values.passing.unions import field_annotations
+from littlehorse.values.converter.reflection import field_annotations
 from littlehorse.worker.task_definition import input_name
 
 _SECONDS_MAX = 1e10
@@ -111,15 +112,15 @@ def inputs_of(step: Step) -> dict[str, tuple[Any, Operand]]:
     assert call is not None
     given = bound_arguments(signature, call)
     nodes = [(each, given.get(name) or ast.Constant(each.default)) for name, each in signature.parameters.items()]
-    hidden = set(hidden_defaults(step.target)) - given.keys()
-    return {
-        input_name(each): (node, _left_to_worker if each.name in hidden else partial(passed, node, each.annotation))
-        for each, node in nodes
-    }
+    masked, hidden = set(masked_defaults(step.target)) - given.keys(), set(hidden_defaults(step.target)) - given.keys()
 
+    def operand(parameter: Parameter, node: Any, path: Path) -> Term:
+        # Without a worker, a literal has no other place than the WfSpec.
+        if parameter.name in (hidden if path.is_standalone else masked):
+            raise Unsupported
+        return passed(node, parameter.annotation, path)
 
-def _left_to_worker(path: Path) -> Term:
-    raise Unsupported
+    return {input_name(each): (node, partial(operand, each, node)) for each, node in nodes}
 
 
 def filled(node: Node, inputs: dict[str, Term]) -> Node:

@@ -21,8 +21,8 @@ from littlehorse.durable.compiler.shortcuts.terms import (
     term,
 )
 from littlehorse.values.converter import codec_for
+from littlehorse.values.converter.reflection import members_of
 from littlehorse.values.converter.unions import WRAPPER
-from littlehorse.values.passing.unions import members_of
 
 SHARED = ("",)
 """The origin of a value that other objects may hold, and that has no path."""

@@ -36,7 +36,7 @@ from littlehorse.durable.compiler.shortcuts.terms import (
     term,
 )
 from littlehorse.values.converter.json_values import is_pydantic_model, to_json_value
-from littlehorse.values.passing.unions import field_annotations
+from littlehorse.values.converter.reflection import field_annotations
 
 _ARITHMETIC = {
     ast.Add: "add", ast.Sub: "sub", ast.Mult: "mul", ast.Div: "truediv", ast.FloorDiv: "floordiv", ast.Mod: "mod",

@@ -19,7 +19,7 @@ from littlehorse.durable.compiler.shortcuts.conversions import CONTAINING, SHARE
 from littlehorse.durable.compiler.shortcuts.expressions import Expressions
 from littlehorse.durable.compiler.shortcuts.terms import NONE, Term, Unsupported, constant, is_present, term, variable
 from littlehorse.values.converter.json_values import is_pydantic_model
-from littlehorse.values.passing.unions import field_annotations
+from littlehorse.values.converter.reflection import field_annotations
 
 
 @dataclass

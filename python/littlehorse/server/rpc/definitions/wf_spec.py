@@ -104,7 +104,7 @@ def get(services: Services, call: Call, request: WfSpecId) -> WfSpec:
     stored = services.definitions.get(Kind.WF_SPEC, call.tenant, request.name, request.major_version, request.revision)
     if stored is None:
         raise missing("WfSpec", request.name, f"version {request.major_version}.{request.revision}")
-    return WfSpec.FromString(stored.value)
+    return _public(stored)
 
 
 def get_latest(services: Services, call: Call, request: GetLatestWfSpecRequest) -> WfSpec:
@@ -113,7 +113,17 @@ def get_latest(services: Services, call: Call, request: GetLatestWfSpecRequest) 
     stored = services.definitions.latest(Kind.WF_SPEC, call.tenant, request.name, major)
     if stored is None:
         raise missing("WfSpec", request.name, "" if major is None else f"major version {major}")
-    return WfSpec.FromString(stored.value)
+    return _public(stored)
+
+
+def _public(stored: StoredDefinition) -> WfSpec:
+    """Returns a WfSpec without the defaults of the masked parameters of a Python workflow (03/E-1370)."""
+    spec = WfSpec.FromString(stored.value)
+    if is_resumable(spec):
+        for each in (*spec.thread_specs[spec.entrypoint_thread_name].variable_defs, *spec.frozen_variables):
+            if each.var_def.type_def.masked and each.var_def.HasField("default_value"):
+                each.var_def.default_value.Clear()
+    return spec
 
 
 def search(services: Services, call: Call, request: SearchWfSpecRequest) -> WfSpecIdList:

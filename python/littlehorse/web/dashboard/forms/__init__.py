@@ -42,6 +42,7 @@ from littlehorse.web.dashboard.forms.sources import (
     CONTENT,
     Form,
     answer_form,
+    correction_form,
     event_form,
     fetch_workflow,
     start_form,
@@ -119,7 +120,7 @@ def _set_variable(client: ServerClient, rpc: str, request: Any, given: FormInput
     declared = declared_variables(client.call, request.wf_run_id, request.thread_run_number)
     if request.name not in given.texts:
         raise RequestError(400, "no value", f"Enter a new value for {request.name[:100]}.")
-    reading = Reading(variables_form(client, declared.values()), given, {})
+    reading = Reading(correction_form(client, declared.values(), request.wf_run_id, given.texts), given, {})
     request.value.CopyFrom(reading.values.get(request.name, VariableValue()))
     with reading.refusals():
         return client.call_admin(rpc, request)
@@ -128,8 +129,8 @@ def _set_variable(client: ServerClient, rpc: str, request: Any, given: FormInput
 def _rerun(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
     """Starts a new run from a step, with other values for the variables of its thread and of the first one."""
     threads = dict.fromkeys((0, request.thread_run_number)) if given.texts else ()
-    declared = [declared_variables(client.call, request.wf_run_id, thread) for thread in threads]
-    reading = Reading(variables_form(client, (one for thread in declared for one in thread.values())), given, {})
+    declared = [it for each in threads for it in declared_variables(client.call, request.wf_run_id, each).values()]
+    reading = Reading(correction_form(client, declared, request.wf_run_id, given.texts), given, {})
     for name in given.texts:
         request.variables[name].CopyFrom(reading.values.get(name, VariableValue()))
     with reading.refusals():

@@ -21,10 +21,10 @@ from littlehorse.model import (
     WfRunId,
     WfSpec,
 )
-from littlehorse.runs.story.event_schema import fetch_event_schema
+from littlehorse.runs.story.event_schema import fetch_event_schema, fetch_variable_schema
 from littlehorse.runs.story.run_data import fetch_source
 from littlehorse.values.converter.json_schema import record_schema
-from littlehorse.values.readers.schema_values import screened, sent_value
+from littlehorse.values.readers.schema_values import has_several_types, screened, sent_value, typed_union
 from littlehorse.web.dashboard.forms.fields import FormField, fields_of
 from littlehorse.web.dashboard.server_client import ServerClient
 
@@ -92,6 +92,17 @@ def variables_form(client: ServerClient, declared: Iterable[VariableDef]) -> For
     struct_defs = _struct_defs(client, types.values())
     fields = fields_of(record_schema({name: schema_of(each, struct_defs) for name, each in types.items()}))
     return Form(fields, lambda name, content: converted(content, types[name], struct_defs))
+
+
+def correction_form(client: ServerClient, declared: Iterable[VariableDef], run: WfRunId, names: Iterable[str]) -> Form:
+    """Like `variables_form`, for a run. Those of `names` that have several types are read as `lh` reads them."""
+    form = variables_form(client, declared)
+    schemas = {name: fetch_variable_schema(client.call, run, name) for name in form.fields.keys() & names}
+    unions = {name: each for name, each in schemas.items() if each and has_several_types(each)}
+    return Form(
+        {**form.fields, **{name: replace(form.fields[name], type="STR", parts=None) for name in unions}},
+        lambda name, it: typed_union(it, unions[name]) if name in unions and it else form.value_of(name, it),
+    )
 
 
 def _struct_defs(client: ServerClient, types: Iterable[TypeDefinition]) -> dict[tuple[str, int], StructDef]:

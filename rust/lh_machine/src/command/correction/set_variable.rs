@@ -107,7 +107,7 @@ pub(super) fn accept(
     let thread_spec = run.thread(thread).map_or("", |thread| thread.thread_spec_name.as_str());
     let declared = run.spec_of(thread).declared(thread_spec, name).filter(|_| !activation::is_local(run, name));
     let typed = declared.map(|declared| (declared, definitions as &dyn value::StructDefs));
-    let value = crate::schema::entrances::variable(run.spec_of(thread), name, value, typed)?;
+    let value = crate::schema::entrances::variable(run.spec_of(thread), name, value, typed, version)?;
     let value = match declared {
         Some(declared) => value::ingress::accept(declared, value, definitions)
             .map_err(|error| Rejection::invalid(format!("Variable {name} invalid: {}", error.message)))?,

@@ -52,11 +52,12 @@ pub(super) fn arrive(
     let on_arrival = trigger::on_arrival(run, node_ref, node, context).map_err(unresolved)?;
     let node_run_id = run.node_run_id(node_ref);
     let id = pb::UserTaskRunId { wf_run_id: Some(run.id()), user_task_guid: run.with_generation(guid(node_ref)) };
+    let prefill = arguments::prefill(run, node_ref);
     let user_task_run = pb::UserTaskRun {
         id: Some(id.clone()),
         user_task_def_id: Some(pb::UserTaskDefId { name: name.clone(), version: user_task_def.version }),
         notes,
-        results: arguments::prefilled_results(run, node_ref),
+        results: prefill.results,
         scheduled_time: Some(timestamp(context.now_ms)),
         node_run_id: Some(node_run_id),
         ..pb::UserTaskRun::default()
@@ -67,7 +68,8 @@ pub(super) fn arrive(
             format!("RESOURCE_EXHAUSTED: the UserTaskRun would have {bytes} bytes, the limit is {RECORD_BYTES_MAX}.");
         return Err(unresolved(VarSubError::new(text)));
     }
-    let is_masked = masking::is_marked(run, node_ref);
+    let is_masked =
+        masking::is_marked(run, node_ref) || (prefill.is_masked && context.machine_version.masks_prefills());
     let Some(record) = run.nodes.get_mut(&node_ref) else { return Ok(()) };
     record.has_masked_answer = is_masked;
     if let Some(NodeType::UserTask(shown)) = record.node_run.as_mut().and_then(|node_run| node_run.node_type.as_mut()) {

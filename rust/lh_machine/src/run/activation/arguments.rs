@@ -2,8 +2,6 @@
 //!
 //! The WfSpec alone decides what a node refers to: its TaskDef, event, form or child workflow.
 
-use std::collections::BTreeMap;
-
 use prost::Message;
 
 use crate::{
@@ -21,9 +19,9 @@ pub fn chosen_node(run: &Run, node_ref: NodeRunRef) -> Option<Node> {
 }
 
 /// Returns the results with which the step of a NodeRun fills in its user task (03/E-1270).
-pub fn prefilled_results(run: &Run, node_ref: NodeRunRef) -> BTreeMap<String, pb::VariableValue> {
+pub fn prefill(run: &Run, node_ref: NodeRunRef) -> UserTaskPrefill {
     let step = run.nodes.get(&node_ref).and_then(|record| record.step.as_deref());
-    step.and_then(|step| UserTaskPrefill::decode(step.arguments.as_slice()).ok()).unwrap_or_default().results
+    step.and_then(|step| UserTaskPrefill::decode(step.arguments.as_slice()).ok()).unwrap_or_default()
 }
 
 /// Drops the inputs of a task from the step of its NodeRun, once its TaskRun has them.

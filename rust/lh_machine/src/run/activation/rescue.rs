@@ -239,7 +239,10 @@ pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
     }
     outcomes::set_idle(run, 0);
     let mut retried = Vec::new();
-    for pending in undone {
+    for mut pending in undone {
+        if context.machine_version.retries_unreadable_results() {
+            fail_unreadable(run, &mut pending, &failure.operations);
+        }
         let Some(outcome) = &pending.outcome else { continue };
         let is_cause = failure.operations.contains(&outcome.operation);
         let is_further = !skips && failure.further_operations.contains(&outcome.operation);
@@ -258,6 +261,17 @@ pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
     // The workflow function says where it waits.
     activations_mut(run).is_due |= branch(run, 0).is_some_and(|main| main.is_idle);
     rerun::record_retries(run, main, arrivals);
+}
+
+/// Turns the result of a task into a failure if it is among the causes, which means that it was unreadable (03/E-1373).
+fn fail_unreadable(run: &Run, pending: &mut PendingOutcome, causes: &[u64]) {
+    let Some(outcome) = &mut pending.outcome else { return };
+    let node_ref = NodeRunRef::new(outcome.thread_run_number, outcome.position);
+    let is_task = run.nodes.get(&node_ref).is_some_and(|record| record.task_run.is_some());
+    if is_task && outcome.kind() == Kind::Finished && causes.contains(&outcome.operation) {
+        outcome.set_kind(Kind::Failed);
+        pending.retry = Some(outcomes::retry_step(run, node_ref));
+    }
 }
 
 fn was_delivered(pending: &PendingOutcome) -> bool {

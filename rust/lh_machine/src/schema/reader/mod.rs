@@ -62,6 +62,11 @@ impl Mismatch {
         self
     }
 
+    /// Returns whether the path begins with this field.
+    pub fn is_inside(&self, field: &str) -> bool {
+        matches!(self.path.last(), Some(MismatchStep::Name(name)) if name == field)
+    }
+
     fn unreadable(self) -> Self {
         Self { is_unreadable: true, ..self }
     }
