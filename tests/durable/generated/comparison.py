@@ -13,7 +13,7 @@ import traceback
 import warnings
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from types import ModuleType
@@ -25,6 +25,7 @@ from tests.durable.generated.concurrency import RACING
 from tests.durable.generated.library import CALLS
 from tests.durable.generated.programs import Program
 from tests.durable.generated.tree import NUMBER
+from tests.durable.simulated.deferral import deferring_groups
 from tests.durable.simulated.reference import in_cpython
 from tests.durable.simulated.runs import Failed, compiled, simulate
 from tests.durable.simulated.schedule import Stuck
@@ -51,6 +52,8 @@ Calls = list[tuple[str, int, str]]
 
 class Verdict(enum.Enum):
     EQUAL = "equal"
+    SPARED = "spared"
+    """Equal only if CPython too spares the cleanup after a TaskGroup that was cancelled while its tasks failed."""
     REFUSED = "refused"
     HANDLED = "handled"
     """Of a repair: the program has handled the failure, or its rescue was rightly refused."""
@@ -70,7 +73,7 @@ class Finding:
 
     @property
     def is_fault(self) -> bool:
-        return self.verdict not in (Verdict.EQUAL, Verdict.HANDLED)
+        return self.verdict not in (Verdict.EQUAL, Verdict.SPARED, Verdict.HANDLED)
 
     def __str__(self) -> str:
         return f"{str(self.program).rstrip()}\n# {self.verdict.value}: {self.details}"
@@ -112,6 +115,15 @@ def finding_of(program: Program, error: Exception) -> Finding:
 
 
 def _compare(program: Program) -> Finding:
+    finding = _compare_once(program)
+    if finding.verdict is Verdict.DIFFERENT and "TaskGroup" in str(program):
+        with deferring_groups():
+            if _compare_once(program).verdict is Verdict.EQUAL:
+                return replace(finding, verdict=Verdict.SPARED)
+    return finding
+
+
+def _compare_once(program: Program) -> Finding:
     with imported(str(program.tree).replace(NUMBER, "0")) as module, warnings.catch_warnings(action="ignore"):
         try:
             compiled(module.main_0)

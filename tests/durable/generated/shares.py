@@ -7,7 +7,7 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from tests.durable.generated.comparison import Finding, compare
+from tests.durable.generated.comparison import Finding, Verdict, compare
 from tests.durable.generated.programs import Program, generate
 
 PROGRAMS_PER_PROCESS = 250
@@ -56,6 +56,6 @@ def findings_of(on_server: bool, disturbed_every: int, repairs: bool, seeds: ran
 
 
 def _announced(finding: Finding) -> Finding:
-    if finding.is_fault:
+    if finding.is_fault or finding.verdict is Verdict.SPARED:
         print(f"seed {finding.program.seed} is {finding.verdict.value}: {finding.details[-500:]}", flush=True)
     return finding

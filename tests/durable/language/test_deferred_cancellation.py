@@ -2,12 +2,14 @@
 
 import asyncio
 import contextlib
+import sys
 from collections.abc import AsyncIterator
 
 import pytest
 
 from littlehorse.durable import workflow
 from tests.durable.language.changes import echo
+from tests.durable.simulated.deferral import deferring_groups
 from tests.durable.simulated.reference import in_cpython
 from tests.durable.simulated.runs import simulate
 from tests.durable.simulated.schedule import Open
@@ -93,6 +95,9 @@ async def cancels_a_failing_group() -> list[int]:
 
 def test_a_cancellation_that_the_errors_of_a_group_have_replaced_spares_cleanup() -> None:
     assert simulate(cancels_a_failing_group) == [1]
+    assert in_cpython(cancels_a_failing_group) == ([] if sys.version_info >= (3, 13) else [1, 9])
+    with deferring_groups():
+        assert in_cpython(cancels_a_failing_group) == [1]
 
 
 @workflow

@@ -13,8 +13,10 @@ import linecache
 import sys
 import traceback
 from collections.abc import Coroutine, Iterable, Iterator
+from contextlib import AbstractContextManager
 from types import AsyncGeneratorType, CodeType, CoroutineType, FrameType, GeneratorType
 from typing import Any
+from unittest import mock
 
 _FRAMES = {CoroutineType: ("cr_frame", "cr_await"), AsyncGeneratorType: ("ag_frame", "ag_await")}
 _FRAMES[GeneratorType] = "gi_frame", "gi_yieldfrom"
@@ -56,6 +58,8 @@ class _Deferring(Coroutine[Any, Any, Any]):
 
     def __init__(self, inner: Any) -> None:
         self.inner, self.message = inner, None
+        self.latest: Any = None
+        """The message of the latest cancellation."""
         self.earlier: set[Any] | None = None
 
     def __await__(self) -> Any:
@@ -65,6 +69,8 @@ class _Deferring(Coroutine[Any, Any, Any]):
         return self._step(self.inner.send, value)
 
     def throw(self, *error: Any) -> Any:
+        if isinstance(error[0], asyncio.CancelledError):
+            self.latest = next(iter(error[0].args), None)
         return self._step(self.inner.throw, *error)
 
     def close(self) -> None:
@@ -104,3 +110,25 @@ def defer_cancellation(message: Any) -> None:
     task: Any = asyncio.current_task()
     coroutine, frames = task.get_coro(), (frame for frame, _ in traceback.walk_stack(sys._getframe()))
     coroutine.earlier, coroutine.message = _cleanups(frames), message
+
+
+def deferring_groups() -> AbstractContextManager[Any]:
+    """Adds the rule that the cancellation which the errors of a TaskGroup replace is deferred too.
+
+    CPython loses that cancellation up to 3.12. From 3.13 on, it hits the next `await`, even one of a `finally` block.
+    """
+    leave = asyncio.TaskGroup.__aexit__
+
+    async def __aexit__(self: Any, *error: Any) -> None:
+        task = self._parent_task
+        self._parent_task = parent = mock.Mock(wraps=task, cancelling=lambda: 0)  # so that it does not cancel again
+        try:
+            await leave(self, *error)
+        except BaseExceptionGroup:
+            if self._parent_cancel_requested and not parent.uncancel.called:  # before 3.13, it may forget that
+                task.uncancel()
+            if task.cancelling():
+                defer_cancellation(task.get_coro().latest)
+            raise
+
+    return mock.patch.object(asyncio.TaskGroup, "__aexit__", __aexit__)
