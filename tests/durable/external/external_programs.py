@@ -4,12 +4,12 @@ import asyncio
 import contextlib
 import enum
 import threading
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, date, datetime
 from decimal import Decimal
 from typing import Any, TypedDict
 
-from littlehorse.durable import UserTaskCancelled, ask, emit, external_task, on, receive, task, until, workflow
+from littlehorse.durable import UserTaskCancelled, ask, each, emit, external_task, on, receive, task, until, workflow
 from littlehorse.exceptions import LHTaskException
 
 FEE = Decimal("0.10")
@@ -484,6 +484,24 @@ async def rebooking(visit: Visit) -> str:
     return await remind(visit.when, Decimal("2.50"), FEE)
 
 
+@workflow
+async def undoing(basket: Basket, word: str, at_once: int) -> list[str]:
+    done: list[int] = []
+    for letter in word:
+        await note(letter)
+        done.append(await charge(len(done) + 1))
+    del word
+    for cents in reversed(done):
+        if cents == 1:
+            continue
+        await note(f"undo {cents}")
+    for item in reversed(basket.items):
+        await note(item.name)
+    changed = replace(basket, note=basket.level.name, number=3)
+    paid = await each((charge(it.cents) for it in basket.items), at_once=at_once)
+    return [f"{changed.note} {changed.number} {basket.note} {len(paid)}"]
+
+
 BASKET = (datetime(2030, 1, 2, tzinfo=UTC), date(2030, 1, 2), Decimal("1.50"), b"\x00", {1: "one"})
 CASES: dict[Any, list[tuple[Any, ...]]] = {
     refusing: [(1,), (7,), (8,), (101,), (0,), (-3,)],
@@ -505,6 +523,7 @@ CASES: dict[Any, list[tuple[Any, ...]]] = {
     annotating: [(1,)],
     indexing: [(2,)],
     reading_prices: [({"tea": 3, "bun": 1},), ({},)],
+    undoing: [(Basket(1, [Item("tea", 1), Item("bun", 2)], Level.HIGH), "aé😀", 1), (Basket(1, []), "", 2)],
     numbering: [(["a", "b"], [1])],
     choosing: [(0,), (1,), (3,)],
     searching: [(1,), (4,)],
@@ -546,3 +565,9 @@ async def sharing_field(items: list[Item]) -> list[Item]:
     basket = Basket(await charge(1), items)
     basket.items.append(Item("tea", 1))
     return items
+
+
+@workflow
+async def zipping_keys(amounts: list[int], prices: dict[str, int]) -> None:
+    for cents, name in zip(amounts, prices, strict=False):
+        await note(f"{name} {cents}")

@@ -218,6 +218,10 @@ def test_a_change_of_a_shared_object_is_left_to_a_worker(definition: Any) -> Non
     assert "append" in lines[definition.compile().worker_location.line - first]
 
 
+def test_the_keys_of_a_dict_are_not_read_by_their_positions() -> None:
+    assert programs.zipping_keys.compile().worker_location
+
+
 def test_an_earlier_version_needs_no_worker_for_the_steps_of_unusual_values() -> None:
     def spec(function: bytes) -> WfSpec:
         test = {"format_string": {"format": {"literal_value": {"bytes": function}}}}

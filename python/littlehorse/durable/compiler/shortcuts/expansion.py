@@ -12,18 +12,44 @@ from typing import Any
 
 from littlehorse.durable.compiler.freezing import Freezer
 from littlehorse.durable.compiler.lowering.templates import expression, statements
-from littlehorse.durable.compiler.names import SCOPES, own_nodes, static_value, suspends
+from littlehorse.durable.compiler.names import SCOPES, bound_names, own_nodes, parameter_names, static_value, suspends
 from littlehorse.durable.compiler.shortcuts.hoisting import Hoisting
 from littlehorse.durable.compiler.shortcuts.terms import Unsupported
+from littlehorse.durable.compiler.trees import walk
 
 _ZIP = """\
 REST, INDEX = SECOND, 0
 for ITEM in FIRST:
     if INDEX >= LEN(REST): break
-    A, B = ITEM, REST[INDEX]
+    A, B = ITEM, OTHER
     INDEX += 1
     BODY
 """
+_REVERSED = """\
+INDEX = LEN(REST)
+while 0 < INDEX and INDEX <= LEN(REST):
+    INDEX -= 1
+    T = ITEM
+    BODY
+"""
+
+
+def _item(items: str, index: str, at: ast.AST, *kinds: Any) -> Any:
+    """Returns `items[index]`, which shortcuts evaluate only for the kinds of values that iterate like that."""
+    node = expression("A[B]", at, A=items, B=index)
+    vars(node)["kinds_"] = kinds
+    return node
+
+
+def _is_idle_deletion(function: Any, at: int) -> bool:
+    """Returns whether a statement of a function only deletes a variable that has a value and is not used again."""
+    match function.body[at]:
+        case ast.Delete([ast.Name(name)]):
+            assigned = bound_names(it for it in function.body[:at] if isinstance(it, ast.Assign))
+            uses = [it for it in walk(function) if isinstance(it, ast.Name) and it.id == name]
+            others = [it for it in uses if isinstance(it.ctx, ast.Del) or it.lineno >= function.body[at].lineno]
+            return name in (*assigned, *parameter_names(function.args)) and len(others) == 1
+    return False
 
 
 class Expansion(Hoisting):
@@ -31,7 +57,8 @@ class Expansion(Hoisting):
 
     def __init__(self, freezer: Freezer) -> None:
         super().__init__(freezer)
-        self._main.tree.body = self._block(self._main.tree.body)
+        body = [it for at, it in enumerate(self._main.tree.body) if not _is_idle_deletion(self._main.tree, at)]
+        self._main.tree.body = self._block(body or statements("pass", self._main.tree))
         vars(self._main.tree)["lowers_all_"] = True
         errors = {each.name for each in own_nodes(*self._main.tree.body) if isinstance(each, ast.ExceptHandler)}
         self.variables = [name for name in self.variables if name not in errors]
@@ -78,8 +105,11 @@ class Expansion(Hoisting):
                 and all(static_value(each.value) is False for each in keywords)
             ):
                 names = {key: self._variable(key.lower()) for key in ("REST", "INDEX", "ITEM")}
+                names["OTHER"] = _item(names["REST"], names["INDEX"], node, list, str, Any)
                 length = self._global(len, node)
                 return statements(_ZIP, node, FIRST=first, SECOND=second, A=a, B=b, LEN=length, BODY=body, **names)
+            case ast.For(_, ast.Call(callee, [source], []), _, []) if static_value(callee) is reversed:
+                return self._backwards(node, source)
             case ast.For():
                 body, node.iter = self.hoisted(node.iter)
                 return [*body, node]
@@ -102,6 +132,14 @@ class Expansion(Hoisting):
             case ast.Match(subject, cases):
                 return self._choices(self._variable("subject"), subject, cases)
         raise Unsupported
+
+    def _backwards(self, loop: ast.For, source: Any) -> list[Any]:
+        """Reads a variable in place if the loop leaves it bound, since a list with two names cannot be changed."""
+        is_kept = type(source) is ast.Name and not (source.id in bound_names([loop]) or hasattr(source, "static_"))
+        rest, index = source.id if is_kept else self._variable("rest"), self._variable("index")
+        parts = {"T": loop.target, "ITEM": _item(rest, index, loop, list, str), "LEN": self._global(len, loop)}
+        start = [] if is_kept else statements("REST = S", loop, REST=rest, S=source)
+        return start + statements(_REVERSED, loop, REST=rest, INDEX=index, BODY=loop.body, **parts)
 
     def _choices(self, name: str, subject: Any, cases: list[ast.match_case]) -> list[Any]:
         rest: list[Any] = []

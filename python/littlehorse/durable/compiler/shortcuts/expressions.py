@@ -109,6 +109,9 @@ class Expressions(Conversions):
                 return parts[at] if at < len(parts) else None
             case ast.Subscript(holder, key) if not isinstance(key, ast.Slice):
                 owner = self._container(holder)
+                kind = get_origin(owner.annotation) or owner.annotation
+                if kind not in getattr(node, "kinds_", (kind,)):  # it stands for an iteration
+                    raise Unsupported
                 found = term("getitem", owner.term, self._term(key))
                 return self.part(found, (Any, *get_args(owner.annotation))[-1], owner.origin and SHARED)
             case ast.Call(ast.Attribute(holder, "get"), [key, *default], []) if len(default) < 2:
@@ -125,6 +128,8 @@ class Expressions(Conversions):
         if isinstance(cls, enum.EnumType) and name == "value":
             self.require(is_present(owner.term))
             return Value(owner.term, Any)
+        if isinstance(cls, enum.EnumType) and name == "name" and self.is_standalone:
+            return Value(term("getitem", _names_by_value(cls), term("str", owner.term)), str)
         fields, member = field_annotations(cls), getattr(cls, name, None)
         if name not in fields or (hasattr(member, "__get__") and not inspect.ismemberdescriptor(member)):
             raise Unsupported
@@ -150,6 +155,10 @@ class Expressions(Conversions):
                 return built(term("dict", *pairs), GenericAlias(dict, (str, item)), *items)
             case ast.Call(callee, _, _) if isinstance(cls := static_value(callee), type) and field_annotations(cls):
                 return self._record(plain(cls), node)
+            case ast.Call(callee, [record], changes) if (
+                static_value(callee) is dataclasses.replace and self.is_standalone
+            ):
+                return self._replaced(self.evaluate(record), changes)
             case ast.Call(callee, [ast.Constant(str() | int() as text)], []) if static_value(callee) is Decimal:
                 with contextlib.suppress(ArithmeticError):  # a worker raises it
                     return Value(constant(to_json_value(Decimal(text))), Decimal)
@@ -183,6 +192,15 @@ class Expressions(Conversions):
         names = [each.name for each in dataclasses.fields(cls)]
         data = {name: parts[name].term if name in parts else default_of(cls, name) for name in names}
         return built(constant(data), cls, *parts.values())
+
+    def _replaced(self, record: Value, changes: list[ast.keyword]) -> Value:
+        found, parts, fields = record.term, [record], field_annotations(record.annotation)
+        if not (changes and dataclasses.is_dataclass(record.annotation) and all(it.arg in fields for it in changes)):
+            raise Unsupported
+        for each in changes:
+            parts.append(self.passed(each.value, plain(fields[str(each.arg)]), True))
+            found = term("setitem", found, each.arg, parts[-1].term)
+        return built(found, record.annotation, *parts)
 
     def _computed(self, node: Any) -> Value:
         match node:
@@ -289,6 +307,8 @@ class Expressions(Conversions):
                 view = "keys"
         if get_origin(value.annotation) is list:
             return value
+        if value.annotation is str and self.is_standalone:
+            return Value(term("array", value.term), list[str])
         if get_origin(value.annotation) is not dict or not self.is_standalone:
             raise Unsupported
         pair = get_args(value.annotation)
@@ -304,6 +324,14 @@ def bound_arguments(signature: inspect.Signature, call: ast.Call) -> dict[str, A
         return signature.bind(*call.args, **{str(each.arg): each.value for each in call.keywords}).arguments
     except TypeError as error:
         raise Unsupported from error
+
+
+def _names_by_value(cls: Any) -> dict[str, str]:
+    """Returns the names of an enumeration's members by the texts of their values. Raises Unsupported."""
+    names = {str(each.value): each.name for each in cls if type(each.value) in (int, str)}
+    if len(names) < len(cls) or "None" in names:
+        raise Unsupported
+    return names
 
 
 def _is_searchable(annotation: Any) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import asyncio
 import itertools
+from functools import partial
 from types import GenericAlias, NoneType
 from typing import Any, get_args
 
@@ -12,14 +13,15 @@ from littlehorse.definitions.spec_extensions import AT_ONCE, AWAITED, INDEX_VARI
 from littlehorse.durable import primitives
 from littlehorse.durable.compiler.graph import START, Step
 from littlehorse.durable.compiler.interfaces import local_of
-from littlehorse.durable.compiler.names import static_value
+from littlehorse.durable.compiler.names import UNKNOWN, static_value
 from littlehorse.durable.compiler.shortcuts.annotations import plain
-from littlehorse.durable.compiler.shortcuts.calls import Arrival, Operand, filled, inputs_of, result, result_of
+from littlehorse.durable.compiler.shortcuts.calls import Arrival, Operand, filled, inputs_of, passed, result, result_of
 from littlehorse.durable.compiler.shortcuts.conversions import Value
 from littlehorse.durable.compiler.shortcuts.paths import Path, Point, indexed
 from littlehorse.durable.compiler.shortcuts.terms import (
     Term,
     Unsupported,
+    all_of,
     constant,
     message,
     output,
@@ -49,7 +51,8 @@ class FanOut:
         self, pc: int, operand: Any, generators: dict[Any, Any], steps: dict[Any, Step], is_read: bool
     ) -> None:
         self.name, self.awaited = f"{pc}-threads-INTERNAL", f"{pc}-gather-WAIT_FOR_THREADS"
-        self._pc, self._is_read, self._at_once, self._target = pc, is_read, _AT_ONCE_MAX, ""
+        self._pc, self._is_read, self._target = pc, is_read, ""
+        self._at_once: ast.expr = ast.Constant(_AT_ONCE_MAX)
         callee, self._generators = static_value(getattr(operand, "func", None)), generators
         self._source: ast.expr | None = None
         match operand:
@@ -58,11 +61,11 @@ class FanOut:
             case ast.Call(_, [_, *_], []) if callee is asyncio.gather:
                 calls = operand.args
             case ast.Call(_, [inner], [ast.keyword("at_once", limit)]) if callee is primitives.each:
-                calls, self._at_once = [self._element(inner)], static_value(limit)
+                calls, self._at_once = [self._element(inner)], limit
             case _:
                 raise Unsupported
         self._steps = [steps[each] for each in calls if each in steps and steps[each].place.kind in (TASK, CHILD)]
-        if len(self._steps) < len(calls) or self._at_once not in range(1, _AT_ONCE_MAX + 1):
+        if len(self._steps) < len(calls):
             raise Unsupported
         self._results = tuple(Any if each is NoneType else plain(each) for each in map(result_of, self._steps))
         is_uniform = len(set(self._results)) == 1
@@ -112,7 +115,7 @@ class FanOut:
             content = result(step, inner).term if self._is_read else constant(None)
             thread.nodes[end].exit.return_content.CopyFrom(message(content))
         arrival.threads[name := f"gather-{self._pc}"] = thread
-        limit = {AT_ONCE: message(constant(int(self._at_once)))}
+        limit = {AT_ONCE: message(self._limit(arrival))}
         arrival.nodes[self.name] = Node(
             start_multiple_threads={"thread_spec_name": name, "iterable": message(iterable), "variables": limit},
             outgoing_edges=[{"sink_node_name": self.awaited}],
@@ -121,6 +124,14 @@ class FanOut:
             wait_for_threads={"thread_list": message(output(self.name), is_part=True)},
             failure_handlers=[{"specific_failure": AWAITED}],
         )
+
+    def _limit(self, arrival: Arrival) -> Term:
+        if (known := static_value(self._at_once)) is not UNKNOWN:
+            arrival.path.require(constant(known in range(1, _AT_ONCE_MAX + 1)))
+            return constant(int(known))
+        found = passed(self._at_once, int, arrival.path)
+        arrival.path.require(all_of([term("le", 1, found), term("le", found, _AT_ONCE_MAX)]))
+        return arrival.operand(partial(passed, self._at_once, int), has_outputs=False)
 
     def _operand(self, arrival: Arrival, inner: Path, expression: Any, operand: Operand) -> Term:
         parts = list(walk(expression))
