@@ -317,6 +317,7 @@ def test_the_reason_is_the_failure_that_ended_the_run(client: Client, real_lh: L
     run = client.run(client.deploy("unpaid", entrypoint), LHStatus.EXCEPTION)
     text = done(real_lh(f"describe wf-run {run.id.id}"))
     assert "Reason   it failed at not-paid: no money for the order\n" in text
+    assert f"test_life_of_a_run.py:{entrypoint.__code__.co_firstlineno + 3}\n" in text
 
 
 @pytest.mark.parametrize(("name", "value"), [("amount", "500"), ("customer", "4711")])

@@ -1,6 +1,7 @@
 """A version of a WfSpec keeps the program from which it was compiled (02/V-9)."""
 
 from pathlib import Path
+from typing import Any
 
 import grpc
 import pytest
@@ -38,7 +39,9 @@ def test_a_comment_changes_the_source_and_not_the_version() -> None:
     assert deploy(config, "outdated", release=2) == second
     assert [get_source(config, id) for id in (FIRST, second)] == [source_of("one # tired"), source_of("two")]
     config.stub().DeleteWfSpec(DeleteWfSpecRequest(id=second))
-    assert deploy(config, None, seconds=3) == second
+    assert get_source(config, second) is None
+    request = Workflow("nap", lambda thread: thread.sleep(3)).compile()
+    assert config.stub().PutWfSpec(request).id == second
     assert get_source(config, second) is None
 
 
@@ -56,6 +59,24 @@ def test_a_wrong_source_is_refused_and_the_old_one_stays() -> None:
         with pytest.raises(grpc.RpcError, match=message):
             put_source(config, id, source)
     assert get_source(config, FIRST) == source_of("one")
+
+
+@pytest.mark.usefixtures("lh_server")
+def test_a_builder_says_where_it_has_added_each_step() -> None:
+    """03/E-1470"""
+    config, lines = LHConfig(), list[int]()
+    for comment in ("", "# moved\n"):
+        program: dict[str, Any] = {}
+        exec(
+            compile(f"{comment}def refuse(thread):\n    thread.fail('sold-out', 'no tea')", "shop.py", "exec"), program
+        )
+        create_workflow_spec(Workflow("nap", program["refuse"]), config)
+        assert config.stub().GetLatestWfSpec(GetLatestWfSpecRequest(name="nap")).id == FIRST
+        source = get_source(config, FIRST)
+        assert source is not None
+        assert not source.functions
+        lines.append(sum(node.line for node in source.threads["entrypoint"].nodes.values()))
+    assert lines == [2, 3]
 
 
 def test_a_source_survives_a_crash(tmp_path: Path) -> None:

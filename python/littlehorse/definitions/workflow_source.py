@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import grpc
@@ -12,6 +14,13 @@ from littlehorse.model.object_id_pb2 import WfSpecId
 
 if TYPE_CHECKING:
     from littlehorse.config import LHConfig
+
+
+def shown_path(file: str) -> str:
+    """Returns the path of a file from the working directory; the whole one for a file outside."""
+    with contextlib.suppress(ValueError):
+        return Path(file).relative_to(Path.cwd()).as_posix()
+    return Path(file).as_posix()
 
 
 def put_source(config: LHConfig, wf_spec_id: WfSpecId, source: WfSpecSource, timeout: float | None = None) -> None:

@@ -17,6 +17,7 @@ from littlehorse.connection.trouble import is_connection_failure
 from littlehorse.definitions.spec_extensions import PYTHON_RULES, is_resumable, needs_worker
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.definitions.workflow_release import set_release
+from littlehorse.definitions.workflow_source import shown_path
 from littlehorse.durable.activation.bundle import Bundle
 from littlehorse.durable.activation.masks import shown_values
 from littlehorse.durable.activation.program import Program
@@ -25,7 +26,6 @@ from littlehorse.durable.check.names import record_raised
 from littlehorse.durable.compat import BUILT_IN_STEPS, BUILT_IN_TASK, task_of_workflow
 from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.compiler.refusal import CompileError, Location
-from littlehorse.durable.compiler.source_map import shown_path
 from littlehorse.durable.definitions import TaskDefinition, TaskMethod, WorkflowDefinition
 from littlehorse.durable.limit import Limit
 from littlehorse.durable.stored_code import put_with_code

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import sys
 from enum import Enum
+from types import FrameType
 from typing import Any, cast
 
+from littlehorse.connection.admin.admin_pb2 import SourceNode
+from littlehorse.definitions.workflow_source import shown_path
 from littlehorse.model.common_wfspec_pb2 import TaskNode
 from littlehorse.model.object_id_pb2 import ExternalEventDefId
 from littlehorse.model.wf_spec_pb2 import (
@@ -91,11 +95,21 @@ _CASE_OF_MESSAGE: dict[type, NodeCase] = {
 }
 
 
+def _place_in_program() -> tuple[str, int] | None:
+    """Returns the file and the line from which a thread's function has called this package; None if it has not."""
+    frame: FrameType | None = sys._getframe(1)
+    while frame is not None and str(frame.f_globals.get("__name__")).startswith("littlehorse."):
+        frame = None if frame.f_code.co_qualname == "WorkflowThread.__init__" else frame.f_back
+    return frame and (frame.f_code.co_filename, frame.f_lineno)
+
+
 class WorkflowNode:
     """A node of a thread with its current edges and failure handlers."""
 
-    def __init__(self, name: str, node_case: NodeCase, sub_node: NodeType) -> None:
+    def __init__(self, name: str, node_case: NodeCase, sub_node: NodeType, title: str = "nop") -> None:
         self.name = name
+        self.title = title
+        self.place = _place_in_program()
         self.node_case = node_case
         self.sub_node = sub_node
         self.outgoing_edges: list[Edge] = []
@@ -115,6 +129,14 @@ class WorkflowNode:
         """Converts the node to a message of the contract."""
         sub_node: dict[str, Any] = {self.node_case.value.lower(): self.sub_node}
         return Node(outgoing_edges=self.outgoing_edges, failure_handlers=self.failure_handlers, **sub_node)
+
+    def information(self) -> SourceNode:
+        """Returns what people see of the node (03/E-1470). A NOP node that no line has added is internal."""
+        file, line = self.place or ("", 0)
+        is_hidden = self.node_case is NodeCase.NOP and not line
+        return SourceNode(
+            label=self.title, role=SourceNode.OPERATION, is_hidden=is_hidden, file=file and shown_path(file), line=line
+        )
 
     def user_task(self) -> UserTaskNode:
         """Returns the message of a USER_TASK node."""

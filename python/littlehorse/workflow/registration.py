@@ -86,10 +86,21 @@ def register_workflow(
             raise
         stored = put(request)
     _log.info("Registered WfSpec %s", workflow.name)
-    if workflow.source is not None and not is_outdated(workflow.release, stored):
-        put_source(config, stored.id, workflow.source, timeout)
+    if not is_outdated(workflow.release, stored):
+        _store_source(workflow, config, stored.id, timeout)
     _report_registration(stub, workflow.release, stored, timeout)
     _report_surprises(stub, workflow, stored, timeout)
+
+
+def _store_source(workflow: Workflow, config: LHConfig, id: WfSpecId, timeout: int | None) -> None:
+    """Stores the source of a version, or else its step information, which not every server can store."""
+    if workflow.source is not None:
+        put_source(config, id, workflow.source, timeout)
+    elif isinstance(config, LHConfig):  # a stand-in for the published one has only the contract's stub
+        try:
+            put_source(config, id, workflow.step_information(), timeout)
+        except grpc.RpcError as error:
+            _report_log.info("Workflow %s is registered without the lines of its steps: %s", workflow.name, error)
 
 
 def _definitions(stub: LittleHorseStub, timeout: int | None, on_error: Callable[[Any], None]) -> GetDefinition:

@@ -6,6 +6,7 @@ import inspect
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, cast
 
+from littlehorse.connection.admin.admin_pb2 import SourceThread
 from littlehorse.model.common_wfspec_pb2 import VariableAssignment, VariableMutation, VariableMutationType
 from littlehorse.model.type_definition_pb2 import TypeDefinition
 from littlehorse.model.wf_spec_pb2 import (
@@ -102,6 +103,10 @@ class ThreadGraph:
                 "without `await` and `yield`. Tasks may be `async def`; call them with thread.execute(task, ...)"
             )
 
+    def information(self) -> SourceThread:
+        """Returns what people see of its nodes."""
+        return SourceThread(nodes={name: node.information() for name, node in self._nodes.items()})
+
     def last_node(self) -> WorkflowNode:
         """Returns the node to which the next one will be connected."""
         return self.find_node(self._last_name)
@@ -126,7 +131,7 @@ class ThreadGraph:
         full_name = f"{len(self._nodes)}-{name}-{case.name}"
         if self._nodes:
             self._connect_last_node(full_name, case)
-        self._nodes[full_name] = WorkflowNode(full_name, case, sub_node)
+        self._nodes[full_name] = WorkflowNode(full_name, case, sub_node, name)
         self._last_name = full_name
         return full_name
 

@@ -48,6 +48,7 @@ class Workflow:
         self.name = name
         self.source: WfSpecSource | None = None
         """The program that people see instead of the graph. `create_workflow_spec` stores it with the version."""
+        self._built: dict[str, WorkflowThread] = {}
         self._entrypoint = entrypoint
         self._parent_wf = None if parent_wf is None else WfSpec.ParentWfSpecReference(wf_spec_name=parent_wf)
         self._allowed_updates: AllowedUpdateType | None = None
@@ -183,9 +184,14 @@ class Workflow:
             )
         return request
 
+    def step_information(self) -> WfSpecSource:
+        """Returns the titles, roles and lines of the nodes of the latest compilation, without the program's text."""
+        return WfSpecSource(threads={name: thread.information() for name, thread in self._built.items()})
+
     def _build_threads(self) -> dict[str, ThreadSpec]:
         """Builds the threads in the order of their first use, including those that are added meanwhile (C-2)."""
         specs: dict[str, ThreadSpec] = {}
+        self._built = {}
         while len(specs) < len(self._initializers):
             name = list(self._initializers)[len(specs)]
             thread = self._build_with_captured_state(name) or self._build_thread(name)
@@ -193,7 +199,7 @@ class Workflow:
             for added, state in self._captured.items():
                 if self._creators[added] is thread:
                     state.close()
-            specs[name] = thread.compile()
+            specs[name], self._built[name] = thread.compile(), thread
         return specs
 
     def _build_thread(self, name: str) -> WorkflowThread:

@@ -36,7 +36,7 @@ from littlehorse.runs.display.spelling import word
 from littlehorse.runs.story import describe_run, fetch_current_steps
 from littlehorse.runs.story.outcome import cancellation_of
 from littlehorse.runs.story.rescue_target import planned_request, refusal_of_request, rescue_plan
-from littlehorse.runs.story.run_data import fetch_source, find_run
+from littlehorse.runs.story.run_data import fetch_program, find_run
 from littlehorse.runs.story.wait_reasons import tasks_with_workers
 from littlehorse.text.run_ids import run_name
 
@@ -142,7 +142,7 @@ def cancel(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     notes = [f"Next: lh runs describe {arguments.wf_run}"]
     if reply.status != EXCEPTION:
         notes[:0] = ["The run will end after its `finally` blocks. With --force, it ends immediately."]
-    elif before is not None and before.status == ERROR and fetch_source(connection.call, reply.wf_spec_id):
+    elif before is not None and before.status == ERROR and fetch_program(connection.call, reply.wf_spec_id):
         notes[:0] = ["The run had failed, so the `finally` blocks of its paused branches were not executed."]
     if arguments.output != "json":
         notes[:0] = if_permitted(lambda: _work_of_children(connection, reply.id), otherwise=list[str]())

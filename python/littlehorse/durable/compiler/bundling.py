@@ -10,6 +10,7 @@ import random
 import threading
 from typing import Any
 
+from littlehorse.definitions.workflow_source import shown_path
 from littlehorse.durable.activation.bundle import FUNCTION_LINE, Bundle, tree_data
 from littlehorse.durable.compiler.freezing import Freezer, Unit
 from littlehorse.durable.compiler.graph import Graph
@@ -18,7 +19,6 @@ from littlehorse.durable.compiler.lowering.blocks import Blocks, Site
 from littlehorse.durable.compiler.lowering.templates import expression
 from littlehorse.durable.compiler.names import static_value
 from littlehorse.durable.compiler.places import Numbering, Place
-from littlehorse.durable.compiler.source_map import shown_path
 from littlehorse.durable.compiler.trees import Transformer, children, walk
 from littlehorse.durable.machine import runtime
 from littlehorse.values.passing.contents import form_name

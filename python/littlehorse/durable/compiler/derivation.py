@@ -14,6 +14,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any
 
+from littlehorse.definitions.workflow_source import shown_path
 from littlehorse.durable.compiler.derived_calls import (
     ANY,
     FUNCTIONS,
@@ -30,7 +31,6 @@ from littlehorse.durable.compiler.freezing import Freezer, Unit
 from littlehorse.durable.compiler.library_effects import effect_of_method
 from littlehorse.durable.compiler.lowering.templates import expression
 from littlehorse.durable.compiler.names import UNKNOWN, own_nodes, parameter_names, static_value
-from littlehorse.durable.compiler.source_map import shown_path
 from littlehorse.durable.compiler.trees import children, walk
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.machine.operations import DEADLINE, SLEEP

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import ast
-import contextlib
-from pathlib import Path
 from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import SourceNode, WfSpecSource
 from littlehorse.definitions.spec_extensions import PYTHON_RULES
+from littlehorse.definitions.workflow_source import shown_path
 from littlehorse.durable.compiler.freezing import Unit
 from littlehorse.durable.compiler.graph import ENTRYPOINT, START, Graph
 from littlehorse.durable.compiler.places import WAIT, Place
@@ -16,13 +15,6 @@ from littlehorse.durable.compiler.sources import first_line
 from littlehorse.durable.machine.operations import CHILD, DEADLINE, HANDLE
 
 _ROLES = {WAIT: SourceNode.JOIN, HANDLE: SourceNode.HANDLER, DEADLINE: SourceNode.DEADLINE}
-
-
-def shown_path(file: str) -> str:
-    """Returns the path of a file from the working directory; the whole one for a file outside."""
-    with contextlib.suppress(ValueError):
-        return Path(file).relative_to(Path.cwd()).as_posix()
-    return Path(file).as_posix()
 
 
 def source_map(main: Unit, graph: Graph, places: list[Place], variables: dict[str, str]) -> WfSpecSource:

@@ -147,6 +147,8 @@ def _draw_failure(step: Step, failure: Failure, branch: Branch) -> None:
     below = branch.add(problem(visible(text)))
     if failure.problem.content is not None:
         below.add(f"content {short_value(failure.problem.content)}")
+    if step.added_at and not failure.is_handled:
+        below.add(faint(one_line(f"the step is at {step.added_at}")))
 
 
 def _is_repeated(step: Step, found: Problem) -> bool:

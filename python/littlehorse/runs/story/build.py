@@ -33,7 +33,7 @@ from littlehorse.runs.story.model import (
     UnclaimedEvent,
 )
 from littlehorse.runs.story.outcome import cancellation_of, outcome_of
-from littlehorse.runs.story.program import Program, step_info, thread_title, variable_title
+from littlehorse.runs.story.program import thread_title, variable_title
 from littlehorse.runs.story.python_values import raised_in, raising_function, readable
 from littlehorse.runs.story.resumable.branches import arranged, branch_title, without_repeated_waits
 from littlehorse.runs.story.resumable.step_context import context_of
@@ -155,7 +155,7 @@ def _thread(
 
 
 def _steps(thread: ThreadRun, nodes: list[NodeRun], details: StepDetails, data: RunData) -> list[Step]:
-    steps = [_step(node, details, data.program(node.wf_spec_id)) for node in nodes]
+    steps = [_step(node, details, data) for node in nodes]
     for at, (start, wait) in enumerate(pairwise(steps), 1):
         # An activation chooses only the first of the two nodes of a child run.
         if start.is_in_call and (start.kind, wait.kind) == ("run_child_wf", "wait_for_child_wf") and start.passes_on:
@@ -181,11 +181,11 @@ def _raising_node(step: Step, variables: list[Variable]) -> str | None:
     return str(nodes.pop()) if len(nodes) == 1 else None
 
 
-def _step(node: NodeRun, details: StepDetails, program: Program | None) -> Step:
+def _step(node: NodeRun, details: StepDetails, data: RunData) -> Step:
     kind = node.WhichOneof("node_type") or "nop"
-    info = step_info(program, node.node_name, node.thread_spec_name, node.wf_spec_id.name)
+    program, info = data.program(node.wf_spec_id), data.step_info(node)
     title, role, internal = info.title, info.role, info.is_internal
-    shown = without_edges if internal or program else str
+    shown = without_edges if program or is_internal(node.node_name) else str
     failures = tuple(
         Failure(problem(failure.failure_name, shown(failure.message), failure.content), failure.was_properly_handled)
         # The end of a cancelled run has the workflow's CancelledError first.
@@ -216,6 +216,7 @@ def _step(node: NodeRun, details: StepDetails, program: Program | None) -> Step:
         role=role,
         is_in_call=bool(context_of(node).call_path),
         is_internal=internal,
+        added_at=info.added_at,
     )
 
 

@@ -250,6 +250,8 @@ class Step:
     """Whether its branch has reached it through a function of the workflow, and is not just this operation."""
     is_internal: bool = False
     """Whether it is no step of the source."""
+    added_at: str = ""
+    """The file and the line at which a builder has added its node."""
 
     @property
     def place(self) -> str:

@@ -69,6 +69,8 @@ class StepInfo:
     title: str
     role: str
     is_internal: bool
+    added_at: str = ""
+    """The file and the line at which a builder has added it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,9 +174,20 @@ def program_of(source: WfSpecSource) -> Program | None:
             functions[it.function].frame(it.line) if it.line and it.function in functions else None
             for it in source.places
         ),
-        steps={name: StepInfo(it.label, _ROLES.get(it.role, ""), it.is_hidden) for name, it in nodes if it.role},
+        steps={name: _info_of(it) for name, it in nodes if it.role},
         call_ends={name: (node.call_end_line, node.call_end_column) for name, node in nodes if node.call_end_line},
     )
+
+
+def built_steps(source: WfSpecSource) -> dict[tuple[str, str], StepInfo]:
+    """Returns what a builder has said about its steps, by the names of ThreadSpec and node (03/E-1470)."""
+    threads = () if source.functions else source.threads.items()
+    return {(thread, name): _info_of(it) for thread, each in threads for name, it in each.nodes.items() if it.role}
+
+
+def _info_of(node: SourceNode) -> StepInfo:
+    added_at = f"{node.file}:{node.line}" if node.line else ""
+    return StepInfo(node.label, _ROLES.get(node.role, ""), node.is_hidden, added_at)
 
 
 def step_info(program: Program | None, node: str, thread: str = "", workflow: str = "code") -> StepInfo:

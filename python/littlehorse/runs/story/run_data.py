@@ -56,7 +56,7 @@ from littlehorse.model import (
 from littlehorse.runs.fallback.names import is_branch
 from littlehorse.runs.story.model import CheckpointLog
 from littlehorse.runs.story.outcome import cancellation_of, outcome_of
-from littlehorse.runs.story.program import Program, program_of
+from littlehorse.runs.story.program import Program, StepInfo, built_steps, program_of, step_info
 from littlehorse.runs.story.python_values import raised_in
 from littlehorse.runs.story.resumable.step_context import TracebackEntry, traceback_entries
 from littlehorse.text.keys import id_of_key
@@ -95,12 +95,20 @@ class RunData:
     left_out: int = 0
     # The sources of a Python workflow, by major version and revision. A migrated run has several.
     programs: dict[tuple[int, int], Program | None] = field(default_factory=dict)
+    # What a builder has said about its steps, likewise.
+    built: dict[tuple[int, int], dict[tuple[str, str], StepInfo]] = field(default_factory=dict)
     # The traceback with which a run of a resumable WfSpec has failed. It is fetched with the sources.
     traceback: tuple[TracebackEntry, ...] = ()
 
     def program(self, version: WfSpecId) -> Program | None:
         """Returns the source of a version, if it has one that was fetched."""
         return self.programs.get((version.major_version, version.revision))
+
+    def step_info(self, node: NodeRun) -> StepInfo:
+        """Returns what the compiler or the builder has said about a step's node, or else what its name suggests."""
+        id, thread = node.wf_spec_id, node.thread_spec_name
+        built = self.built.get((id.major_version, id.revision), {}).get((thread, node.node_name))
+        return built or step_info(self.program(id), node.node_name, thread, id.name)
 
 
 def fetch_run_data(call: Call, wf_run_id: WfRunId, archived_threads: int = ARCHIVED_THREADS) -> RunData:
@@ -129,7 +137,9 @@ def with_programs(call: Call, data: RunData) -> RunData:
     """Adds the source of each version that the run and the fetched steps have."""
     for id in (data.run.wf_spec_id, *(node.wf_spec_id for node in data.nodes)):
         if (id.major_version, id.revision) not in data.programs:
-            data.programs[id.major_version, id.revision] = fetch_program(call, id)
+            source = fetch_source(call, id) or WfSpecSource()
+            data.programs[id.major_version, id.revision] = program_of(source)
+            data.built[id.major_version, id.revision] = built_steps(source)
     if not data.traceback and data.program(data.run.wf_spec_id) and _raising_node(data) is not None:
         data.traceback = traceback_entries(fetch_exception_fields(call, data.run.id))
     return data

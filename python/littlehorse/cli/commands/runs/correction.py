@@ -30,7 +30,7 @@ from littlehorse.runs.story.declared_variables import declared_variables
 from littlehorse.runs.story.event_schema import fetch_variable_schema
 from littlehorse.runs.story.find_step import find_step
 from littlehorse.runs.story.rescue_target import rescue_plan
-from littlehorse.runs.story.run_data import fetch_source
+from littlehorse.runs.story.run_data import fetch_program
 from littlehorse.text.run_ids import run_name
 from littlehorse.text.typed_text import quoted
 
@@ -115,7 +115,7 @@ def set_variable(connection: Connection, arguments: argparse.Namespace) -> Comma
     correction = latest_correction(connection.call, wf_run.id, arguments.name, arguments.thread)
     tasks = describe_tasks(correction) + unreached(wf_run.id, correction, connection.call)
     copies = if_permitted(lambda: _copies(connection, wf_run, arguments.name), otherwise=list[str]())
-    if fetch_source(connection.call, wf_run.wf_spec_id) is not None:
+    if fetch_program(connection.call, wf_run.wf_spec_id) is not None:
         copies.append(
             f"Only code that reads {arguments.name} from now on gets the new value. A function that already has it as "
             "an argument, a `for` loop over it that has begun, and values computed from it keep the old one."
