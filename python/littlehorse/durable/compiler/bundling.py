@@ -17,13 +17,11 @@ from littlehorse.durable.compiler.graph import Graph
 from littlehorse.durable.compiler.lowering.assembly import Assembly, Lowering
 from littlehorse.durable.compiler.lowering.blocks import Blocks, Site
 from littlehorse.durable.compiler.lowering.templates import expression
-from littlehorse.durable.compiler.names import static_value
+from littlehorse.durable.compiler.names import FUNCTIONS, static_value
 from littlehorse.durable.compiler.places import Numbering, Place
 from littlehorse.durable.compiler.trees import Transformer, children, walk
 from littlehorse.durable.machine import runtime
 from littlehorse.values.passing.contents import form_name
-
-_FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
 
 _library: dict[Any, Any] = {}
 _numbering = threading.Lock()
@@ -117,7 +115,7 @@ class Bundling:
     def _number(self, node: Any, unit: Unit, is_tracked: bool) -> None:
         """Gives each function the number by which rows refer to it, and lists what a worker must know of it."""
         is_tracked |= hasattr(node, "kind_")
-        if isinstance(node, _FUNCTIONS):
+        if isinstance(node, FUNCTIONS):
             vars(node)["number_"] = FUNCTION_LINE + len(self._functions)
             blocks: Blocks | None = getattr(node, "step_of_", None)
             sites = blocks.sites if blocks else {}
@@ -161,12 +159,12 @@ def _is_changed(unit: Unit) -> bool:
     if unit.tree is None:
         return unit.stored["kind"] == "value" and len(unit.stored.get("rows") or unit.data) > 1
     nodes = list(walk(unit.tree))
-    functions = [each for each in nodes if isinstance(each, _FUNCTIONS)]
+    functions = [each for each in nodes if isinstance(each, FUNCTIONS)]
     inner = (it for each in functions for it in walk(each) if it is not each)
     watched = (vars(unit.value)[name] for name in unit.stored.get("watched", ()) if name != "model_config")
     return (
         any(vars(each).get("is_lowered_") for each in functions)
-        or any(isinstance(each, (*_FUNCTIONS, ast.GeneratorExp)) for each in inner)
+        or any(isinstance(each, (*FUNCTIONS, ast.GeneratorExp)) for each in inner)
         or any(_is_random(static_value(each)) for each in nodes)
         or any(isinstance(each, (list, dict, set)) for each in watched)
         or bool(unit.statement and unit.statement.is_registered)

@@ -17,7 +17,6 @@ from typing import Any
 from littlehorse.definitions.workflow_source import shown_path
 from littlehorse.durable.compiler.derived_calls import (
     ANY,
-    FUNCTIONS,
     Arguments,
     Call,
     Calls,
@@ -30,7 +29,15 @@ from littlehorse.durable.compiler.derived_calls import (
 from littlehorse.durable.compiler.freezing import Freezer, Unit
 from littlehorse.durable.compiler.library_effects import effect_of_method
 from littlehorse.durable.compiler.lowering.templates import expression
-from littlehorse.durable.compiler.names import UNKNOWN, own_nodes, parameter_names, static_value
+from littlehorse.durable.compiler.names import (
+    FUNCTIONS,
+    UNKNOWN,
+    defaults_of,
+    loop_variables,
+    own_nodes,
+    parameter_names,
+    static_value,
+)
 from littlehorse.durable.compiler.trees import children, walk
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.machine.operations import DEADLINE, SLEEP
@@ -243,9 +250,8 @@ class Derivation(Calls):
                 return self._call_value(node)
             case ast.Lambda() | ast.FunctionDef() | ast.AsyncFunctionDef():
                 datum = self._datum(node, code=Closure(node, self._call.function.unit, self._call))
-                defaults = [it for it in (*node.args.defaults, *node.args.kw_defaults) if it is not None]
-                for call in (it for it in list(self._calls.values()) if defaults and it.function.node is node):
-                    for name, default in _defaults(node.args):
+                for name, default in defaults_of(node.args).items():
+                    for call in [it for it in self._calls.values() if it.function.node is node]:
                         self._add(call.variables[name], self._value(default))
                 return {datum}
             case ast.NamedExpr():
@@ -275,8 +281,7 @@ class Derivation(Calls):
     def _comprehension(self, node: Any) -> Value:
         """Interprets a comprehension, which has variables of its own."""
         outer, first = self._call, self._value(node.generators[0].iter)
-        targets = (it.id for loop in node.generators for it in walk(loop.target) if isinstance(it, ast.Name))
-        scope = Call(replace(outer.function, outer=outer), outer.chain, {name: set() for name in targets})
+        scope = Call(replace(outer.function, outer=outer), outer.chain, {name: set() for name in loop_variables(node)})
         self._call = self._scopes.setdefault((outer, node), scope)
         for loop in node.generators:
             self._assign(loop.target, self._read(loop, first if loop is node.generators[0] else self._value(loop.iter)))
@@ -333,13 +338,6 @@ class Derivation(Calls):
             plain = {it for it in receiver if effect.is_known or it.cls is None or not held}
             result |= self._library(node, plain, arguments, effect)
         return result
-
-
-def _defaults(declared: ast.arguments) -> list[tuple[str, Any]]:
-    positional = zip(reversed((*declared.posonlyargs, *declared.args)), reversed(declared.defaults), strict=False)
-    return [
-        (it.arg, default) for it, default in (*positional, *zip(declared.kwonlyargs, declared.kw_defaults, strict=True))
-    ]
 
 
 def mark_returns(function: Any) -> None:

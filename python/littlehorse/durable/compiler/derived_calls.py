@@ -12,14 +12,12 @@ from typing import Any
 
 from littlehorse.durable.compiler.freezing import Freezer, Unit
 from littlehorse.durable.compiler.library_effects import effect_of_function
-from littlehorse.durable.compiler.names import body_of, local_names, own_nodes, parameter_names
+from littlehorse.durable.compiler.names import FUNCTIONS, body_of, local_names, own_nodes, parameter_names
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.worker.calling.exception_data import is_record
 
 ANY = "*"
 """The key of an argument whose position is unknown, and of the parts that any attribute may give."""
-
-FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
 
 
 @dataclass(eq=False)

@@ -6,6 +6,7 @@ import ast
 import inspect
 from typing import Any
 
+from littlehorse.durable.compiler.names import defaults_of
 from littlehorse.durable.compiler.trees import walk
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 
@@ -51,9 +52,4 @@ def _defaults_in(source: str) -> dict[str, ast.expr]:
         tree = ast.parse(("if True:\n" if source[0].isspace() else "\n") + source)
     except SyntaxError:  # a lambda in a part of a statement
         return {}
-    for arguments in (it for it in walk(tree) if isinstance(it, ast.arguments)):
-        positional = [*arguments.posonlyargs, *arguments.args]
-        names = [*positional[len(positional) - len(arguments.defaults) :], *arguments.kwonlyargs]
-        pairs = zip(names, [*arguments.defaults, *arguments.kw_defaults], strict=True)
-        return {name.arg: default for name, default in pairs if default}
-    return {}
+    return next((defaults_of(it) for it in walk(tree) if isinstance(it, ast.arguments)), {})

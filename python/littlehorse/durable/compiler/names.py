@@ -8,7 +8,8 @@ from typing import Any
 
 from littlehorse.durable.compiler.trees import FIELDS, Transformer, children, walk
 
-SCOPES = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda, ast.ClassDef)
+FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
+SCOPES = (*FUNCTIONS, ast.ClassDef)
 COMPREHENSIONS = (ast.ListComp, ast.SetComp, ast.DictComp, ast.GeneratorExp)
 _SUSPENSIONS = (ast.Await, ast.Yield, ast.YieldFrom, ast.AsyncFor, ast.AsyncWith)
 
@@ -41,6 +42,24 @@ def parameter_names(arguments: ast.arguments) -> list[str]:
     """Returns the names of all parameters."""
     listed = (*arguments.posonlyargs, *arguments.args, arguments.vararg, *arguments.kwonlyargs, arguments.kwarg)
     return [each.arg for each in listed if each is not None]
+
+
+def defaults_of(arguments: ast.arguments) -> dict[str, ast.expr]:
+    """Returns the defaults of the parameters that have one, in their order."""
+    positional = [*arguments.posonlyargs, *arguments.args]
+    names = [*positional[len(positional) - len(arguments.defaults) :], *arguments.kwonlyargs]
+    pairs = zip(names, [*arguments.defaults, *arguments.kw_defaults], strict=True)
+    return {name.arg: default for name, default in pairs if default}
+
+
+def names_in(nodes: Iterable[ast.AST]) -> list[str]:
+    """Returns the names anywhere in some trees."""
+    return [each.id for node in nodes for each in walk(node) if isinstance(each, ast.Name)]
+
+
+def loop_variables(comprehension: Any) -> list[str]:
+    """Returns the variables that a comprehension has of its own."""
+    return names_in(loop.target for loop in comprehension.generators)
 
 
 def bound_names(statements: Iterable[ast.AST], has_imports: bool = True) -> list[str]:
@@ -109,8 +128,7 @@ class Scoped(Transformer):
         """Visits a comprehension, whose first iterable is evaluated outside."""
         first = node.generators[0]
         source, first.iter = self.visit(first.iter), ast.Constant(None)
-        targets = {it.id for loop in node.generators for it in walk(loop.target) if isinstance(it, ast.Name)}
-        self.scopes.append((node, targets, set()))
+        self.scopes.append((node, set(loop_variables(node)), set()))
         self.generic_visit(node)
         self.scopes.pop()
         first.iter = source

@@ -15,7 +15,7 @@ from littlehorse.durable import primitives
 from littlehorse.durable.compiler.freezing import Freezer, Unit
 from littlehorse.durable.compiler.lowering.blocks import Blocks, Site
 from littlehorse.durable.compiler.lowering.templates import expression
-from littlehorse.durable.compiler.names import UNKNOWN, parameter_names, static_value
+from littlehorse.durable.compiler.names import UNKNOWN, defaults_of, parameter_names, static_value
 from littlehorse.durable.compiler.trees import Transformer, children, walk
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.machine.operations import (
@@ -151,24 +151,14 @@ class Places:
         names = parameter_names(function.args)
         if name not in names:
             return
-        defaults = dict(
-            zip(
-                reversed([it.arg for it in (*function.args.posonlyargs, *function.args.args)]),
-                reversed(function.args.defaults),
-                strict=False,
-            )
-        )
         for call, caller, _ in (each for unit in self.units for each in _walk(unit.tree, None, None)):
             if (
                 isinstance(call, ast.Call)
                 and getattr(call.func, "attr", getattr(call.func, "id", "").rpartition("__")[2]) == function.name
             ):
                 positional = names[names[0] in ("self", "cls") :]
-                given = (
-                    defaults
-                    | dict(zip(positional, call.args, strict=False))
-                    | {it.arg: it.value for it in call.keywords}
-                )
+                given = defaults_of(function.args) | dict(zip(positional, call.args, strict=False))
+                given |= {str(it.arg): it.value for it in call.keywords}
                 yield given.get(name), caller
 
     def _add_unplaced(self, called: set[ast.AST]) -> None:

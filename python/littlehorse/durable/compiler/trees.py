@@ -25,6 +25,19 @@ def children(node: ast.AST, fields: Iterable[str] | None = None) -> list[Any]:
     return found
 
 
+def operands(node: ast.AST) -> list[Any]:
+    """Returns the expressions and the keyword arguments directly inside a node."""
+    return [each for each in children(node) if isinstance(each, (ast.expr, ast.keyword))]
+
+
+def with_replaced(node: Any, new: dict[Any, Any]) -> Any:
+    """Replaces some of the nodes directly inside a node, and returns that."""
+    for name in FIELDS[type(node)]:
+        part = getattr(node, name, None)
+        setattr(node, name, [new.get(it, it) for it in part] if type(part) is list else new.get(part, part))
+    return node
+
+
 def walk(root: ast.AST) -> list[Any]:
     """Returns all nodes of a tree, level by level."""
     nodes = [root]
@@ -64,9 +77,13 @@ class Transformer:
             if type(part := getattr(node, name, None)) in FIELDS:
                 setattr(node, name, self.visit(part))
             elif type(part) is list and part:
-                replaced: list[Any] = []
-                for each in part:
-                    new = self.visit(each) if type(each) in FIELDS else each
-                    replaced += new if type(new) is list else [new]
-                part[:] = replaced
+                part[:] = self.visit_all(part)
         return node
+
+    def visit_all(self, nodes: list[Any]) -> list[Any]:
+        """Returns what replaces the items of a list."""
+        replaced: list[Any] = []
+        for each in nodes:
+            new = self.visit(each) if type(each) in FIELDS else each
+            replaced += new if type(new) is list else [new]
+        return replaced

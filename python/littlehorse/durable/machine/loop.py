@@ -22,6 +22,7 @@ from littlehorse.durable.machine.operations import (
     TASK,
     Call,
     Operation,
+    placed,
 )
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import Tracked, touch
@@ -244,9 +245,7 @@ class Handle:
     def at(self, when: float, place: int | None, limited: Task | None = None) -> Handle:
         """Starts the timer, and returns the handle. `limited` is the task that the call cancels, if it is a timeout."""
         self.limited = limited
-        call = Call(DEADLINE, None, (when,))
-        call.place = place
-        self.timer = Operation(call)
+        self.timer = Operation(placed(Call(DEADLINE, None, (when,)), place))
         self.timer.add_done_callback(self)
         return self
 
@@ -293,9 +292,7 @@ def pause(delay: float, place: int | None) -> Resumable:
         scope.yields += 1
         if scope.yields <= YIELDS_MAX:
             return Yield()
-    call = Call(SLEEP, None, (due_time(delay if delay > 0 else _YIELD_SECONDS),))
-    call.place = place
-    return call
+    return placed(Call(SLEEP, None, (due_time(delay if delay > 0 else _YIELD_SECONDS),)), place)
 
 
 def cancel_for_deadline(task: Task) -> None:

@@ -9,7 +9,7 @@ from littlehorse.durable.direct import UNFINISHED_HANDLER
 from littlehorse.durable.machine.frames import Awaiting, Resumable, throw
 from littlehorse.durable.machine.futures import CANCELLED, Future
 from littlehorse.durable.machine.scope import Fault, Request, scope
-from littlehorse.durable.machine.tracking import Tracked, touch
+from littlehorse.durable.machine.tracking import T, Tracked, touch
 from littlehorse.durable.options import task_overrides, workflow_overrides
 
 TASK, CHILD, SLEEP, DEADLINE = "task", "child", "sleep", "deadline"
@@ -128,7 +128,7 @@ class Converted(Awaiting):
         return kind, self.annotation and scope.host.read_content(out, self.annotation, what)
 
 
-def placed(call: Any, place: int) -> Any:
+def placed(call: T, place: int | None) -> T:
     """Returns a call with the number of the expression that has made it."""
     if isinstance(call, Call):
         call.place = place

@@ -101,8 +101,7 @@ def _reported(block: list[ast.stmt], function: Statements) -> list[ast.stmt]:
     for statement in block:
         names = (it for it in own_nodes(statement) if isinstance(it, ast.Name) and isinstance(it.ctx, ast.Store))
         assigned = sorted({it.id for it in names if function.is_main} & set(function.locals))
-        tracked = Tracking().visit(statement)
-        result += tracked if isinstance(tracked, list) else [tracked]
+        result += Tracking().visit_all([statement])
         for name in assigned:
             result += statements(f"_f_.pin({name!r})", statement)
     return result

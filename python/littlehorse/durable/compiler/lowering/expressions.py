@@ -8,7 +8,7 @@ from typing import Any
 from littlehorse.durable.compiler.lowering.blocks import Blocks, Site
 from littlehorse.durable.compiler.lowering.templates import expression
 from littlehorse.durable.compiler.names import COMPREHENSIONS, SCOPES, static_value, suspends
-from littlehorse.durable.compiler.trees import children, walk
+from littlehorse.durable.compiler.trees import operands, walk, with_replaced
 
 
 def _has_receiver(call: ast.Call) -> bool:
@@ -48,10 +48,7 @@ class Expressions(Blocks):
         elif isinstance(node, ast.Call) and _has_receiver(node):
             self._method_call(node)
         else:
-            old = [each for each in children(node) if isinstance(each, (ast.expr, ast.keyword))]
-            new = dict(zip(old, self.in_order(old), strict=True))
-            for name, part in ast.iter_fields(node):
-                setattr(node, name, [new.get(it, it) for it in part] if type(part) is list else new.get(part, part))
+            with_replaced(node, dict(zip(old := operands(node), self.in_order(old), strict=True)))
         return node
 
     def _method_call(self, node: Any) -> None:

@@ -23,7 +23,6 @@ import asyncio
 import contextlib
 import heapq
 from collections import Counter
-from collections.abc import Iterable
 from functools import partial
 from types import GenericAlias, NoneType
 from typing import Any
@@ -35,7 +34,7 @@ from littlehorse.durable.compiler.interfaces import local_of
 from littlehorse.durable.compiler.lowering.blocks import Blocks
 from littlehorse.durable.compiler.lowering.liveness import successors
 from littlehorse.durable.compiler.lowering.templates import statements
-from littlehorse.durable.compiler.names import SCOPES, bound_names, own_nodes, static_value
+from littlehorse.durable.compiler.names import SCOPES, bound_names, names_in, own_nodes, static_value
 from littlehorse.durable.compiler.places import Places
 from littlehorse.durable.compiler.shortcuts import calls
 from littlehorse.durable.compiler.shortcuts.annotations import Opaque
@@ -78,8 +77,8 @@ class Shortcuts:
         raising = [it for it in nodes if isinstance(it, ast.Raise) and expansion]
         self._raising_places = {it.lineno: places.add(freezer.main, tree, it).number for it in raising}
         self._generators = {position_of(it): it for it in nodes if isinstance(it, ast.GeneratorExp)}
-        self._inner = _names(it.target for it in nodes if isinstance(it, ast.comprehension))
-        self._captured = _names(it for it in nodes if isinstance(it, SCOPES))
+        self._inner = set(names_in(it.target for it in nodes if isinstance(it, ast.comprehension)))
+        self._captured = set(names_in(it for it in nodes if isinstance(it, SCOPES)))
         self._has_one_return = [it for it in nodes if isinstance(it, ast.Return)] == tree.body[-1:]
         bound = [it.id for it in nodes if isinstance(it, ast.Name) and not isinstance(it.ctx, ast.Load)]
         bound += definition.signature.parameters
@@ -232,7 +231,3 @@ class Shortcuts:
         elif step is not None:
             data["entry"] = next((entry for entry, it in self._freezer.definitions.items() if it is step.target), None)
         return data
-
-
-def _names(nodes: Iterable[ast.AST]) -> set[str]:
-    return {each.id for node in nodes for each in walk(node) if isinstance(each, ast.Name)}

@@ -58,7 +58,7 @@ class Expansion(Hoisting):
     def __init__(self, freezer: Freezer) -> None:
         super().__init__(freezer)
         body = [it for at, it in enumerate(self._main.tree.body) if not _is_idle_deletion(self._main.tree, at)]
-        self._main.tree.body = self._block(body or statements("pass", self._main.tree))
+        self._main.tree.body = self.visit_all(body or statements("pass", self._main.tree))
         vars(self._main.tree)["lowers_all_"] = True
         errors = {each.name for each in own_nodes(*self._main.tree.body) if isinstance(each, ast.ExceptHandler)}
         self.variables = [name for name in self.variables if name not in errors]
@@ -78,7 +78,7 @@ class Expansion(Hoisting):
             return node
         self._line = getattr(node, "lineno", 0)
         with contextlib.suppress(Unsupported):
-            return self._block(self._replacement(node))
+            return self.visit_all(self._replacement(node))
         return self.generic_visit(node)
 
     def _replacement(self, node: Any) -> list[Any]:

@@ -12,10 +12,18 @@ from littlehorse.durable import primitives
 from littlehorse.durable.compiler.freezing import Freezer, Unit
 from littlehorse.durable.compiler.lowering.comprehensions import inside_loops, loops_of
 from littlehorse.durable.compiler.lowering.templates import expression, statements
-from littlehorse.durable.compiler.names import SCOPES, local_names, own_nodes, static_value, suspends
+from littlehorse.durable.compiler.names import (
+    SCOPES,
+    local_names,
+    loop_variables,
+    names_in,
+    own_nodes,
+    static_value,
+    suspends,
+)
 from littlehorse.durable.compiler.shortcuts.expressions import bound_arguments
 from littlehorse.durable.compiler.shortcuts.terms import Unsupported
-from littlehorse.durable.compiler.trees import Transformer, copied, walk
+from littlehorse.durable.compiler.trees import Transformer, copied, operands, walk, with_replaced
 
 _HELPERS_MAX = 200
 """Number of calls that are replaced. Helpers that call each other several times multiply."""
@@ -65,22 +73,15 @@ class Hoisting(Transformer):
             self.moved.add(name)
         return name
 
-    def _block(self, body: list[Any]) -> list[Any]:
-        return [it for each in map(self.visit, body) for it in (each if isinstance(each, list) else [each])]
-
     def hoisted(self, node: Any, is_first: bool = True) -> Hoisted:
         """Takes the first such part out of an expression, unless an await precedes it. Raises Unsupported."""
         with contextlib.suppress(Unsupported):
             return self._whole(node, is_first)
         callee = static_value(getattr(node, "func", None))
-        children = [it for it in ast.iter_child_nodes(node) if isinstance(it, (ast.expr, ast.keyword))]
-        for at, child in enumerate(children[: 0 if callee is primitives.each else _EAGER.get(type(node), 0)]):
+        for at, child in enumerate(operands(node)[: 0 if callee is primitives.each else _EAGER.get(type(node), 0)]):
             with contextlib.suppress(Unsupported):
                 body, rest = self.hoisted(child, is_first and not at)
-                for name, part in ast.iter_fields(node):
-                    parts = [rest if it is child else it for it in (part if isinstance(part, list) else [part])]
-                    setattr(node, name, parts if isinstance(part, list) else parts[0])
-                return body, node
+                return body, with_replaced(node, {child: rest})
             if suspends(child):
                 break
         raise Unsupported
@@ -114,8 +115,7 @@ class Hoisting(Transformer):
         """Returns a copy of a comprehension whose variables are new ones of the function."""
         if any(each.is_async for each in node.generators):
             raise Unsupported
-        targets = [it.id for each in node.generators for it in walk(each.target) if isinstance(it, ast.Name)]
-        inner = _renamed(node, {name: self._variable(name) for name in targets})
+        inner = _renamed(node, {name: self._variable(name) for name in loop_variables(node)})
         inner.generators[0].iter = node.generators[0].iter
         return inner
 
@@ -124,9 +124,8 @@ class Hoisting(Transformer):
         if not isinstance(calls, (ast.ListComp, ast.GeneratorExp)) or not isinstance(calls.elt, ast.Call):
             raise Unsupported
         loops, arguments = calls.generators, calls.elt.args
-        targets = {it.id for each in loops for it in walk(each.target) if isinstance(it, ast.Name)}
         parts = [*arguments, *calls.elt.keywords]
-        varying = [each for each in parts if any(getattr(it, "id", "") in targets for it in walk(each))]
+        varying = [each for each in parts if set(names_in([each])) & set(loop_variables(calls))]
         is_simple = all(isinstance(each, (ast.Name, ast.Attribute)) for each in (loops[0].iter, *varying))
         if len(varying) != 1 or varying[0] not in arguments or (is_simple and len(loops) == 1 and not loops[0].ifs):
             raise Unsupported
@@ -151,7 +150,7 @@ class Hoisting(Transformer):
         ordered += [(name, expression(repr(each), call)) for name, each in defaults.items()]
         arguments = [it for name, each in ordered for it in statements("P = V", call, P=names[name], V=each)]
         self._callers.append(unit)
-        line, body = self._line, self._block(_renamed(unit.tree.body, names))
+        line, body = self._line, self.visit_all(_renamed(unit.tree.body, names))
         for each in (it for it in own_nodes(*body) if isinstance(it, ast.Call)):  # for the source map
             vars(each)["callers_"] = (line, *getattr(each, "callers_", ()))
         self._inlined.append(self._callers.pop())
@@ -173,9 +172,8 @@ class _Returns(Transformer):
             return replacement
         if not isinstance(node, (ast.For, ast.While)):
             return self.generic_visit(node)
-        orelse, node.orelse = node.orelse, []
         self._loops += 1
-        self.generic_visit(node)
+        node.body = self.visit_all(node.body)
         self._loops -= 1
-        node.orelse = self.generic_visit(ast.Module(orelse, [])).body  # type: ignore[attr-defined]
+        node.orelse = self.visit_all(node.orelse)
         return node
