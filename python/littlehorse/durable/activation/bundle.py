@@ -78,14 +78,15 @@ def digests_in(header: str) -> tuple[str, str]:
 
 
 @cache
-def _layout(cls: type[ast.AST]) -> tuple[list[str], bool]:
+def _layout(cls: Any) -> tuple[list[str], bool]:
     """Returns the stored fields of a class in their order, and whether its nodes have lines."""
     return sorted(set(cls._fields) - {"type_comment"}), "lineno" in cls._attributes
 
 
 def tree_data(node: Any, lines: list[int]) -> Any:
     """Returns a syntax tree as JSON, and appends the lines of its nodes to `lines`."""
-    if (cls := type(node)) is list:
+    cls: Any = type(node)
+    if cls is list:
         return [tree_data(each, lines) for each in node]
     if not isinstance(node, ast.AST):
         return node

@@ -201,7 +201,7 @@ class Shortcuts:
     def _add_corrections(self, variables: Locals) -> None:
         awaited = {node: site for site in self._function.sites.values() for node in walk(site.operand)}
         for step in (it for it in self._graph.steps if it.place.kind == TASK and it.place.function is self._tree):
-            site, node = awaited.get(step.place.call), self._graph.thread.nodes[step.name]  # type: ignore[arg-type]
+            site, node = awaited.get(step.place.call), self._graph.thread.nodes[step.name]
             is_direct = site is not None and site.operand is step.place.call
             unknown = set() if is_direct else self._inner if site else self._inner | self._rebound
             is_repeatable = site is not None and is_direct and site.again is not None
