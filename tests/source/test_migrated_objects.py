@@ -106,6 +106,16 @@ REFUSED = {
         "given: <<str = 'gold'||Tier = Tier.GOLD>>\nheld = await inner(given)",
         "holds in given does not fit",
     ),
+    "result-of-a-helper": (
+        TIER + "def tiers() -> list[<<str||Tier>>]:\n    return [<<'gold'||Tier.GOLD>>]",
+        "held = tiers()",
+        "holds in held may be the result of tiers()",
+    ),
+    "parameter-of-a-helper": (
+        TIER + f"async def inner(tier: <<str||Tier>>):\n    {WAIT}\n    return tier",
+        "held = await inner(<<'gold'||Tier.GOLD>>)",
+        "holds in tier may be tier of inner()",
+    ),
     "key": (
         "class Cart(typing.TypedDict, total=False):\n    <<total||cents>>: int",
         "held: Cart = {'<<total||cents>>': 5}",
@@ -134,7 +144,7 @@ REFUSED = {
         "received without the class Declined",
     ),
 }
-QUICK = "field-type", "exchanged"
+QUICK = "result-of-a-helper", "exchanged"
 
 
 def side(text: str, number: int) -> str:
@@ -160,7 +170,7 @@ def test_objects_keep_their_meaning(version: Version, client: Client, case: str)
 
 @pytest.mark.parametrize("case", [pytest.param(it, marks=[] if it in QUICK else pytest.mark.slow) for it in REFUSED])
 def test_a_run_whose_objects_would_mean_something_else_stays(version: Version, client: Client, case: str) -> None:
-    """03/E-1365, 03/E-1366, 03/E-1367, 03/E-1368, 03/E-1369"""
+    """03/E-1365, 03/E-1366, 03/E-1367, 03/E-1368, 03/E-1369, 03/E-1391"""
     *program, reason = REFUSED[case]
     run = advance(client.start(deploy(version, 1, *program)))
     deploy(version, 2, *program)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 import grpc
 
+from littlehorse.definitions.numbers import take_numbers
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.common_wfspec_pb2 import VariableDef
 from littlehorse.model.object_id_pb2 import TaskDefId
@@ -158,8 +159,7 @@ def fixed_differences(registered: TaskDef, function: Callable[..., Any]) -> list
         known.input_vars.pop()
     request = PutTaskDefRequest(input_vars=[each for _, each in inputs], return_type=task_result(function))
     for new, old in zip(request.input_vars, known.input_vars, strict=False):
-        if {new.type_def.primitive_type, old.type_def.primitive_type} == {VariableType.INT, VariableType.DOUBLE}:
-            new.type_def.primitive_type = old.type_def.primitive_type
+        take_numbers(new.type_def, old.type_def)
     return differences(known, request)
 
 

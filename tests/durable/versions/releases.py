@@ -12,7 +12,7 @@ import pytest
 from littlehorse.durable import TaskDefinition, WorkflowDefinition
 
 SHOP = """
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum
 from littlehorse.durable import ask, receive, task, workflow
 
@@ -47,8 +47,12 @@ def fee(cents):
     return cents // 10
 
 @task
-async def screen_N(order: Order, tries: int) -> Screening:
-    return Screening(Risk.HIGH, order.cents > tries)
+async def screen_N(order: Order, rates: dict[str, list[int]], tries: int) -> Screening:
+    return Screening(Risk.HIGH, order.cents > tries * sum(rates["a"]))
+
+@task
+async def round_N(order: Order) -> Order:
+    return replace(order)
 
 @task
 async def charge_N(order: Order) -> str:
@@ -63,9 +67,9 @@ async def sale_N(cents: int) -> str:
     go = await receive("go-N", Go)
     if not go.is_urgent:
         await ask(Approval, group="sales")
-    screening = await screen_N(Order(cents), 1)
+    screening = await screen_N(Order(cents), {"a": [2]}, 1)
     try:
-        outcome = await charge_N(Order(cents))
+        outcome = await charge_N(await round_N(Order(cents)))
     except Declined:
         outcome = "declined"
     except Exception:

@@ -5,14 +5,15 @@ import functools
 import itertools
 import json
 import random
-from datetime import date
+from datetime import date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum, Flag
 from typing import Annotated, Any, Literal, NamedTuple, NotRequired, TypedDict
+from uuid import UUID
 
 import jsonschema
 import pytest
-from pydantic import AliasChoices, BaseModel, Field
+from pydantic import UUID4, AliasChoices, AwareDatetime, BaseModel, Field, StringConstraints
 
 from littlehorse.model import VariableValue
 from littlehorse.values.converter import codec_for
@@ -110,6 +111,23 @@ def test_a_reader_without_differences_accepts_every_value(seeds: range) -> None:
 def test_a_value_must_mean_the_same_member(old: Any, new: Any, fits: bool) -> None:
     """04/E-1360"""
     assert (differences(schema_of(old), schema_of(new)) == []) == fits
+
+
+@pytest.mark.parametrize(
+    ("wide", "narrow"),
+    [
+        (date, Annotated[date, Field(ge=date(2020, 1, 1))]),
+        (Annotated[date, Field(ge=date(2020, 1, 1))], Annotated[date, Field(gt=date(2020, 1, 1))]),
+        (Annotated[timedelta, Field(le=timedelta(days=10))], Annotated[timedelta, Field(lt=timedelta(days=9))]),
+        (datetime, AwareDatetime),
+        (UUID, UUID4),
+        (Annotated[str, Field(min_length=1)], Annotated[str, StringConstraints(strip_whitespace=True, min_length=1)]),
+    ],
+)
+def test_bounds_of_times_and_stripped_texts_narrow_a_type(wide: Any, narrow: Any) -> None:
+    """04/E-1392"""
+    assert [each.kind for each in differences(schema_of(wide), schema_of(narrow))] == [Kind.REFUSED]
+    assert differences(schema_of(narrow), schema_of(wide)) == differences(schema_of(narrow), schema_of(narrow)) == []
 
 
 def test_a_named_tuple_can_gain_a_field_with_a_default() -> None:

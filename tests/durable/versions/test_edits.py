@@ -25,8 +25,9 @@ ACCEPTED = {
     "Add a parameter with a default at the end": {"tries: int)": "tries: int, is_fast: bool = False)"},
     "Add a field with a default": CURRENCY | {FLAGGED: f"{FLAGGED}\n    score: int = 7"},
     "Widen the type of a parameter or of its field": {
-        "    cents: int": "    cents: float | None",
+        "charge_N(order: Order)": "charge_N(order: Order | None)",
         "tries: int": "tries: float",
+        "list[int]": "list[float]",
     },
     "Rename a field, and keep its old name as an alias": {
         ".flagged": ".suspicious",
@@ -52,8 +53,8 @@ REFUSED = {
         {"    cents: int\n": "    cents: int\n    note: str\n", "Order(cents)": 'Order(cents, "")'},
         "order.note is required",
     ),
-    "Add a field to a class that a run both receives and passes on": (
-        {FLAGGED: f'{FLAGGED}\n    currency: str = "EUR"'} | CURRENCY,
+    "Let a task set a new field of a class that a run passes on": (
+        CURRENCY | {"replace(order)": 'replace(order, currency="JPY")'},
         "would get its default instead",
     ),
     "Narrow the type of a parameter": ({"    cents: int": "    cents: bool"}, "order.cents may be an integer"),
@@ -154,9 +155,9 @@ REFUSED_OF_PARCELS = {
     "Reorder the fields of a named tuple": [
         ({"lat: float\n    lon": "lon: float\n    lat"}, "to.lat has another position"),
     ],
-    "Add a field to a class that a run both receives and passes on": [
-        (CURRENCY, "so the reader of its result would get its default"),
-        ({"grams: int": "grams: int\n    tare: int = 0"}, "so the receiver of the event weight-[0-9]+ would get"),
+    "Let a task set a new field of a class that a run passes on": [
+        (CURRENCY | {"Price(500)": 'Price(500, "JPY")'}, "so the reader of its result would get its default"),
+        ({"grams: int": "grams: int\n    tare: int = 0", "(20)": "(20, 1)"}, "so the receiver of the event weight-"),
     ],
     "Rename, remove or retype a field of an event or a form": [
         ({"floor": "level"}, "floor is sent by the run, but unknown to the new depot"),

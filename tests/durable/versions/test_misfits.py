@@ -99,7 +99,7 @@ async def test_a_run_does_not_take_a_default_for_the_answer_of_an_old_worker(
             )
         )
     )
-    async with AsyncClient() as client, Workers([*new[2:], *old[:2]]):
+    async with AsyncClient() as client, Workers([*new[3:], *old[:3]]):
         run = await client.start(shop.workflow, inputs={"cents": 100})
         await run.send_event(shop.event, {"is_urgent": True})
         await until_all_wait([run], "result.is_new is not sent by the worker")
@@ -131,24 +131,30 @@ async def test_a_notification_names_the_missing_worker(
 
 async def test_a_job_is_declined_only_for_its_values(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """02/E-1312, 04/E-1302, 03/E-1313: queued jobs also count for the check."""
-    shop, times = Shop(tmp_path, monkeypatch), {"(payment: Payment)": "(payment: Payment, times: int)"}
-    text = PAYMENTS.partition("@workflow")[0].replace(*times.popitem()).replace(".amount}", ".amount * times}")
-    (old,), edits = shop.load(text=text), {"times: int": "times: float"} | dict(list(IN_YEN.items())[:2])
+    shop, times = Shop(tmp_path, monkeypatch), {"(payment: Payment)": "(payment: Payment, times: int, fees: list[int])"}
+    text = (
+        PAYMENTS.partition("@workflow")[0].replace(*times.popitem()).replace(".amount}", ".amount * times + sum(fees)}")
+    )
+    (old,), edits = (
+        shop.load(text=text),
+        {"times: int": "times: float", "[int]": "[float]"} | dict(list(IN_YEN.items())[:2]),
+    )
     deploy(old)
     async with AsyncExitStack() as stack:
         client = await stack.enter_async_context(AsyncClient())
-        queued = await client.run_task("pay", {"amount": 5}, 1)
+        queued = await client.run_task("pay", {"amount": 5}, 1, [0])
         with pytest.raises(DeploymentError, match=r"task-pay, used by 1 open run: task pay: payment\.amount"):
             deploy(*shop.load({"amount": "cents"}, text), check=True)
         deploy(*(new := shop.load(edits, text)), check=True)
         client = await stack.enter_async_context(AsyncClient())  # it has not seen the old TaskDef
-        given = (({"amount": 5}, 2.5), ({"amount": 5, "currency": "JPY"}, 2), ({"amount": 5}, 2))
-        fraction, in_yen, plain = [await client.run_task("pay", *each) for each in given]
+        five, yen = {"amount": 5}, {"amount": 5, "currency": "JPY"}
+        given = ((five, 2.5, []), (five, 2, [0.5]), (yen, 2, []), (five, 2, [0]))
+        fraction, with_fee, in_yen, plain = [await client.run_task("pay", *each) for each in given]
         async with Workers([old]):
             assert await results(queued, plain) == ["5 EUR", "10 EUR"]
-            await until_all_wait([fraction, in_yen], "needs a worker that fits its inputs")
+            await until_all_wait([fraction, with_fee, in_yen], "needs a worker that fits its inputs")
             async with Workers(new):
-                assert await results(fraction, in_yen) == ["12.5 EUR", "10.0 JPY"]
+                assert await results(fraction, with_fee, in_yen) == ["12.5 EUR", "10.5 EUR", "10.0 JPY"]
 
 
 async def test_arguments_are_matched_by_name() -> None:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any
 
 from littlehorse.definitions.compatibility import call_problems
 from littlehorse.definitions.spec_extensions import DETACHED, RENEWING, SENDING
+from littlehorse.durable.check.defaults import Path
 from littlehorse.durable.check.findings import Problem
 from littlehorse.runs.versions import Version
 from littlehorse.values.converter.json_schema import ALIASES, OWN_DEFAULTS, Schema
@@ -18,6 +19,10 @@ Schemas = Mapping[str, Any]
 _OF_TASK = (
     "Keep the old form, give a renamed field its old name as an alias, or give the changed task a new name and keep "
     "the old function"
+)
+_OF_LOST_FIELD = (
+    "The task may set that field. Deploy the field first, move the open runs with --migrate, and let the task set it "
+    "afterwards; or use --force if the default is right for these runs"
 )
 _OF_CONTENT = "Keep the old form, or use a new name for the changed one"
 
@@ -65,19 +70,28 @@ def _lost(found: list[Difference], whole: str, defaulted: Mapping[str, str]) -> 
 
 
 def task_problems(
-    name: str, expected: Schemas, new: Schemas, defaulted: Mapping[str, str], renames_result: bool = True
+    name: str,
+    expected: Schemas,
+    new: Schemas,
+    defaulted: Mapping[str, str],
+    keeps_default: Callable[[Path, list[Path]], bool] = lambda *_: False,
+    renames_result: bool = True,
 ) -> Iterator[Problem]:
     """Yields what goes wrong if a function with `new` schemas serves a caller that has `expected` ones.
 
-    A worker `renames_result` fields only for a version that has schemas.
+    A worker `renames_result` fields only for a version that has schemas. `keeps_default` returns whether a field of
+    the result has its default, given the fields of the inputs that have theirs.
     """
     inputs, result = differences(expected["inputs"], new["inputs"]), result_differences(new, expected)
     unfit = (each for each in inputs if each.kind not in (Kind.DEFAULTED, Kind.RENAMED))
     misread = (it for it in result if it.kind is not Kind.DROPPED and not (renames_result and it.kind is Kind.RENAMED))
     texts = [each.sentence("", "the run", "the new code") for each in unfit]
     texts += (each.sentence("result", "the new code", "the run") for each in misread)
-    texts += _lost(result, "result", defaulted)
-    return (Problem(f"task {name}", text, _OF_TASK) for text in texts)
+    yield from (Problem(f"task {name}", text, _OF_TASK) for text in texts)
+    unsent = [each.path for each in inputs if each.kind is Kind.DEFAULTED]
+    passed_on = (each for each in result if each.kind is Kind.DROPPED and each.path[-1] in defaulted)
+    lost = _lost([each for each in passed_on if not keeps_default(each.path, unsent)], "result", defaulted)
+    yield from (Problem(f"task {name}", text, _OF_LOST_FIELD) for text in lost)
 
 
 def _without_aliases(schema: Any) -> Any:

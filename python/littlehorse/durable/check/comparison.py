@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import logging
 from collections.abc import Collection, Iterator, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import grpc
@@ -13,6 +14,7 @@ from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import is_admin_rpc, rpc_on
 from littlehorse.connection.admin.workflow_code_pb2 import ListWfSpecCodeRequest, ListWfSpecCodeResponse, WfSpecCode
 from littlehorse.definitions.compatibility import breaks_callers
+from littlehorse.definitions.numbers import widened
 from littlehorse.definitions.spec_extensions import (
     COMPUTING_TASK,
     PYTHON_RULES,
@@ -25,6 +27,7 @@ from littlehorse.definitions.workflow_release import is_outdated, release_of
 from littlehorse.durable.activation.bundle import Bundle, digests_in
 from littlehorse.durable.activation.trust import Trust
 from littlehorse.durable.check import borders
+from littlehorse.durable.check.defaults import Path, keeps_default
 from littlehorse.durable.check.findings import RETYPED_INPUT, Findings, Harm, Problem
 from littlehorse.durable.check.names import ProgramNames, has_left_module
 from littlehorse.durable.stored_code import waiting_reason
@@ -68,9 +71,9 @@ def _retyped(latest: WfSpec, new: PutWfSpecRequest) -> Iterator[str]:
 
     declared = [each.var_def for thread in new.thread_specs.values() for each in thread.variable_defs]
     for old in (each.var_def for each in latest.frozen_variables if each.var_def.HasField("type_def")):
-        before, now = text(old.type_def), {text(each.type_def) for each in declared if each.name == old.name}
-        if now and before not in now and not {before, *now} <= {"INT", "DOUBLE"}:
-            yield f"{old.name} from {before} to {min(now)}"
+        now = [each.type_def for each in declared if each.name == old.name]
+        if now and all(text(widened(each)) != text(widened(old.type_def)) for each in now):
+            yield f"{old.name} from {text(old.type_def)} to {min(map(text, now))}"
 
 
 class DeploymentCheck:
@@ -178,6 +181,9 @@ class DeploymentCheck:
             for model in borders.newly_validated(expected["inputs"], self._tasks[name]["inputs"])
         )
 
+    def _keeps_default(self, task: str, path: Path, unsent: list[Path]) -> bool:
+        return keeps_default(self._definitions[task], path, unsent, self._names.classes)
+
     def _problems(self, version: Version) -> Iterator[Problem]:
         expected: Mapping[str, Any] = version.schemas.get("tasks", {})
         own = {name: each for name, each in expected.items() if "external" not in each}
@@ -191,7 +197,8 @@ class DeploymentCheck:
             yield from borders.sent_problems(name, receiver, found)
         for name in sorted(expected.keys() & self._tasks.keys()):
             self._note_validators(version, name, expected[name])
-            problems = borders.task_problems(name, expected[name], self._tasks[name], defaulted)
+            is_kept = partial(self._keeps_default, name)
+            problems = borders.task_problems(name, expected[name], self._tasks[name], defaulted, is_kept)
             if name in own:
                 yield from problems
             else:  # a declaration may always have differed from the function

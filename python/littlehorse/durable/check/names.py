@@ -117,6 +117,11 @@ class ProgramNames:
                 found.setdefault(name, []).append(cls)
         return found
 
+    @property
+    def classes(self) -> set[type]:
+        """The classes that the functions know."""
+        return {cls for each in self._classes.values() for cls in each}
+
     def _has_exception(self, name: str) -> bool:
         """Returns whether a class is still in its module, or has moved."""
         module, _, last = name.rpartition(".")

@@ -40,6 +40,7 @@ from littlehorse.durable.compiler.guessed_types import guessed_types
 from littlehorse.durable.compiler.interfaces import (
     Interfaces,
     assigned_results,
+    helper_types,
     local_annotations,
     local_of,
     stated_annotations,
@@ -56,6 +57,7 @@ from littlehorse.durable.compiler.shortcuts.expansion import Expansion
 from littlehorse.durable.compiler.source_map import source_map
 from littlehorse.durable.compiler.sources import Project
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
+from littlehorse.durable.migration.outlines import HELPER_TYPES
 from littlehorse.model.service_pb2 import PutWfSpecRequest
 from littlehorse.values.passing.annotations import type_of
 from littlehorse.values.passing.conditions import has_own_code
@@ -142,6 +144,7 @@ def _compile(definition: WorkflowDefinition[..., Any], location: Location, may_e
     facts["aliases"] = {alias: class_name(cls) for cls in exceptions for alias in other_class_names(cls)}
     bundle = Bundling(freezer, sites).bundle(graph, facts)
     bundle.lines["flows"] = flows
+    bundle.lines[HELPER_TYPES] = helper_types(freezer)
     graph.finish(bundle.code_digest, bundle.data_digest)
     own = OwnCode(
         bundle, shared, {it.name: it.variable for it in freezer.units if it.variable and freezer.is_live(it.name)}

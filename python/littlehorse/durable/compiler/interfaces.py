@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import ast
+import contextlib
 import dataclasses
 import inspect
 from typing import Any
 
 from littlehorse.durable.compiler.freezing import Freezer, Unit
 from littlehorse.durable.compiler.masked_defaults import masked_defaults
-from littlehorse.durable.compiler.names import UNKNOWN, static_value
+from littlehorse.durable.compiler.names import UNKNOWN, own_nodes, static_value
 from littlehorse.durable.compiler.places import Place
 from littlehorse.durable.compiler.refusal import Location
 from littlehorse.durable.compiler.trees import children, walk
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.machine.operations import HANDLE
+from littlehorse.durable.migration.outlines import Outline, outline_of
 from littlehorse.durable.primitives import on_request
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import (
@@ -278,6 +280,30 @@ def stated_annotations(unit: Unit) -> dict[str, Any]:
                 stated.setdefault(node.id, annotation)
     inferred = {name: each[0] for name, each in assigned.items() if each.count(each[0]) == len(each)}
     return {name: each for name, each in inferred.items() if each not in (UNKNOWN, None)} | stated
+
+
+def helper_types(freezer: Freezer) -> dict[str, Outline]:
+    """Returns the outlines of the annotations in all other functions than that of the workflow, by their places."""
+    found, project = {}, freezer.project
+    for unit in (each for each in freezer.units if each.tree and not each.is_library):
+        is_function = project.has_function(unit.value)
+        owner = unit.value.__name__ + "." if isinstance(unit.value, type) else ""
+        source = project.function_tree(unit.value) if is_function else owner and project.class_tree(unit.value)
+        for function in ast.walk(source[1]) if source else ():
+            is_main = unit is freezer.main and source and function is source[1]
+            if is_main or not isinstance(function, (ast.FunctionDef, ast.AsyncFunctionDef)):
+                continue
+            nodes = {"the result": function.returns}
+            for node in own_nodes(function.args, *function.body):
+                if isinstance(node, ast.arg):
+                    nodes[node.arg] = node.annotation
+                elif isinstance(node, ast.AnnAssign):
+                    nodes[ast.unparse(node.target)] = node.annotation
+            for name, annotation in nodes.items():
+                with contextlib.suppress(SyntaxError):  # a text that is no type
+                    if outline := outline_of(evaluated(annotation, unit)):
+                        found[f"{name} of {owner}{function.name}()"] = outline
+    return found
 
 
 def assigned_results(unit: Unit) -> set[str]:

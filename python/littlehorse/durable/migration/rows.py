@@ -24,6 +24,7 @@ from littlehorse.durable.migration.objects import (
     require_fit,
     require_no_rename,
 )
+from littlehorse.durable.migration.outlines import HELPER_TYPES, has_outline, with_items
 from littlehorse.durable.migration.pairs import ENTRY, Function, Pairs, Site, Version
 from littlehorse.durable.state import loading
 from littlehorse.durable.state.heap import Heap
@@ -191,6 +192,18 @@ class _Translation(Table):
                 require_fit(
                     name, (ours[name].cell_contents, before.get(name)), (theirs[name].cell_contents, after[name])
                 )
+        untyped = (name for name in sorted(theirs.keys() & self._pairs.sites[site].readable) if not after.get(name))
+        for name in (each for each in untyped if each[0] + each[-1] != "__" and gc.get_referents(theirs[each])):
+            self._require_helper_types(name, theirs[name].cell_contents)
+
+    def _require_helper_types(self, name: str, value: Any) -> None:
+        """A variable without a type may have its value from any helper, or be passed to one (03/E-1391)."""
+        before, after = (each.bundle.lines.get(HELPER_TYPES, {}) for each in (self._old, self._new))
+        for place in sorted(it for it in before.keys() & after.keys() if before[it] != after[it]):
+            for each in with_items(value):
+                if has_outline(each, before[place]) and not has_outline(each, after[place]):
+                    held = f"The {type(each).__name__} that it holds in {name}"
+                    raise CannotMove(f"{held} may be {place}, and does not fit the new type")
 
     def _functions_of(self, value: FunctionType) -> tuple[Function, Function]:
         old = self._pairs.old.functions[self._old.code_number(value.__code__) or 0]

@@ -104,6 +104,16 @@ class JsonCodec(TypeCodec):
         return not self.kinds or type(data) in self.kinds
 
 
+class IntCodec(JsonCodec):
+    """`int`. A deployment may have widened the type of an input to DOUBLE (02/E-1312)."""
+
+    def __init__(self) -> None:
+        super().__init__(VariableType.INT, int)
+
+    def read(self, value: VariableValue) -> Any:
+        return int(value.double) if value.HasField("double") and value.double.is_integer() else super().read(value)
+
+
 keeps_integers = ContextVar("keeps_integers", default=False)
 """Whether 2 inside JSON stays an `int` for the annotation `float`, as it does for a workflow."""
 

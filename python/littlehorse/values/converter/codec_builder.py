@@ -21,6 +21,7 @@ from littlehorse.values.converter.codec import (
     ChoiceCodec,
     DatetimeCodec,
     FloatCodec,
+    IntCodec,
     JsonCodec,
     TypeCodec,
     UnsupportedAnnotation,
@@ -47,7 +48,7 @@ SEPARATE_MEMBERS = 'give each type a field of its own, or each record a tag such
 
 _SINGLE_VALUES: dict[Any, TypeCodec] = {
     str: JsonCodec(VariableType.STR, str),
-    int: JsonCodec(VariableType.INT, int),
+    int: IntCodec(),
     bool: JsonCodec(VariableType.BOOL, bool),
     float: FloatCodec(),
     bytes: BytesCodec(),

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import json
 import math
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from datetime import date, datetime, time
 from decimal import Decimal
 from enum import Enum, auto
 from typing import Any, NamedTuple
@@ -17,12 +18,15 @@ from littlehorse.values.converter.json_schema import (
     ALIASES,
     BOUNDS,
     FIELDS,
+    FORMAT_BOUNDS,
     MEMBERS,
     PARTIAL,
+    STRIPPED,
     UNCHECKED,
     WRAPPED,
     Schema,
 )
+from littlehorse.values.converter.json_values import duration_of
 from littlehorse.values.schemas import resolved
 
 
@@ -55,6 +59,12 @@ class Difference(NamedTuple):
 
 _LOWER, _UPPER = ("minLength", "minItems", "minProperties"), ("maxLength", "maxItems", "maxProperties")
 _CONSTANTS: dict[str, list[Any]] = {"boolean": [True, False], "null": [None]}
+_MOMENTS: dict[str, Callable[[str], Any]] = {
+    "date": date.fromisoformat,
+    "date-time": datetime.fromisoformat,
+    "day-duration": duration_of,
+    "time-of-day": time.fromisoformat,
+}
 _NAMES = {"integer": "an integer", "number": "a number", "string": "a text", "array": "a list", "object": "an object"}
 
 
@@ -158,6 +168,24 @@ def _limit(bounds: Schema, keyword: str, sign: int) -> tuple[Decimal, bool]:
     return max(found, default=(Decimal("-Infinity"), False))
 
 
+def _exceeded_in_format(ours: Schema, theirs: Schema, format: str) -> Iterator[str]:
+    """Yields the bounds of a time, a duration or a UUID that the writer may break (04/E-1392)."""
+    for keyword, bound in theirs.items():
+        side = keyword.lower().removeprefix("exclusive")
+        if side not in ("minimum", "maximum"):
+            is_kept = ours.get(keyword) == bound
+        else:
+            limit = _MOMENTS[format](bound)
+            own = ((name, _MOMENTS[format](it)) for name, it in ours.items() if name.lower().endswith(side))
+            is_kept = any(
+                (name != side or keyword == side) if it == limit else (it > limit) == (side == "minimum")
+                for name, it in own
+                if bool(getattr(it, "tzinfo", None)) == bool(getattr(limit, "tzinfo", None))
+            )
+        if not is_kept:
+            yield {"hasZone": "rule for the time zone"}.get(keyword, side)
+
+
 def _exceeded(writer: Schema, reader: Schema) -> Iterator[str]:
     """Yields the keywords by which the reader is narrower than a writer of the same type."""
     ours, theirs = (each | each.get(BOUNDS, {}) for each in (writer, reader))
@@ -168,6 +196,9 @@ def _exceeded(writer: Schema, reader: Schema) -> Iterator[str]:
     uppers = (*_UPPER, "maxDigits", "decimalPlaces")
     yield from (it for it in uppers if ours.get(it, math.inf) > theirs.get(it, math.inf))
     yield from (it for it in ("pattern", "uniqueItems") if it in theirs and ours.get(it) != theirs[it])
+    yield from _exceeded_in_format(ours.get(FORMAT_BOUNDS, {}), theirs.get(FORMAT_BOUNDS, {}), reader.get("format", ""))
+    if theirs.get(STRIPPED) and not ours.get(STRIPPED):  # the writer's spaces may be what meets these
+        yield from (it for it in ("minLength", "pattern") if theirs.get(it))
     if "multipleOf" in theirs:
         step = ours.get("multipleOf", 1 if writer["type"] == "integer" else None)
         if step is None or Decimal(str(step)) % Decimal(str(theirs["multipleOf"])):

@@ -72,8 +72,13 @@ def _shows(difference: Difference, task: ScheduledTask) -> bool:
     name, *fields = difference.path
     value = next((each.value for each in task.variables if each.var_name == name), VariableValue())
     if difference.kind is Kind.REFUSED:
-        return not (fields or value.double.is_integer())
+        return set(fields) <= {"*"} and _has_fraction(value)
     return bool(fields) and _has_field(extract_value(value), fields[-1])
+
+
+def _has_fraction(value: VariableValue) -> bool:
+    items = (*value.array.items, *(each.value for each in value.map.entries))
+    return not value.double.is_integer() or any(map(_has_fraction, items))
 
 
 def _has_field(data: Any, name: str) -> bool:

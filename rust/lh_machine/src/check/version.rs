@@ -33,7 +33,7 @@ pub(super) fn frozen(spec: &pb::WfSpec, latest: Option<&pb::WfSpec>) -> Result<V
         let is_kept = |other: &pb::TypeDefinition| {
             let masked = if extensions::is_resumable(spec) { expected.masked } else { other.masked };
             is_equal_except_version(&pb::TypeDefinition { masked, ..other.clone() }, &expected)
-                || (extensions::is_resumable(spec) || is_of_jobs) && is_number(other) && is_number(&expected)
+                || (extensions::is_resumable(spec) || is_of_jobs) && are_numbers(other, &expected)
         };
         if !declared.iter().any(is_kept) {
             let name = &variable.name;
@@ -84,9 +84,24 @@ fn output(spec: &pb::WfSpec, definitions: &dyn DefinitionLookup) -> Output {
     thread::output(&view.thread(&spec.entrypoint_thread_name, entrypoint)).unwrap_or(Output::Unknown)
 }
 
-fn is_number(definition: &pb::TypeDefinition) -> bool {
+/// Returns whether both types are numbers, or the same arrays or maps of numbers.
+fn are_numbers(left: &pb::TypeDefinition, right: &pb::TypeDefinition) -> bool {
     let numbers = [pb::VariableType::Int as i32, pb::VariableType::Double as i32];
-    matches!(&definition.defined_type, Some(DefinedType::PrimitiveType(it)) if numbers.contains(it))
+    let inner = match (&left.defined_type, &right.defined_type) {
+        (Some(DefinedType::PrimitiveType(left)), Some(DefinedType::PrimitiveType(right))) => {
+            return numbers.contains(left) && numbers.contains(right);
+        }
+        (Some(DefinedType::InlineArrayDef(left)), Some(DefinedType::InlineArrayDef(right))) => {
+            left.array_type.as_deref().zip(right.array_type.as_deref())
+        }
+        (Some(DefinedType::InlineMapDef(left)), Some(DefinedType::InlineMapDef(right)))
+            if left.key_type == right.key_type =>
+        {
+            left.value_type.as_deref().zip(right.value_type.as_deref())
+        }
+        _ => None,
+    };
+    inner.is_some_and(|(left, right)| are_numbers(left, right))
 }
 
 fn name_of(declaration: &pb::ThreadVarDef) -> &str {

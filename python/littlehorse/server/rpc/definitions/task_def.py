@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from google.protobuf.empty_pb2 import Empty
 
+from littlehorse.definitions.numbers import innermost, take_numbers
 from littlehorse.model import (
     DeleteTaskDefRequest,
     PutTaskDefRequest,
@@ -43,7 +44,7 @@ def put(
         serialized, widened = _with_stored_numbers(request, known)
         checked = TaskDef.FromString(services.engine.check("PutTaskDef", call.tenant, serialized, services.clock_ms()))
         for position in widened:
-            checked.input_vars[position].type_def.primitive_type = VariableType.DOUBLE
+            innermost(checked.input_vars[position].type_def).primitive_type = VariableType.DOUBLE
         if stored is None:
             return store_once(services, call.tenant, key, checked)
         change = MetadataChange(checked)
@@ -67,8 +68,7 @@ def _with_stored_numbers(request: PutTaskDefRequest, stored: TaskDef) -> tuple[b
     adapted, positions = PutTaskDefRequest(), []
     adapted.CopyFrom(request)
     for position, (new, old) in enumerate(zip(adapted.input_vars, stored.input_vars, strict=False)):
-        if {new.type_def.primitive_type, old.type_def.primitive_type} == {VariableType.INT, VariableType.DOUBLE}:
-            new.type_def.primitive_type = old.type_def.primitive_type
+        if take_numbers(new.type_def, old.type_def):
             positions.append(position)
     return adapted.SerializeToString(), positions
 
