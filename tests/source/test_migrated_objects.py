@@ -112,8 +112,9 @@ REFUSED = {
         "holds in held may be the result of tiers()",
     ),
     "parameter-of-a-helper": (
-        TIER + f"async def inner(tier: <<str||Tier>>):\n    {WAIT}\n    return tier",
-        "held = await inner(<<'gold'||Tier.GOLD>>)",
+        TIER + "def first():\n    return <<'gold'||Tier.GOLD>>\n"
+        f"async def inner(tier: <<str||Tier>>):\n    {WAIT}\n    return tier",
+        "held = await inner(first())",
         "holds in tier may be tier of inner()",
     ),
     "key": (

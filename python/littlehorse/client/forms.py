@@ -15,7 +15,9 @@ from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.model import UserTaskField, UserTaskRun, VariableValue
 from littlehorse.utils import to_type
 from littlehorse.values.converter import json_text
+from littlehorse.values.converter.json_values import to_json_step
 from littlehorse.values.readers.json_text import read_json, write_json
+from littlehorse.values.schemas import record_schema_of
 
 UserTaskStatus = Literal["UNASSIGNED", "ASSIGNED", "DONE", "CANCELLED"]
 """Assigned to a group only, assigned to a user, completed, or cancelled."""
@@ -107,6 +109,15 @@ def answers_by_schema(task: InboxTask, answers: Mapping[str, Any]) -> Mapping[st
         return ready | form.read(read_json(json_text({name: it for name, it in answers.items() if name not in ready})))
     except (TypeError, ValueError, RecursionError) as error:
         raise InvalidRequest(f"The answers cannot be sent: {error}") from error
+
+
+def answers_of(instance: Any, fields: tuple[Field, ...]) -> dict[str, Any]:
+    """Returns the values of an instance, without the defaults of fields that an earlier form lacks (09/E-1396)."""
+    values, names = to_json_step(instance), {field.name for field in fields}
+    if values.keys() <= names:
+        return dict(values)
+    declared, written = record_schema_of(type(instance)).get("properties", {}), json.loads(json_text(values))
+    return {it: values[it] for it in values if it in names or written[it] != declared.get(it, {}).get("default", ...)}
 
 
 def answers_for(fields: tuple[Field, ...], answers: Mapping[str, Any]) -> dict[str, VariableValue]:

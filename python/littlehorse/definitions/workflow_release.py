@@ -6,6 +6,7 @@ contract has no field for it, and no client or server interprets names of nodes.
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import MutableMapping
 
@@ -45,6 +46,12 @@ def _entrypoint_nodes(spec: WfSpec | PutWfSpecRequest) -> MutableMapping[str, No
     """Returns the nodes of the first thread; nothing if the thread is missing."""
     name = spec.entrypoint_thread_name
     return spec.thread_specs[name].nodes if name in spec.thread_specs else {}
+
+
+def release_of_environment() -> int | None:
+    """Returns the release in the environment, if any. Raises ValueError for an invalid one."""
+    setting = os.environ.get(RELEASE_SETTING)
+    return checked_release(setting, RELEASE_SETTING) if setting else None
 
 
 def checked_release(release: int | str, source: str) -> int:

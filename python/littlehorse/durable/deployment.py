@@ -16,13 +16,13 @@ from littlehorse.connection.admin.client import rpc_on
 from littlehorse.connection.trouble import is_connection_failure
 from littlehorse.definitions.spec_extensions import PYTHON_RULES, is_resumable, needs_worker
 from littlehorse.definitions.spec_schemas import schemas_of
-from littlehorse.definitions.workflow_release import set_release
+from littlehorse.definitions.workflow_release import is_outdated, release_of_environment, set_release
 from littlehorse.definitions.workflow_source import shown_path
 from littlehorse.durable.activation.bundle import Bundle
 from littlehorse.durable.activation.masks import shown_values
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.check.findings import RETYPED_INPUT, Findings
-from littlehorse.durable.check.names import record_raised
+from littlehorse.durable.check.names import record_live, record_raised
 from littlehorse.durable.compat import BUILT_IN_STEPS, BUILT_IN_TASK, task_of_workflow
 from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.compiler.refusal import CompileError, Location
@@ -40,6 +40,7 @@ from littlehorse.model import (
     PutWorkflowEventDefRequest,
     TaskDefId,
     VariableValue,
+    WfSpec,
     WorkflowEventDefId,
 )
 from littlehorse.runs.fallback.refusals import refusal_reason
@@ -128,6 +129,15 @@ class _Registration(Workflow):
             advice = "a server runs an earlier release. Deploy again after all servers are upgraded"
             if not self._keeps_earlier_release(config, advice):
                 raise DeploymentError(f"Workflow {self.name} cannot run yet, because {advice}") from error
+
+    def is_outdated(self, config: LHConfig) -> bool:
+        """Returns whether the version of a newer release is known to be in force."""
+        try:
+            return self.release is not None and is_outdated(self.release, self._stored(config) or WfSpec())
+        except grpc.RpcError as error:
+            if error.code() is not grpc.StatusCode.PERMISSION_DENIED:
+                raise
+            return False
 
     def _stored(self, config: LHConfig) -> Any:
         return _find(config.stub().GetLatestWfSpec, GetLatestWfSpecRequest(name=self.name))
@@ -233,9 +243,12 @@ class Deployment:
             called = [self.tasks[task.name].function for each in family for task in each.compiled.tasks]
             called += (each.definition.function for each in family[1:])
             record_raised(code.bundle, workflow.compiled.exceptions, called, self.package)
+            record_live(code.bundle, self.package)
 
     def task_functions(self) -> TaskFunctions:
         """Returns all functions that workers execute, by the names of their TaskDefs."""
+        for workflow in self._workflows.values():
+            self._record_raised(workflow)
         tasks = {name: it for task in self.tasks.values() for name, it in task.task_functions().items()}
         compiled = [name for name, it in self._workflows.items() if PYTHON_RULES in it.compiled.request.thread_specs]
         served = [] if BUILT_IN_TASK in tasks else compiled
@@ -250,17 +263,20 @@ class Deployment:
         for workflow in self._workflows.values():
             workflow.check(config)
             self._record_raised(workflow)
+        releases = [each.release for each in self._workflows.values()] or [release_of_environment()]
+        release = max((each for each in releases if each is not None), default=None)
+        is_current = not any(each.is_outdated(config) for each in self._workflows.values())
         for task in sorted(self.tasks.values(), key=lambda task: not task.is_external):
             if task.is_external:
                 _check_external(task, config)
             else:
-                put_with_schemas(task, config, _CALL_SECONDS)
+                is_current &= put_with_schemas(task, config, _CALL_SECONDS, release)
         for workflow in self._workflows.values():
             events = schemas_of(workflow.compiled.request).get("events", {})
             for request in workflow.compiled.definitions:
                 _register_event_or_form(request, config, request.name in events)
             workflow.register(config)
-        for limit in self.limits:
+        for limit in self.limits if is_current else ():
             rpc_on(config.channel(), "PutLimit")(limit.to_message(), timeout=_CALL_SECONDS)
 
 
@@ -277,6 +293,8 @@ def deploy(*definitions: AnyDefinition, config: LHConfig | None = None, check: b
     deployment, effective = Deployment(definitions), config or LHConfig()
     try:
         findings = deployment.check(effective, is_required=check)
+        if findings.retyped:
+            raise DeploymentError(" ".join(findings.retyped))
         if check and findings.harms:
             raise DeploymentError(findings.refusal("deploy without `check=True`"))
         for each in (*findings.harms, *findings.notes):

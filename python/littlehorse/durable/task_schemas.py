@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 from typing import Any
 
 import grpc
@@ -12,7 +13,11 @@ from littlehorse.connection.admin.client import rpc_on
 from littlehorse.connection.admin.task_schema_pb2 import PutTaskDefWithSchemaRequest
 from littlehorse.definitions.spec_extensions import stable_module_name
 from littlehorse.durable.definitions import TaskDefinition
+from littlehorse.model import TaskDefId
 from littlehorse.worker.task_registration import put_task_def
+
+_log = logging.getLogger("littlehorse.workflow")
+_UNKNOWN = (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.PERMISSION_DENIED)
 
 
 def function_path(task: TaskDefinition[..., Any]) -> str:
@@ -20,9 +25,16 @@ def function_path(task: TaskDefinition[..., Any]) -> str:
     return f"{stable_module_name(str(task.__module__))}.{getattr(task, '__qualname__', task.name)}"
 
 
-def put_with_schemas(task: TaskDefinition[..., Any], config: LHConfig, timeout: float) -> None:
-    """Registers the TaskDef; without its schemas while a server runs an earlier release. Raises as `put_task_def`."""
-    schema = {"json": json.dumps(task.schemas() | {"function": function_path(task)})}
+def put_with_schemas(task: TaskDefinition[..., Any], config: LHConfig, timeout: float, release: int | None) -> bool:
+    """Registers the TaskDef; without its schemas while a server runs an earlier release. Raises as `put_task_def`.
+
+    Returns False, and changes nothing, if a newer release of the program has registered it (02/E-1398).
+    """
+    if release is not None and (in_force := _stored_release(task.name, config, timeout)) > release:
+        _log.warning("Task %s: that of release %s stays in force, because %s is older", task.name, in_force, release)
+        return False
+    known = {"function": function_path(task)} | ({} if release is None else {"release": release})
+    schema = {"json": json.dumps(task.schemas() | known)}
 
     def call(rpc: str, request: Any) -> Any:
         if rpc == "PutTaskDef":
@@ -35,3 +47,14 @@ def put_with_schemas(task: TaskDefinition[..., Any], config: LHConfig, timeout: 
         return getattr(config.stub(), rpc)(request, timeout=timeout)
 
     put_task_def(call, task.implementation, task.name)
+    return True
+
+
+def _stored_release(name: str, config: LHConfig, timeout: float) -> int:
+    try:
+        stored = rpc_on(config.channel(), "GetTaskDefSchema")(TaskDefId(name=name), timeout=timeout)
+    except grpc.RpcError as error:
+        if error.code() not in _UNKNOWN:
+            raise
+        return -1
+    return int(json.loads(stored.json or "{}").get("release", -1))

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import itertools
 import logging
-import os
 from pathlib import Path
 from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import WfSpecSource
-from littlehorse.definitions.workflow_release import RELEASE_SETTING, checked_release, set_release
+from littlehorse.definitions.workflow_release import checked_release, release_of_environment, set_release
 from littlehorse.model.common_wfspec_pb2 import ExponentialBackoffRetryPolicy
 from littlehorse.model.service_pb2 import AllowedUpdateType, PutWfSpecRequest
 from littlehorse.model.wf_spec_pb2 import ThreadSpec, WfSpec, WorkflowRetentionPolicy
@@ -132,10 +131,7 @@ class Workflow:
     @property
     def release(self) -> int | None:
         """The release of the program, if it has one. Raises ValueError for an invalid one in the environment."""
-        setting = os.environ.get(RELEASE_SETTING)
-        if self._release is None and setting:
-            return checked_release(setting, RELEASE_SETTING)
-        return self._release
+        return release_of_environment() if self._release is None else self._release
 
     def compile(self) -> PutWfSpecRequest:
         """Returns the request that registers this workflow.

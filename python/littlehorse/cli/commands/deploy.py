@@ -176,6 +176,8 @@ def deploy_module(
         return _next_step(connection, spec)
 
     findings = _findings(connection, decorated, module, False)
+    if findings.retyped:
+        raise CliError(findings.retyped[0], details=findings.retyped[1:])
     if findings.harms and not is_forced:
         first, *others = findings.refusal("deploy with --force, and add --migrate to move their runs").splitlines()
         raise CliError(first, details=others)

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import time
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from typing import Any, Generic
 
 from littlehorse.client.asynchronous.run import AsyncRun, R
 from littlehorse.client.connection import AsyncConnection
-from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotFound
+from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotAllowed, NotFound
 from littlehorse.client.job_call import JobCall
 from littlehorse.client.job_registry import JobRegistry
 from littlehorse.client.keys import Key, new_id
+from littlehorse.client.other_versions import LatestInputs, has_records
 from littlehorse.client.values import inputs_as_declared, to_request_values
 from littlehorse.client.workflow_call import inputs_of_call
 from littlehorse.durable.definitions import WorkflowDefinition
@@ -104,7 +106,20 @@ class AsyncFunctionStart(AsyncPreparedStart[R]):
 
     async def _request(self) -> RunWfRequest:
         variables = inputs_of_call(self._workflow, self._positional, self._named)
+        if has_records(self._workflow):
+            (await self._latest_inputs()).adapt(variables)
         return RunWfRequest(wf_spec_name=self._workflow.name, id=new_id(self.key), variables=variables)
+
+    async def _latest_inputs(self) -> LatestInputs:
+        connection, request = self._connection, GetLatestWfSpecRequest(name=self._workflow.name)
+        known: LatestInputs | None = connection.latest_inputs.get(self._workflow)
+        if known is None or known.expires < time.monotonic():
+            try:
+                latest = await connection.read(connection.rpcs.GetLatestWfSpec, request)
+            except NotAllowed:  # starting a run needs no right to read its workflow
+                latest = None
+            known = connection.latest_inputs[self._workflow] = LatestInputs(self._workflow, latest)
+        return known
 
     async def _corrected(self, request: RunWfRequest, rejection: ClientError) -> RunWfRequest:
         if not isinstance(rejection, NotFound):

@@ -15,6 +15,7 @@ from littlehorse.client.forms import (
     answers_by_schema,
     answers_for,
     answers_in,
+    answers_of,
     field_of,
     has_answers,
     has_no_inbox,
@@ -37,7 +38,6 @@ from littlehorse.model import (
     VariableValue,
 )
 from littlehorse.text.run_ids import run_name
-from littlehorse.values.converter.json_values import to_json_step
 
 if TYPE_CHECKING:
     from _typeshed import DataclassInstance
@@ -155,7 +155,7 @@ class AsyncUserTask:
             answers: Values by the names of the fields; optional fields may be omitted. Or an instance of the form.
         """
         require_valid_model(answers, self.form)
-        results = await self._results(answers if isinstance(answers, Mapping) else to_json_step(answers))
+        results = await self._results(answers if isinstance(answers, Mapping) else answers_of(answers, self.fields))
         request = CompleteUserTaskRunRequest(user_task_run_id=self._id, user_id=user, results=results)
         await self._connection.call(self._connection.rpcs.CompleteUserTaskRun, request)
         # CompleteUserTaskRun returns OK even if the server drops answers that arrive too late (06/U-29).

@@ -30,8 +30,7 @@ class Version:
         for name in (wf_spec.entrypoint_thread_name, *sorted(wf_spec.thread_specs)):
             self._rank(name)
         steps = {(name, step) for name, thread in wf_spec.thread_specs.items() for step in steps_of(thread)}
-        if is_resumable(wf_spec):  # the node that starts a child run stands for the one that waits for it
-            steps = {it for it in steps if not self.node(it).HasField("wait_for_child_wf")}
+        if is_resumable(wf_spec):
             steps = {it for it in steps if it[0] == wf_spec.entrypoint_thread_name and it[1] != ACTIVATION_NODE}
             steps = {it for it in steps if program is None or program.frames_of(*it)}
         self.steps: dict[str, NodeKey] = {}

@@ -18,6 +18,7 @@ from littlehorse.client.forms import (
     answers_by_schema,
     answers_for,
     answers_in,
+    answers_of,
     field_of,
     has_answers,
     has_no_inbox,
@@ -40,7 +41,6 @@ from littlehorse.model import (
     VariableValue,
 )
 from littlehorse.text.run_ids import run_name
-from littlehorse.values.converter.json_values import to_json_step
 
 if TYPE_CHECKING:
     from _typeshed import DataclassInstance
@@ -158,7 +158,7 @@ class UserTask:
             answers: Values by the names of the fields; optional fields may be omitted. Or an instance of the form.
         """
         require_valid_model(answers, self.form)
-        results = self._results(answers if isinstance(answers, Mapping) else to_json_step(answers))
+        results = self._results(answers if isinstance(answers, Mapping) else answers_of(answers, self.fields))
         request = CompleteUserTaskRunRequest(user_task_run_id=self._id, user_id=user, results=results)
         self._connection.call(self._connection.rpcs.CompleteUserTaskRun, request)
         # CompleteUserTaskRun returns OK even if the server drops answers that arrive too late (06/U-29).

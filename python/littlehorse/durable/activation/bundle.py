@@ -17,6 +17,9 @@ from typing import Any
 FUNCTION_LINE = 1_000_000
 """The first line of a frozen function is this plus its number, by which its code object is found."""
 
+RELIED_ON = "relied_on"
+"""Key in `lines` for the `bases` and `attributes` that a workflow may use of its tasks' exceptions and their parts."""
+
 _BUNDLE_BYTES_MAX = 128 << 20
 """Size of the JSON at which decompression ends."""
 

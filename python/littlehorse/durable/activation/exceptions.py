@@ -16,6 +16,7 @@ from google.protobuf.json_format import ParseDict
 
 from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, class_name, stable_module_name
 from littlehorse.durable.activation.borders import json_value
+from littlehorse.durable.activation.bundle import RELIED_ON
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.machine.copies import Copy
 from littlehorse.durable.machine.operations import CHILD, TASK
@@ -127,7 +128,9 @@ class ExceptionReader:
 
     def _error(self, names: list[str], text: str, data: dict[str, Any], fields: dict[str, Any]) -> BaseException:
         title = names[0].rpartition(".")[2]
-        received, names = names, list(dict.fromkeys(map(self._known_name, names)))
+        relied_on = self._program.bundle.lines.get(RELIED_ON, {})  # an older worker lacks the newer bases (03/E-1395)
+        bases_here = (it for name in names for it in relied_on.get(name, {}).get("bases", ()))
+        received, names = names, list(dict.fromkeys(map(self._known_name, [*names, *bases_here])))
         attributes = self._fields(data.get("attributes", {}), title)
         if isinstance(attributes.get("exceptions"), Copy) and "exceptions" in fields:
             del attributes["exceptions"]

@@ -138,7 +138,8 @@ class Activations:
             program = await self.versions.program(call, request.migration.destination, request.migration.header)
         except CannotExecute as error:  # the run would otherwise wait for ever if no worker can
             return refusal(str(error))
-        result: ActivationResult = await call.in_hooks(migrate, state, request, program)
+        has_parent = call.task.task_run_id.wf_run_id.HasField("parent_wf_run_id")
+        result: ActivationResult = await call.in_hooks(migrate, state, request, program, has_parent)
         if result.HasField("change"):
             _trust(call).sign_rows(program.bundle.code_digest, result.change)
         return result

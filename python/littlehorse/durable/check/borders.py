@@ -9,6 +9,7 @@ from littlehorse.definitions.compatibility import call_problems
 from littlehorse.definitions.spec_extensions import DETACHED, RENEWING, SENDING
 from littlehorse.durable.check.defaults import Path
 from littlehorse.durable.check.findings import Problem
+from littlehorse.model import PutWfSpecRequest, WfSpec
 from littlehorse.runs.versions import Version
 from littlehorse.values.converter.json_schema import ALIASES, OWN_DEFAULTS, Schema
 from littlehorse.values.schemas.comparison import Difference, Kind, differences
@@ -38,9 +39,10 @@ def defaulted_in(found: list[Difference], reader: str) -> dict[str, str]:
     return {each.path[-1]: reader for each in found if each.kind is Kind.DEFAULTED}
 
 
-def sent_events(version: Version) -> set[str]:
+def sent_events(spec: WfSpec | PutWfSpecRequest) -> set[str]:
     """Returns the names of the events that a version sends to other runs."""
-    sending = (it for it in version.nodes if any(each.specific_failure == SENDING for each in it.failure_handlers))
+    nodes = (node for thread in spec.thread_specs.values() for node in thread.nodes.values())
+    sending = (it for it in nodes if any(each.specific_failure == SENDING for each in it.failure_handlers))
     return {node.throw_event.event_def_id.name for node in sending}
 
 
@@ -90,8 +92,16 @@ def task_problems(
     yield from (Problem(f"task {name}", text, _OF_TASK) for text in texts)
     unsent = [each.path for each in inputs if each.kind is Kind.DEFAULTED]
     passed_on = (each for each in result if each.kind is Kind.DROPPED and each.path[-1] in defaulted)
-    lost = _lost([each for each in passed_on if not keeps_default(each.path, unsent)], "result", defaulted)
-    yield from (Problem(f"task {name}", text, _OF_LOST_FIELD) for text in lost)
+    texts = [*_lost([each for each in passed_on if not keeps_default(each.path, unsent)], "result", defaulted)]
+    yield from (Problem(f"task {name}", text, _OF_LOST_FIELD) for text in texts)
+
+
+def passed_on_problems(
+    name: str, expected: Schemas, stored: Schemas, defaulted: Mapping[str, str]
+) -> Iterator[Problem]:
+    """Yields the new fields in the result of a task that another program has deployed, if a run would lose them."""
+    texts = _lost(result_differences(stored, expected), "result", defaulted)
+    return (Problem(f"task {name}", text, _OF_LOST_FIELD) for text in texts)
 
 
 def _without_aliases(schema: Any) -> Any:
@@ -116,7 +126,21 @@ def content_problems(old: Schemas, new: Schemas, defaulted: Mapping[str, str]) -
             yield from (Problem(f"{noun} {name}", text, _OF_CONTENT) for text in texts)
 
 
-def restart_problems(version: Version, new: Mapping[str, Schemas]) -> Iterator[Problem]:
+def received_events(schemas: Schemas) -> set[str]:
+    """Returns the names of the events that a version receives."""
+    return set(schemas.get("events", ()))
+
+
+def unsent_problems(where: str, given: Collection[str], required: Collection[str]) -> Iterator[Problem]:
+    """Yields the new parameters that have a default, and that the contract requires nevertheless (03/E-1400)."""
+    for name in sorted(set(required) - set(given)):
+        text = f"{name} allows None but has another default, so every start must give it a value"
+        yield Problem(where, text, "Make None its default, or remove None from its type")
+
+
+def restart_problems(
+    version: Version, new: Mapping[str, Schemas], required: Mapping[str, set[str]]
+) -> Iterator[Problem]:
     """Yields the problems with workflows of which a version starts the latest one: itself, or one of its ancestors."""
     reads_result: dict[str, bool] = {}
     for node in version.nodes:
@@ -126,6 +150,8 @@ def restart_problems(version: Version, new: Mapping[str, Schemas]) -> Iterator[P
     for name in sorted(reads_result.keys() & version.schemas.get("children", {}).keys()):
         for text in call_problems(version.schemas["children"][name], new[name], reads_result[name]):
             yield Problem(f"it starts the latest version of {name}", text, _OF_CONTENT)
+        given = version.schemas["children"][name]["inputs"]["properties"]
+        yield from unsent_problems(f"it starts the latest version of {name}", given, required[name])
 
 
 def schedule_problems(id: str, given: Collection[str], old: Schema | None, new: Schema) -> Iterator[Problem]:

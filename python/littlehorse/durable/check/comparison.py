@@ -39,6 +39,7 @@ from littlehorse.model import (
     TaskDefId,
     TypeDefinition,
     WfSpec,
+    WfSpecId,
 )
 from littlehorse.runs.fallback.names import is_job_workflow
 from littlehorse.runs.versions import Version, VersionsInUse, counted, find
@@ -84,11 +85,17 @@ class DeploymentCheck:
         self._findings, self._listed = Findings(), dict[str, ListWfSpecCodeResponse]()
         self._requests = deployment.requests
         self._workflows = {name: schemas_of(request) for name, request in self._requests.items()}
+        self._unsent = {
+            name: {it[0] for it in _required(self._requests[name])} - set(each.get("inputs", {}).get("required", ()))
+            for name, each in self._workflows.items()
+        }
+        """The parameters with defaults that the contract requires, by workflow."""
         self._bundles = deployment.bundles
         self._tasks = {name: task.schemas() for name, task in deployment.tasks.items() if not task.is_external}
         self._definitions = {name: deployment.tasks[name] for name in self._tasks}
         self._latest: dict[str, WfSpec | None] = {}
         self._stored: dict[str, dict[str, Any]] = {}
+        self._others: dict[str, dict[str, Any]] = {}
         functions = [each.function for each in (*deployment.tasks.values(), *deployment.workflows)]
         self._names = ProgramNames(self._bundles.values(), functions, deployment.package)
 
@@ -109,7 +116,9 @@ class DeploymentCheck:
             self._check_task_def(name)
         for name, request in self._requests.items():
             for change in _retyped(latest, request) if (latest := self._replaced(name)) else ():
-                self._findings.conflicts.append(f"The workflow {name} cannot change {change}. {RETYPED_INPUT}.")
+                self._findings.retyped.append(f"The workflow {name} cannot change {change}. {RETYPED_INPUT}.")
+        self._findings.conflicts += self._findings.retyped
+        self._note_failed_runs(in_use)
         for version in in_use.versions:
             for problem in dict.fromkeys(self._problems(version)):
                 self._findings.harms.append(
@@ -118,10 +127,60 @@ class DeploymentCheck:
         for schedule in (row.schedule for row in in_use.following):
             if new := self._workflows.get((id := schedule.wf_spec_id).name):
                 old = schemas_of(find(self._call, "GetWfSpec", id) or WfSpec()).get("inputs")
-                for problem in borders.schedule_problems(schedule.id.id, schedule.variables, old, new["inputs"]):
+                for problem in (
+                    *borders.schedule_problems(schedule.id.id, schedule.variables, old, new["inputs"]),
+                    *borders.unsent_problems(f"schedule {schedule.id.id}", schedule.variables, self._unsent[id.name]),
+                ):
                     number = f"{id.major_version}.{id.revision}"
                     self._findings.harms.append(Harm(id.name, number, 0, f"the schedule {schedule.id.id}", problem))
         return self._findings
+
+    def _note_failed_runs(self, in_use: VersionsInUse) -> None:
+        """Warns of what would harm failed runs. They stay for a long time, and most are never rescued (03/E-1401)."""
+        known = {(it.workflow, it.spec.id.major_version, it.spec.id.revision) for it in in_use.versions}
+        for key, count in sorted(in_use.failed_runs.items()):
+            id = WfSpecId(name=key[0], major_version=key[1], revision=key[2])
+            if (
+                count
+                and key not in known
+                and id.name in self._workflows
+                and (spec := find(self._call, "GetWfSpec", id))
+            ):
+                notes, use = list(self._findings.notes), f"{counted(count, 'failed run')}, if rescued"
+                harms = [Harm(id.name, Version(spec).number, 0, use, it) for it in self._problems(Version(spec))]
+                self._findings.notes = [*notes, *dict.fromkeys(map(str, harms))]
+
+    def _deployed_schemas(self, name: str) -> Mapping[str, Any]:
+        """Returns the schemas of a task of another program; none if they are unknown."""
+        if name not in self._others:
+            try:
+                stored = find(self._call, "GetTaskDefSchema", TaskDefId(name=name))
+            except grpc.RpcError as error:
+                self._findings.notes.append(f"The task {name} was not compared: {error.details()}")
+                stored = None
+            self._others[name] = json.loads((stored and stored.json) or "{}")
+        return self._others[name]
+
+    def _event_problems(self, version: Version) -> Iterator[Problem]:
+        """Yields the events that get a new name in the workflows at their other end (03/E-1402)."""
+        ends = (
+            (borders.received_events(version.schemas), "sends", borders.sent_events),
+            (borders.sent_events(version.spec), "receives", lambda it: borders.received_events(schemas_of(it))),
+        )
+        for used, verb, events_of in (each for each in ends if each[0]):
+            for name, request in self._requests.items():
+                before, after = events_of(self._replaced(name) or request), events_of(request)
+                for event in sorted(used & before - after) if after - before else ():
+                    text = f"the new {name} {verb} {min(after - before)} instead, so these runs would miss each other"
+                    yield Problem(f"event {event}", text, "Use both names until the old runs have ended")
+        before, after = (
+            borders.received_events(it) for it in (version.schemas, self._workflows.get(version.workflow, {}))
+        )
+        if before - after and after - before:
+            self._findings.notes.append(
+                f"Version {version.number} of {version.workflow}, used by {version.use}, still needs the event "
+                f"{min(before - after)}. If you have renamed it to {min(after - before)}, send both for now"
+            )
 
     def _check_task_def(self, name: str) -> None:
         """Reads the stored schemas of a task, and notes a signature that cannot change, and a name that is taken."""
@@ -168,7 +227,7 @@ class DeploymentCheck:
 
     def _sent(self, version: Version) -> Iterator[tuple[str, str, list[Difference]]]:
         """Yields the events that a version sends, each with a workflow that receives it, and what changes there."""
-        for name in sorted(borders.sent_events(version)):
+        for name in sorted(borders.sent_events(version.spec)):
             for receiver, new in self._workflows.items():
                 latest = self._replaced(receiver) if name in new.get("events", {}) else None
                 if latest and (old := schemas_of(latest).get("events", {}).get(name)):
@@ -188,7 +247,14 @@ class DeploymentCheck:
         expected: Mapping[str, Any] = version.schemas.get("tasks", {})
         own = {name: each for name, each in expected.items() if "external" not in each}
         children = version.schemas.get("children", {})
-        defaulted = borders.defaulted_fields(own, self._tasks) | borders.defaulted_fields(children, self._workflows)
+        changed = {name: it for name, it in self._tasks.items() if it["id"] != self._stored.get(name, {}).get("id")}
+        others = sorted(own.keys() - self._tasks.keys()) if own.keys() & self._tasks.keys() else []
+        deployed = {name: it for name in others if (it := self._deployed_schemas(name))}
+        for name, stored in deployed.items():
+            yield from borders.passed_on_problems(name, own[name], stored, borders.defaulted_fields(own, changed))
+        yield from self._event_problems(version)
+        defaulted = borders.defaulted_fields(own, deployed | self._tasks)
+        defaulted |= borders.defaulted_fields(children, self._workflows)
         if version.schemas and (successor := self._workflows.get(version.workflow)):
             found = differences(version.schemas["result"], successor["result"])
             defaulted |= borders.defaulted_in(found, "the reader of its result")
@@ -208,7 +274,9 @@ class DeploymentCheck:
             is_job = is_job_workflow(version.workflow, name)  # its client reads the result, with its own classes
             stored = self._stored[name] | ({"result": {}} if is_job else {})
             yield from borders.task_problems(name, stored, self._tasks[name], {}, renames_result=False)
-        yield from borders.restart_problems(version, {name: it for name, it in self._workflows.items() if it})
+        yield from borders.restart_problems(
+            version, {name: it for name, it in self._workflows.items() if it}, self._unsent
+        )
         if not self._is_own(version):
             self._note_renamed(version)
             return

@@ -147,6 +147,7 @@ class _Proof:
                 return False
         else:
             return False
+        self._followed.update([original] if isinstance(original, ast.Name) else [])
         if path[0] in given:
             return self.holds(given[path[0]], path[1:])
         return self.holds(original, path) if original else not path[1:]

@@ -42,6 +42,8 @@ class Findings:
     notes: list[str] = field(default_factory=list)
     conflicts: list[str] = field(default_factory=list)
     """The changes to TaskDefs and to inputs of workflows that the server will refuse, whether or not runs are open."""
+    retyped: list[str] = field(default_factory=list)
+    """Those of them that concern workflows, of which the server would learn only after their children."""
 
     def refusal(self, override: str) -> str:
         """Returns the lines of an error. `override` says how to deploy in spite of the harms."""

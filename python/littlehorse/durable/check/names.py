@@ -8,10 +8,11 @@ import inspect
 import sys
 from collections.abc import Collection, Iterable, Iterator
 from functools import cached_property
+from itertools import chain
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import class_name, class_names, other_class_names, stable_module_name
-from littlehorse.durable.activation.bundle import Bundle
+from littlehorse.durable.activation.bundle import RELIED_ON, Bundle
 from littlehorse.durable.check.findings import Problem
 from littlehorse.durable.compiler.live import Reach
 from littlehorse.durable.compiler.origins import Origins
@@ -21,8 +22,8 @@ from littlehorse.worker.calling.exception_data import former_names, is_installed
 
 _RAISED = "raised"
 """Key in the `lines` of a bundle. What tasks may raise is no part of the workflow's code, so no digest covers it."""
-_RELIED_ON = "relied_on"
-"""Key there for the `bases` and `attributes` that the workflow may use of those classes, and of the objects in them."""
+_PARAMETERS = "live_parameters"
+"""Key there for the positional parameters and for the other ones of the project's live functions and classes."""
 
 
 def reached_classes(functions: Iterable[Any], package: str) -> dict[int, type]:
@@ -62,13 +63,46 @@ def record_raised(bundle: Bundle, named: Collection[type], functions: Iterable[A
         bundle.lines[_RAISED] = raised
     if errors := [cls for cls in reached.values() if issubclass(cls, BaseException)]:
         words = _words([bundle.code, bundle.data]) | {cls.__name__ for cls in named}
-        bundle.lines[_RELIED_ON] = {
+        bundle.lines[RELIED_ON] = {
             class_name(cls): {
                 "bases": [name for name in class_names(cls)[1:] if name.rpartition(".")[2] in words],
                 "attributes": sorted(_attributes(cls) & words),
             }
             for cls in sorted(reached_classes(errors, package).values(), key=class_name)
         }
+
+
+def _signature(value: Any) -> inspect.Signature | None:
+    try:
+        return inspect.signature(value) if isinstance(value, type) or inspect.isfunction(value) else None
+    except ValueError:  # a class with a built-in constructor
+        return None
+
+
+def _parameters(signature: inspect.Signature) -> list[list[str]]:
+    kinds = {name: each.kind for name, each in signature.parameters.items()}
+    positional = [name for name, kind in kinds.items() if kind <= inspect.Parameter.POSITIONAL_OR_KEYWORD]
+    return [positional, [name for name, kind in kinds.items() if kind is inspect.Parameter.KEYWORD_ONLY]]
+
+
+def record_live(bundle: Bundle, package: str) -> None:
+    """Notes how a workflow may call the functions and classes of its project that are not frozen."""
+    project, found = Project(package), {}
+    for unit in (each for each in bundle.code["units"] if each["kind"] == "live"):
+        for value in (each.get(unit["name"]) for each in _namespaces(unit["module"])):
+            if (signature := _signature(value)) is not None and project.has_module(str(value.__module__)):
+                found[f"{unit['module']}.{unit['name']}"] = _parameters(signature)
+    if found:
+        bundle.lines[_PARAMETERS] = found
+
+
+def _takes(signature: inspect.Signature, positional: list[str], named: list[str]) -> bool:
+    """Returns whether the arguments for some parameters still reach those of their names."""
+    try:
+        signature.bind(*positional, **dict.fromkeys(named))
+    except TypeError:
+        return False
+    return _parameters(signature)[0][: len(positional)] == positional
 
 
 def _last_names(cls: type) -> set[str]:
@@ -139,11 +173,17 @@ class ProgramNames:
                 text = "no class has this name any more, so the run would not catch its successor"
                 advice = f"Keep the old name beside the class: `{name.rpartition('.')[2]} = NewName`"
                 yield Problem(f"exception {name}", text, advice)
-        for name, relied_on in bundle.lines.get(_RELIED_ON, {}).items():
+        for name, relied_on in bundle.lines.get(RELIED_ON, {}).items():
             similar = self._classes.get(name.rpartition(".")[2], [])
             for cls in [each for each in similar if class_name(each) == name] or similar:
                 subject = f"exception {name}" if issubclass(cls, BaseException) else f"class {name} in an exception"
                 yield from (Problem(subject, *each) for each in _class_problems(cls, **relied_on))
+        for path, parameters in bundle.lines.get(_PARAMETERS, {}).items():  # 03/E-1397
+            module, _, name = path.rpartition(".")
+            for signature in (_signature(each.get(name)) for each in _namespaces(module)):
+                if signature is not None and not _takes(signature, *parameters):
+                    text = f"the run calls its worker's one, with the old parameters ({', '.join(chain(*parameters))})"
+                    yield Problem(f"function {path}", text, "Keep these, and add new ones at the end with defaults")
         for unit in bundle.code["units"]:
             if (
                 unit["kind"] == "live"

@@ -248,7 +248,11 @@ class Pairs:
 
     def __init__(self, old: Bundle, new: Bundle, plan: Mapping[str, str]) -> None:
         self.old, self.new = versions = Version(old), Version(new)
-        self.plan = {a: b for a, b in plan.items() if a in self.old.nodes and b in self.new.nodes}
+        # A plan has the node that waits for a child run, and a bundle the one that starts it.
+        ours, theirs = (
+            {it: name for name, node in v.nodes.items() for it in (name, node["awaited"])} for v in versions
+        )
+        self.plan = {ours[a]: theirs[b] for a, b in plan.items() if a in ours and b in theirs}
         self.units = _paired(
             list(self.old.units),
             list(self.new.units),
@@ -334,7 +338,8 @@ class Pairs:
         for site in (it for each in self.old.functions.values() for it in each.sites if it.facts["place"] is not None):
             reason = self.obstacle(site) or self._lacking(site, defaults)
             for node in (it for it in self.old.reached(site, set()) if reason and isinstance(it, str)):
-                found.setdefault(node, reason if node in site.nodes else f"in the call on line {site.line}, {reason}")
+                text = reason if node in site.nodes else f"in the call on line {site.line}, {reason}"
+                found.setdefault(self.old.nodes[node]["awaited"], text)
         return found
 
     def _lacking(self, site: Site, defaults: set[str]) -> str:

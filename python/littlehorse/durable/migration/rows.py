@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import gc
+from collections.abc import Collection
 from types import CellType, FunctionType
 from typing import Any
 
@@ -31,6 +32,10 @@ from littlehorse.durable.state.heap import Heap
 from littlehorse.durable.state.instances import INSTANCE, is_local_class
 from littlehorse.durable.state.shapes import Shape
 from littlehorse.durable.state.table import Table
+from littlehorse.values.schemas import schema_of
+from littlehorse.values.schemas.comparison import Difference, Kind, differences
+
+_MISREAD = (Kind.REFUSED, Kind.DEFAULTED)
 
 
 @functools.lru_cache(maxsize=4)
@@ -38,11 +43,12 @@ def _pairs(old: Program, new: Program, plan: frozenset[tuple[str, str]]) -> Pair
     return Pairs(old.bundle, new.bundle, dict(plan))
 
 
-def migrate(state: RunState, request: ActivationRequest, program: Program) -> ActivationResult:
+def migrate(state: RunState, request: ActivationRequest, program: Program, has_parent: bool) -> ActivationResult:
     """Returns the answer to a request for a migration. The state must be discarded."""
     pairs, moved = _pairs(state.program, program, frozenset(request.migration.nodes.items())), RunState(program)
     try:
         catch_up(state, request)
+        _require_same_results(state, program, request.migration.retried, has_parent)
         outdated = [it for it in request.migration.retried if _is_outdated(state, it, pairs)]
         heap = Heap(translation := _Translation(state, program, pairs))
         rows = heap.write_all(state.loop)
@@ -66,6 +72,24 @@ def migrate(state: RunState, request: ActivationRequest, program: Program) -> Ac
         if (new := pairs.node_of(name)) is not None:
             answer.nodes.update({name: new, node["awaited"]: pairs.new.nodes[new]["awaited"]})
     return ActivationResult(change=change, migration=answer)
+
+
+def _require_same_results(state: RunState, new: Program, retried: Collection[int], has_parent: bool) -> None:
+    """Raises CannotMove if a result would be written in the form of one version and read in the other (03/E-1393)."""
+
+    def changes(writer: Any, reader: Any) -> list[Difference]:
+        return differences(schema_of(writer, has_defaults=False), schema_of(reader, has_defaults=False))
+
+    for each in changes(new.signature.result, state.program.signature.result) if has_parent else ():
+        raise CannotMove(f"Its parent expects the old result: {each.sentence('result', 'the new code', 'the parent')}")
+    called = _definitions(new)
+    for number, operation in state.loop.operations.items():
+        old = operation.target
+        if isinstance(old, Definition) and not operation.done() and number not in retried:
+            successor = called.get((old.kind, old.name), old)
+            for each in (it for it in changes(old.result, successor.result) if it.kind in _MISREAD):
+                text = each.sentence("result", "that call", "the new code")
+                raise CannotMove(f"It waits for {old.name}, whose {text}. Migrate it after that step")
 
 
 def _is_outdated(state: RunState, number: int, pairs: Pairs) -> bool:

@@ -14,6 +14,11 @@ from littlehorse.values.schemas.comparison import Comparison, item_of, members_o
 class Renaming(Comparison):
     """Renames fields in values of the writer."""
 
+    def __init__(self, writer: Schema, reader: Schema) -> None:
+        super().__init__(writer, reader)
+        self.dropped: set[str] = set()
+        """The fields so far that the reader does not know, and that had another value than their default."""
+
     def apply(self, value: VariableValue, writer: Schema, reader: Schema) -> None:
         """Changes a value of the contract that has these parts of the schemas."""
         case = value.WhichOneof("value")
@@ -41,6 +46,8 @@ class Renaming(Comparison):
         if isinstance(data, list):
             return [self.renamed(it, item_of(ours, at), item_of(theirs, at)) for at, it in enumerate(data)]
         pairs = paired_fields(ours, theirs)
+        unknown = (ours.get("properties", {}).keys() & data.keys()) - pairs.keys() if "properties" in theirs else ()
+        self.dropped.update(name for name in unknown if data[name] != _field(ours, name).get("default", ...))
         names = ((name, pairs.get(name, name)) for name in map(str, data))
         return {new: self.renamed(data[name], _field(ours, name), _field(theirs, new)) for name, new in names}
 

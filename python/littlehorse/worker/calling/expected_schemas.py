@@ -45,6 +45,10 @@ class Caller:
             for each in result
             if each.kind in (Kind.REFUSED, Kind.DEFAULTED)
         ]
+        if unclear := [name for name in own["unclear"] if name in expected["inputs"]["properties"]]:
+            self._misread.append(
+                f"its parameters have other names than {' and '.join(unclear)}, so they may be mixed up"
+            )
         self._inputs = _renaming(expected["inputs"], own["inputs"], inputs)
         self._result = _renaming(own["result"], expected["result"], result)
 
@@ -100,7 +104,10 @@ class OwnSchemas:
             "properties": {names.get(name, name): it for name, it in schemas["inputs"]["properties"].items()},
             "required": [names.get(name, name) for name in schemas["inputs"]["required"]],
         }
-        self._caller = functools.lru_cache(_CALLERS_MAX)(functools.partial(Caller, {**schemas, "inputs": inputs}))
+        renamed = {names[it]: each for it, each in schemas["inputs"]["properties"].items() if names.get(it, it) != it}
+        unclear = [name for name, each in renamed.items() if list(renamed.values()).count(each) > 1]  # 04/E-1399
+        own = {**schemas, "inputs": inputs, "unclear": unclear}
+        self._caller = functools.lru_cache(_CALLERS_MAX)(functools.partial(Caller, own))
 
     def caller_of(self, task: ScheduledTask) -> Caller | None:
         """Returns what the caller of a task expects; None if that is the same, or unknown."""

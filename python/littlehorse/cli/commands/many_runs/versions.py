@@ -17,9 +17,11 @@ from littlehorse.cli.errors import CliError
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.connection.admin.admin_pb2 import ChangeRepairRequest, CreateRepairRequest, GetRepairRequest, Repair
 from littlehorse.connection.admin.repair_outcome import count_left_behind
+from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import GetLatestWfSpecRequest, SearchWfSpecRequest, WfSpec, WfSpecId
 from littlehorse.runs.fallback.names import queue_title
 from littlehorse.runs.versions import Version, VersionsInUse, counted, workers_of
+from littlehorse.values.schemas.comparison import Kind, differences
 
 _POLL_SECONDS = 0.3
 _RUNS_PER_SECOND = 100
@@ -106,6 +108,11 @@ def _start(connection: Connection, old: WfSpec, new: WfSpec) -> Repair | str:
     """Creates the repair that moves the runs of a version. Returns the reason if there can be none."""
     from littlehorse.client.migration import fetch_migration  # slow to import
 
+    before, after = (schemas_of(each).get("events", {}) for each in (old, new))
+    for name in sorted(before.keys() & after.keys()):  # 03/E-1394
+        for each in (it for it in differences(before[name], after[name]) if it.kind in (Kind.REFUSED, Kind.DROPPED)):
+            text = each.sentence(name, "the old code", "the new code")
+            return f"they may hold an event of the old form: {text}. `lh runs migrate` moves those that have none"
     try:
         plan = fetch_migration(connection.call, old, new).request
         connection.call("PutWorkflowMigrationPlan", plan)

@@ -1,0 +1,240 @@
+"""While a release is rolled out, old and new clients, deployments and runs meet. None of them loses a value."""
+
+import asyncio
+import re
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from littlehorse.cli.main import main
+from littlehorse.client import AsyncClient, Conflict, InvalidRequest
+from littlehorse.config import LHConfig
+from littlehorse.connection.admin.client import rpc_on
+from littlehorse.durable import DeploymentError, deploy
+from littlehorse.durable.deployment import Deployment
+from littlehorse.model import TaskDefId
+from littlehorse.testing import async_until
+from littlehorse.worker import Workers
+from tests.durable.versions.releases import Shop
+from tests.durable.versions.test_misfits import results, until_all_wait
+from tests.support.driver import DEADLINE_SECONDS
+
+pytestmark = [pytest.mark.anyio, pytest.mark.usefixtures("lh_server")]
+
+BANK = """
+import functools
+from dataclasses import dataclass, field
+from littlehorse.durable import Limit, ask, receive, send_event, task, workflow
+
+class Declined(Exception):
+    pass
+
+@dataclass
+class Price:
+    cents: int
+
+@dataclass
+class Verdict:
+    flagged: bool = False
+
+@dataclass
+class Approval_N:
+    is_ok: bool
+
+@functools.singledispatch
+def discount(price, percent):
+    return price - price * percent // 100
+
+@task(limits=Limit("bank-N", running=50))
+async def quote_N() -> Price:
+    return Price(500)
+
+@task
+async def charge_N(price: Price, source: str, target: str) -> str:
+    raise Declined(f"{source} to {target}")
+
+@workflow
+async def screen_N(price: Price) -> Verdict:
+    await receive("checked-N")
+    return Verdict(True)
+
+@workflow
+async def teller_N() -> bool:
+    await send_event("paid-N", Price(5), key="a")
+    return (await ask(Approval_N, group="g")).is_ok
+
+@workflow
+async def payout_N() -> str:
+    return f"{(await screen_N(Price(1))).flagged} first"
+
+@workflow
+async def sale_N(cents: int) -> str:
+    if discount(cents, 10) < 0:
+        await receive("paid-N", Price, key="a")
+        sale_N.continue_as_new(0)
+    try:
+        return await charge_N(await quote_N(), "ann", "bob")
+    except Declined as error:
+        return str(error)
+    except Exception:
+        return "other"
+"""
+CURRENCY = {"    cents: int\n": '    cents: int\n    currency: str = "EUR"\n'}
+IN_YEN = CURRENCY | {"Price(500)": 'Price(500, "JPY")'}
+ALIAS = {"flagged: bool = False": 'risky: bool = field(default=False, metadata={"formerly": "flagged"})'}
+ALIAS |= {".flagged": ".risky"}
+
+
+class Bank(Shop):
+    def release(self, edits: dict[str, str] | None = None) -> dict[str, Any]:
+        """Returns the definitions by their names without the number."""
+        return {each.name.partition("-")[0]: each for each in self.load(edits, BANK)}
+
+
+@pytest.fixture
+def bank(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Bank:
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    return Bank(tmp_path, monkeypatch)
+
+
+@pytest.fixture
+async def client() -> AsyncIterator[AsyncClient]:
+    async with AsyncClient() as client:
+        yield client
+
+
+@pytest.fixture
+def config() -> Iterator[LHConfig]:
+    with LHConfig() as config:
+        yield config
+
+
+def refusal(config: LHConfig, *definitions: Any) -> str:
+    return " ".join(map(str, Deployment(definitions).check(config, is_required=True).harms))
+
+
+async def test_the_check_sees_events_live_functions_and_other_programs(
+    bank: Bank, client: AsyncClient, config: LHConfig
+) -> None:
+    """03/E-1397, E-1400, E-1402, E-1403"""
+    old = bank.release()
+    deploy(old["sale"], old["teller"])
+    await client.start(old["sale"], -1)
+    await client.schedule(old["sale"], "0 0 1 1 *", key="yearly", inputs={"cents": 1})
+    for edits, expected in (
+        ({"(price, percent)": "(percent, price)"}, r"discount: .* old parameters \(price, percent\)"),
+        ({"paid-N": "settled-N"}, "event paid-.* sends settled-"),
+        ({"(cents: int)": '(cents: int, note: str | None = "a")'}, "latest version .* note allows None.*yearly: note"),
+    ):
+        new = bank.release(edits)
+        assert re.search(expected, refusal(config, new["sale"], new["teller"]))
+    new = bank.release(IN_YEN)
+    deploy(new["quote"], check=True)
+    assert "result.currency is sent" in refusal(config, new["charge"])
+    deploy(new["charge"])
+    assert "result.currency is sent" in refusal(config, new["quote"])
+
+
+@pytest.mark.slow
+async def test_a_deployment_warns_of_failed_runs(bank: Bank, client: AsyncClient, config: LHConfig) -> None:
+    """03/E-1401"""
+    old = bank.release({"return Price(500)": "raise OSError()", "except Exception": "except KeyError"})
+    deploy(old["sale"])
+    async with Workers([old["sale"]]):
+        await (await client.start(old["sale"], 1)).wait(timeout=DEADLINE_SECONDS)
+    findings = Deployment([bank.release(IN_YEN)["sale"]]).check(config, is_required=True)
+    assert not findings.harms
+    assert re.search("1 failed run, if rescued: .* result.currency", str(findings.notes))
+
+
+async def test_a_refused_or_outdated_deployment_changes_nothing(
+    bank: Bank, config: LHConfig, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """02/E-1398"""
+    monkeypatch.setenv("LHC_WORKFLOW_RELEASE", "2")
+    deploy(bank.release(CURRENCY | {"=50": "=2"})["sale"])
+    with pytest.raises(DeploymentError, match="cents from INT to STR"):
+        deploy(bank.release({"sale_N(cents: int)": "sale_N(cents: str)", "as_new(0)": 'as_new("")'})["sale"])
+    monkeypatch.setenv("LHC_WORKFLOW_RELEASE", "1")
+    old = bank.release()
+    deploy(old["sale"])
+    deploy(old["quote"])
+    assert await asyncio.to_thread(main, ["limits", "get", f"bank-{bank.number}", "-o", "json"]) == 0
+    assert '"running": 2' in capsys.readouterr().out
+    stored = rpc_on(config.channel(), "GetTaskDefSchema")(TaskDefId(name=old["quote"].name))
+    assert "currency" in stored.json
+
+
+@pytest.mark.slow
+async def test_clients_of_another_release_keep_their_values(bank: Bank, client: AsyncClient) -> None:
+    """09/E-1396"""
+    middle = bank.release(ALIAS)
+    deploy(*middle.values())
+    async with Workers([middle["screen"], middle["teller"]]):
+        other = bank.release(CURRENCY | {"is_ok: bool": 'is_ok: bool\n    note: str = ""'})
+        names = other["screen"].function.__globals__
+        with pytest.raises(InvalidRequest, match="has no field currency"):
+            await client.start(other["screen"], names["Price"](500, "JPY"))
+        run = await client.start(other["screen"], names["Price"](500))
+        await run.send_event(f"checked-{bank.number}")
+        assert (await run.result(timeout=DEADLINE_SECONDS)).flagged
+        run, approval = await client.start(other["teller"]), names[f"Approval_{bank.number}"]
+        await until_all_wait([run], "user task")
+        (form,) = [each async for each in run.user_tasks()]
+        with pytest.raises(InvalidRequest, match="no field note"):
+            await form.complete("ada", approval(True, "lost"))
+        await form.complete("ada", approval(True))
+        assert await run.result(timeout=DEADLINE_SECONDS)
+
+
+@pytest.mark.slow
+async def test_an_old_worker_fits_a_new_handler_but_not_other_names(bank: Bank, client: AsyncClient) -> None:
+    """03/E-1395, 04/E-1399"""
+    edits = {"class Declined(Exception)": "class CardError(Exception):\n    pass\n\nclass Declined(CardError)"}
+    swapped = bank.release({"source: str, target: str": "target_: str, source_: str"})
+    old, new = bank.release(), bank.release(edits | {"except Declined": "except CardError"})
+    deploy(new["sale"])
+    async with Workers([new["sale"], swapped["charge"]], registers=False):
+        run = await client.start(new["sale"], 1)
+        await until_all_wait([run], "other names than source and target")
+        async with Workers([old["charge"]]):
+            assert await results(run) == ["ann to bob"]
+
+
+@pytest.mark.slow
+async def test_a_run_moves_only_if_open_calls_keep_their_results(bank: Bank, client: AsyncClient) -> None:
+    """03/E-1393"""
+    old = bank.release()
+    deploy(old["payout"])
+    async with Workers([old["payout"]]):
+        parent = await client.start(old["payout"])
+
+        async def children() -> Any:
+            return [each async for each in client.runs(old["screen"].name)]
+
+        await async_until(children, "the child runs")
+        (child,) = await children()
+        await until_all_wait([child], "event")
+        deploy(bank.release({"flagged": "risky"})["payout"])
+        with pytest.raises(Conflict, match=r"Its parent expects the old result: result\.risky"):
+            await child.migrate()
+        with pytest.raises(Conflict, match=r"It waits for screen.* result\.risky is not sent"):
+            await parent.migrate()
+        deploy(bank.release({"first": "third"})["payout"])
+        await parent.migrate()
+        await child.send_event(f"checked-{bank.number}")
+        assert await results(parent) == ["True third"]
+
+
+@pytest.mark.slow
+async def test_runs_that_may_hold_an_old_event_stay(
+    bank: Bank, client: AsyncClient, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """03/E-1394"""
+    deploy(sale := bank.release()["sale"])
+    await client.start(sale, -1)
+    path = bank.write({"    cents: int\n": "    cents: bool\n", "e(500)": "e(True)"}, BANK)
+    assert await asyncio.to_thread(main, ["deploy", f"{path}:sale_{bank.number}", "--force", "--migrate"]) == 1
+    assert "may hold an event of the old form" in " ".join(capsys.readouterr().out.split())
