@@ -32,6 +32,7 @@ from bench.cases import (
     workers,
 )
 from bench.compiled import cases as compiled
+from bench.compiled.versions import deploy_check
 from bench.peers import native, python
 from bench.server import BenchError
 from bench.setting import Setting
@@ -135,6 +136,7 @@ CASES: dict[str, Case] = {
     "compiled_chain": Case(compiled.chain, (Figure("ratio_to_builder", "", True), *SPEED)),
     "compiled_growth": Case(compiled.growth, (Figure("worst_growth", ""),), is_quick=False),
     "compile_time": Case(compiled.compile_time, (Figure("compile_s", "s"),)),
+    "deploy_check": Case(deploy_check, (Figure("check_s", "s"),), is_quick=False),
     "cluster": Case(cluster.cluster, (Figure("three_to_one", "", True), *SPEED)),
     "threads": Case(threads.threads, (Figure("two_to_one", "", True), *SPEED)),
     "many_threads": Case(threads.many_threads, (Figure("cpu_ratio_to_one", ""), *SPEED), is_quick=False),

@@ -49,6 +49,7 @@ class Sizes:
     ballast_mb: int = 0
     unit_size: int = 1_000
     cluster_servers: int = 16
+    open_runs: int = 1_000_000
 
 
 SMALL = Sizes(
@@ -71,6 +72,7 @@ SMALL = Sizes(
     followers=20,
     unit_size=100,
     cluster_servers=4,
+    open_runs=50,
 )
 """Amounts that only show that every case runs."""
 

@@ -34,7 +34,8 @@ ROWS: dict[str, tuple[WorkflowDefinition[[int], int], int]] = {
 """Each workflow with its smaller number of items, in multiples of `--unit-size`."""
 
 
-def _config(server: Server) -> LHConfig:
+def config_of(server: Server) -> LHConfig:
+    """Returns the settings of a client of this server."""
     host, _, port = server.address.rpartition(":")
     config = LHConfig()
     config.load({"LHC_API_HOST": host, "LHC_API_PORT": port})
@@ -45,7 +46,7 @@ def chain(setting: Setting) -> Summary:
     """Measures `chain10` with a compiled workflow and with the builder's equivalent, alternately."""
     data, log = setting.out / "compiled-data", setting.out / "compiled-server.log"
     with running_server(data, setting.shards, log, setting.lh) as server, Contract(server.address) as contract:
-        deploy(workflows.chain, config=_config(server))
+        deploy(workflows.chain, config=config_of(server))
         contract.call("PutTaskDef", put_task_def_request(workflows.echo.function, workflows.BUILT))
         contract.put_workflow(Workflow(workflows.BUILT, workflows.built_chain))
         names = {"builder": workflows.BUILT, "compiled": workflows.COMPILED}
@@ -75,10 +76,10 @@ def _measure(workflow: WorkflowDefinition[[int], int], size: int, runs: int, set
     """Returns the server's processor time for these runs in seconds, with the flushes that follow them."""
     data, log = setting.out / "compiled-data", setting.out / "compiled-server.log"
     with running_server(data, setting.shards, log, setting.lh) as server:
-        deploy(workflow, config=_config(server))
+        deploy(workflow, config=config_of(server))
         wait_until_idle(server.process_id)
         before = cpu_seconds(server.process_id)
-        asyncio.run(_run(workflow, size, runs, _config(server)))
+        asyncio.run(_run(workflow, size, runs, config_of(server)))
         wait_until_idle(server.process_id)
         after = cpu_seconds(server.process_id)
     if before is None or after is None or after == before:

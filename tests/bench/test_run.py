@@ -126,7 +126,7 @@ def test_a_case_that_cannot_run_leaves_the_others_their_figures(tmp_path: Path) 
 @pytest.mark.slow
 def test_the_cases_of_compiled_workflows_run(driver: Path, tmp_path: Path) -> None:
     """The driver finds each task of the compiled chain at its position, and the large runs have the right results."""
-    out, names = tmp_path / "latest.json", ["compiled_chain", "compiled_growth", "compile_time"]
+    out, names = tmp_path / "latest.json", ["compiled_chain", "compiled_growth", "compile_time", "deploy_check"]
     options = ["--quick", "--unit-size", "10", "--only", ",".join(names)]
     assert main([*options, "--driver", str(driver), "--out", str(out)]) == 0
     result = json.loads(out.read_text(encoding="utf-8"))

@@ -10,6 +10,7 @@ from typing import Any
 
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.definitions.spec_schemas import schemas_of
+from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableValue, WfSpec
 from littlehorse.values.converter.json_schema import Schema
 from littlehorse.values.schemas import parameters_schema, schema_of
@@ -75,8 +76,19 @@ def may_have_other_names(output: VariableValue, annotation: Any) -> bool:
     return bool(keys - fields and fields - keys)
 
 
-def rename_result(output: VariableValue, annotation: Any, version: WfSpec) -> None:
-    """Gives the fields in the result of a version the names that an annotation has for them."""
-    if theirs := schemas_of(version).get("result"):
-        own = schema_of(annotation)
-        Renaming(theirs, own).apply(output, theirs, own)
+def rename_result(output: VariableValue, annotation: Any, version: WfSpec, is_declared: bool) -> None:
+    """Gives the fields in the result of a version the names that an annotation has for them.
+
+    If it `is_declared` by the workflow's function, raises SerdeException for what looks like a renaming without alias.
+    """
+    if not (theirs := schemas_of(version).get("result")):
+        return
+    found = differences(theirs, own := schema_of(annotation))
+    dropped = {each.path[:-1]: each.path[-1] for each in found if each.kind is Kind.DROPPED}
+    for *owner, name in (each.path for each in found if each.kind is Kind.DEFAULTED and is_declared):
+        if other := dropped.get(tuple(owner)):
+            raise SerdeException(
+                f"The result of this run has the field {other}, while {name} would get its default. If that is a "
+                "renaming, keep the old name as an alias; or read the result with `result(dict)`"
+            )
+    Renaming(theirs, own).apply(output, theirs, own)

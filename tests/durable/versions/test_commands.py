@@ -53,6 +53,7 @@ async def test_a_harmful_edit_needs_force(shop: Shop, lh: Lh, caplog: pytest.Log
             await client.start(shop.workflow, inputs={"cents": 100})
     refusal = await lh("deploy", path, exit_code=1)
     assert all(it in refusal for it in (f"0.0 of {shop.workflow}", "2 open runs", "result.flagged", "alias", "--force"))
+    assert (await lh("deploy", shop.write(RENAMED | {'LOW = "low': 'LOW = "no'}), exit_code=1)).count("alias") == 1
     (harm,) = json.loads(await lh("deploy", path, "--check", "-o", "json", exit_code=1))["harms"]
     assert (harm["version"], harm["openRuns"], harm["subject"]) == ("0.0", 2, f"task screen-{shop.number}")
     with pytest.raises(DeploymentError, match=r"result\.flagged"):

@@ -74,7 +74,9 @@ async def test_a_task_waits_for_a_worker_that_fits_it(
         deploy(*(new := shop.load(IN_YEN, PAYMENTS)), check=True)
         async with Workers([new[1], old[0]], concurrency=1):
             runs = [await client.start("checkout") for _ in range(4)]
-            await until_all_wait(runs, "fits version 0.1 of checkout, and one does not: payment.currency is sent")
+            await until_all_wait(
+                runs, "pay waits for a worker that fits version 0.1 of checkout: payment.currency is sent"
+            )
             await earlier.resume()
             assert await results(earlier) == ["5000 EUR"]
             with LHConfig() as config:
@@ -118,7 +120,7 @@ async def test_a_notification_names_the_missing_worker(
     with receiver() as (url, messages):
         assert await asyncio.to_thread(main, ["notify", "put", "on-call", url]) == 0
         async with AsyncClient() as client, Workers([new[1], old[0]]):
-            await until_all_wait([await client.start("checkout")], "waits for another worker")
+            await until_all_wait([await client.start("checkout")], "waits for a worker that fits")
 
             async def is_reported() -> bool:
                 assert await results(await client.run_task("pay", {"amount": 5})) == ["5 EUR"]
@@ -152,7 +154,7 @@ async def test_a_job_is_declined_only_for_its_values(tmp_path: Path, monkeypatch
         fraction, with_fee, in_yen, plain = [await client.run_task("pay", *each) for each in given]
         async with Workers([old]):
             assert await results(queued, plain) == ["5 EUR", "10 EUR"]
-            await until_all_wait([fraction, with_fee, in_yen], "needs a worker that fits its inputs")
+            await until_all_wait([fraction, with_fee, in_yen], "waits for a worker that fits its inputs")
             async with Workers(new):
                 assert await results(fraction, with_fee, in_yen) == ["12.5 EUR", "10.5 EUR", "10.0 JPY"]
 

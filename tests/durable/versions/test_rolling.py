@@ -13,7 +13,9 @@ from littlehorse.client import AsyncClient, Conflict, InvalidRequest
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.durable import DeploymentError, deploy
+from littlehorse.durable.check.comparison import DeploymentCheck
 from littlehorse.durable.deployment import Deployment
+from littlehorse.exceptions import SerdeException
 from littlehorse.model import TaskDefId
 from littlehorse.testing import async_until
 from littlehorse.worker import Workers
@@ -138,6 +140,24 @@ async def test_the_check_sees_events_live_functions_and_other_programs(
 
 
 @pytest.mark.slow
+async def test_the_check_reads_no_run(
+    bank: Bank, client: AsyncClient, config: LHConfig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """03/E-1313: its requests are the same for one run and for many."""
+    calls, call = list[str](), DeploymentCheck._call
+    monkeypatch.setattr(DeploymentCheck, "_call", lambda *given: (calls.append(given[1]), call(*given))[1])
+    deploy(sale := bank.release()["sale"])
+    edited, seen = bank.release(IN_YEN)["sale"], []
+    for count, expected in ((1, "1 open run:"), (49, "50 open runs")):
+        await client.start_many(client.workflow(sale).prepare(-1) for _ in range(count))
+        calls.clear()
+        assert expected in refusal(config, edited)
+        seen.append(list(calls))
+    assert seen[0] == seen[1]
+    assert [each for each in calls if "Run" in each] == ["CountWfRuns"]
+
+
+@pytest.mark.slow
 async def test_a_deployment_warns_of_failed_runs(bank: Bank, client: AsyncClient, config: LHConfig) -> None:
     """03/E-1401"""
     old = bank.release({"return Price(500)": "raise OSError()", "except Exception": "except KeyError"})
@@ -180,6 +200,11 @@ async def test_clients_of_another_release_keep_their_values(bank: Bank, client: 
         run = await client.start(other["screen"], names["Price"](500))
         await run.send_event(f"checked-{bank.number}")
         assert (await run.result(timeout=DEADLINE_SECONDS)).flagged
+        unaware = bank.release({"flagged": "is_bad"})["screen"]
+        run = await client.start(unaware, unaware.function.__globals__["Price"](1))
+        await run.send_event(f"checked-{bank.number}")
+        with pytest.raises(SerdeException, match="has the field risky, while is_bad would get its default"):
+            await run.result(timeout=DEADLINE_SECONDS)
         run, approval = await client.start(other["teller"]), names[f"Approval_{bank.number}"]
         await until_all_wait([run], "user task")
         (form,) = [each async for each in run.user_tasks()]

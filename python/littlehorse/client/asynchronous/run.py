@@ -208,7 +208,7 @@ class AsyncRun(Generic[R]):
             output = copy.deepcopy(output)
             with suppress(NotAllowed, NotFound):  # the result is then read as it is
                 version = await self._connection.call(self._connection.rpcs.GetWfSpec, run.wf_spec_id)
-                rename_result(output, annotation, version)
+                rename_result(output, annotation, version, is_declared=annotation is self._result_type)
         return read(output, annotation)
 
     @overload

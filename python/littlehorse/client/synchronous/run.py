@@ -209,7 +209,7 @@ class Run(Generic[R]):
             output = copy.deepcopy(output)
             with suppress(NotAllowed, NotFound):  # the result is then read as it is
                 version = self._connection.call(self._connection.rpcs.GetWfSpec, run.wf_spec_id)
-                rename_result(output, annotation, version)
+                rename_result(output, annotation, version, is_declared=annotation is self._result_type)
         return read(output, annotation)
 
     @overload

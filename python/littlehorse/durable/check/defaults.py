@@ -24,12 +24,12 @@ _READERS = (print, len, str, repr, bool, isinstance, dataclasses.asdict)
 
 
 def _fields(cls: Any) -> Collection[str]:
-    return getattr(cls, "__pydantic_fields__", None) or getattr(cls, "__dataclass_fields__", ())
+    return [*getattr(cls, "__pydantic_fields__", ()), *getattr(cls, "__dataclass_fields__", ())]
 
 
 def _is_plain(cls: type, project: Project) -> bool:
     """Returns whether no code of the user runs when an instance is made."""
-    hooks = (vars(each).get(name) for each in cls.__mro__ for name in _HOOKS)
+    hooks: Iterable[Any] = (vars(each).get(name) for each in cls.__mro__ for name in _HOOKS)
     written = (it for it in hooks if project.has_function(it) and not it.__code__.co_filename.startswith("<"))
     return not any(written) and not record_schema_of(cls).keys() & {OWN_DEFAULTS, UNCHECKED}
 

@@ -47,10 +47,12 @@ class Findings:
 
     def refusal(self, override: str) -> str:
         """Returns the lines of an error. `override` says how to deploy in spite of the harms."""
+        firsts = {each.problem.advice: each for each in reversed(self.harms)}.values()
+        lines = (str(it) if it in firsts else str(it).removesuffix(f" {it.problem.advice}.") for it in self.harms)
         return "\n".join(
             [
                 "This deployment would harm open runs or schedules, so nothing was registered.",
-                *map(str, self.harms),
+                *lines,
                 f"You can also wait until these versions are unused (`lh workflows versions`), or {override}. Tasks "
                 "that do not fit the new workers then wait for a worker with the old code.",
             ]

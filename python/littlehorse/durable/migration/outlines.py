@@ -25,7 +25,7 @@ def _union(outlines: Iterable[Outline]) -> Outline:
     for outline in outlines:
         if not outline:
             return {}
-        found |= {name: _union([items, found.get(name, items)]) for name, items in outline.items()}
+        found |= outline | {name: _union([found[name], outline[name]]) for name in found.keys() & outline.keys()}
     return found
 
 

@@ -174,7 +174,8 @@ def _of_task(task: Task) -> tuple[Kind, str, str, Timestamp | None] | None:
     if task.turn is not None:
         return "turn", name, f"{name} waits for its turn: {_turn(task.turn, 'task')}", None
     if reason := _misfit(task):
-        return "no worker", name, f"{name} waits for another worker: {reason}", None
+        needed = reason.removeprefix("The task needs ").replace(", and one does not:", ":", 1)
+        return "no worker", name, f"{name} waits for {'another worker: ' * (needed == reason)}{needed}", None
     if task.workers is None:
         return "queue", name, f"{name} waits for a worker", None
     if not task.workers and task.workflow:
