@@ -399,6 +399,11 @@ impl MachineVersion {
         self.0 >= 13
     }
 
+    /// Returns whether schemas are read by 03/E-1378 to E-1382, and not as before version 13.
+    pub fn reads_schemas_closely(self) -> bool {
+        self.0 >= 13
+    }
+
     /// Returns whether a worker can decline a task. Before version 12, it could only fail the attempt (04/E-1300).
     pub fn knows_misfits(self) -> bool {
         self.0 >= 12

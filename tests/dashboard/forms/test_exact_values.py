@@ -6,6 +6,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from decimal import Decimal
 from enum import Enum
 from typing import Annotated, Any
 
@@ -16,12 +17,14 @@ from littlehorse.client import Client, InvalidRequest, Run, RunFailed
 from littlehorse.client.catalog.answers import Answers
 from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.durable import ask, on, receive, until, workflow
-from littlehorse.model import PutExternalEventDefRequest
+from littlehorse.model import ExternalEventDef, PutExternalEventDefRequest
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import record_schema
+from littlehorse.values.converter.type_hints import from_typed_value
+from littlehorse.values.readers.json_text import read_json
 from littlehorse.values.readers.schema_values import answer_value, screened, sent_value
 from littlehorse.values.schemas import schema_of
-from littlehorse.web.api.interfaces import _closed
+from littlehorse.web.api.interfaces import EventInterface, _closed
 from littlehorse.web.dashboard.forms.fields import fields_of
 from littlehorse.web.dashboard.forms.reading import FormInput, Reading
 from littlehorse.web.dashboard.forms.sources import Form
@@ -230,6 +233,38 @@ def test_the_dashboard_corrects_unions_as_lh_does(browser: Browser, client: Clie
     assert submit(browser, "SetVariable", request, texts={"reference": text}).status == 200
     run.send_event("maybe", True)
     assert result_of(run) == repr((expected, True))
+
+
+@dataclass
+class Charge:
+    """A record with a part of the fields of another one."""
+
+    amount: int
+
+
+@dataclass
+class Refund:
+    """The other one."""
+
+    amount: int
+    risk_score: int = 0
+
+
+def test_the_chosen_member_of_a_union_is_sent() -> None:
+    """03/E-1378: even if only its defaults tell it from the other."""
+    schema = schema_of(Charge | Refund)
+    form = Form(fields_of(record_schema({"it": schema}) | schema), lambda _, it: sent_value(it, {}, {}))
+    sent = Reading(form, FormInput({"it/": "1", "it/1/amount": "5"}), {}).values["it"]
+    assert from_typed_value(sent, Charge | Refund) == Refund(5)
+
+
+def test_a_webhook_and_an_assistant_lose_nothing_silently() -> None:
+    """03/E-1242, E-1381: the server gets a misspelled field, and all digits."""
+    schema, decimal = schema_of(Refund), schema_of(Decimal)
+    assert screened({"amount": 1, "riskScore": 9, "new": 1}, [schema], schema, True) == {"amount": 1, "riskScore": 9}
+    assert EventInterface(ExternalEventDef(), {}).read_content(read_json("19.90")).json_obj == "19.90"
+    with pytest.raises(ValueMismatch, match="15 digits"):
+        screened(1.234567890123456789, [decimal], decimal)
 
 
 def test_a_model_may_allow_other_fields_and_aliases() -> None:

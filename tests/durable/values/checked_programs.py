@@ -8,10 +8,12 @@ from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from typing import Annotated, Literal
 
-from pydantic import AfterValidator, BaseModel, ConfigDict, Field, RootModel, field_validator
+import pydantic.dataclasses
+from pydantic import AfterValidator, BaseModel, ConfigDict, Field, RootModel, field_validator, model_validator
 from typing_extensions import TypedDict
 
 from littlehorse.durable import ask, external_task, on_request, receive, task, workflow
+from littlehorse.lh_struct import lh_struct_def
 
 
 @dataclass
@@ -203,5 +205,76 @@ async def by_number() -> dict[int, str]:
     return {1: "a"}
 
 
+@dataclass
+class Charge:
+    amount: Decimal
+
+
+@dataclass
+class Credit:
+    amount: Decimal
+    fee: Decimal = Decimal(0)
+    risk_score: Annotated[int, Field(alias="risk")] = 0
+
+
+@pydantic.dataclasses.dataclass
+class Score:
+    risk_score: int = Field(alias="riskScore")
+    other_score: int = Field(0, alias="otherScore")
+
+
+class Prepared(BaseModel):
+    amount: Decimal
+
+    @model_validator(mode="before")
+    @classmethod
+    def unchanged(cls, data: object) -> object:
+        return data
+
+
+@lh_struct_def(name="car")
+class Car:
+    make_name: str
+
+
+@task
+async def book(entry: Charge | Credit, prices: list[Decimal]) -> str:
+    return f"{entry} {sum(prices)}"
+
+
+@workflow
+async def booked(entry: Charge | Credit, score: Score | None = None, prepared: Prepared | None = None) -> str:
+    return f"{await book(entry, [])} {score}"
+
+
+@workflow
+async def unread(pair: Pair) -> int:
+    return await halve(2)
+
+
+@workflow
+async def fleet(cars: list[Car]) -> str:
+    return cars[0].make_name
+
+
+@workflow
+async def with_locals() -> str:
+    cap: Annotated[int, Field(le=5)] = 1
+    line = Line(1)
+    tries = 3
+    await receive("go", bool)
+    return f"{cap} {line.quantity} {tries}"
+
+
+class Login(BaseModel):
+    pin: Annotated[str, AfterValidator(lambda text: str(int(text)))]
+
+
+@workflow(masked=["login"])
+async def enrol() -> None:
+    login = await ask(Login, group="clerks")
+    assert login.pin
+
+
 WORKFLOWS = [total, decide, decide_by_number, review, tolerant, costly, same_day, next_day, measured]
-WORKFLOWS += [paired, assorted, by_number]
+WORKFLOWS += [paired, assorted, by_number, booked, unread, fleet, with_locals, enrol]

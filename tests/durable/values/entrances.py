@@ -4,9 +4,10 @@ import contextlib
 import itertools
 import json
 import queue
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
+from littlehorse import create_struct_def
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import RerunWfRunRequest, SetVariableRequest
@@ -23,6 +24,7 @@ from littlehorse.model import (
     RunWfRequest,
     ScheduleWfRequest,
     TaskStatus,
+    UserTaskRunId,
     VariableValue,
     WfRunId,
 )
@@ -74,15 +76,18 @@ class Sender:
         request = PutCorrelatedEventRequest(key=key, external_event_def_id={"name": name}, content=wire_value(text))
         self.stub.PutCorrelatedEvent(request)
 
-    def answer(self, run: str, **texts: str) -> None:
-        """Completes the user task of a run, each field with a STR."""
+    def user_task(self, run: str) -> UserTaskRunId:
+        """Waits for the user task of a run."""
 
         def nodes() -> list[NodeRun] | None:
             return [each for each in self._node_runs(run) if each.user_task.HasField("user_task_run_id")] or None
 
         [node] = eventually(nodes, "the user task")
-        results = {name: VariableValue(str=text) for name, text in texts.items()}
-        id = node.user_task.user_task_run_id
+        return node.user_task.user_task_run_id
+
+    def answer(self, run: str, **texts: str) -> None:
+        """Completes the user task of a run, each field with a STR."""
+        id, results = self.user_task(run), {name: VariableValue(str=text) for name, text in texts.items()}
         self.stub.CompleteUserTaskRun(CompleteUserTaskRunRequest(user_task_run_id=id, user_id="ann", results=results))
 
     def _node_runs(self, run: str) -> list[NodeRun]:
@@ -119,11 +124,15 @@ class Sender:
 
 
 @contextlib.contextmanager
-def sending(server: Server, definitions: list[Any], external: list[Any]) -> Iterator[Sender]:
-    """Registers the TaskDefs of external tasks, and serves the definitions."""
+def sending(
+    server: Server, definitions: list[Any], external: list[Any], structs: Sequence[Any] = ()
+) -> Iterator[Sender]:
+    """Registers the TaskDefs of external tasks and StructDefs, and serves the definitions."""
 
     def register() -> None:
         with contextlib.closing(LHConfig()) as config:
+            for each in structs:
+                create_struct_def(each, config)
             for each in external:
                 create_task_def(each.implementation, each.name, config)
 

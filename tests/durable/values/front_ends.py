@@ -21,7 +21,6 @@ from littlehorse.web.in_process import serve_with
 from littlehorse.web_settings.process import WebSettings
 from tests.durable.values.entrances import Sender
 from tests.durable.values.modules import SECONDS
-from tests.support.driver import eventually
 
 _SECRET = "secret"
 _WEBHOOK = '[hook]\nprovider = "github"\nsecret_file = "secret"\n'
@@ -41,8 +40,8 @@ content = "/value"
 class FrontEnds:
     """Each method raises InvalidRequest for a refusal."""
 
-    def __init__(self, sender: Sender, web: httpx.Client, call_tool: Any, folder: Path) -> None:
-        self._sender, self._web, self._call_tool, self._folder = sender, web, call_tool, folder
+    def __init__(self, web: httpx.Client, call_tool: Any, folder: Path) -> None:
+        self._web, self._call_tool, self._folder = web, call_tool, folder
 
     def post(self, path: str, body: str, headers: dict[str, str] | None = None) -> Any:
         response = self._web.post(
@@ -73,9 +72,6 @@ class FrontEnds:
         (self._folder / "input.json").write_text(text)
         return str(self._folder / "input.json")
 
-    def user_task(self, run: str) -> Any:
-        return eventually(lambda: list(self._sender.client.run_by_id(run).user_tasks()), "the user task")[0]
-
 
 @contextlib.contextmanager
 def front_ends(sender: Sender, numbers: list[int], folder: Path) -> Iterator[FrontEnds]:
@@ -89,4 +85,4 @@ def front_ends(sender: Sender, numbers: list[int], folder: Path) -> Iterator[Fro
         start_blocking_portal() as portal,
     ):
         tools = portal.call(partial(WorkflowServer, sender.config, wait_seconds=0))
-        yield FrontEnds(sender, http, partial(portal.call, tools.call_tool), folder)
+        yield FrontEnds(http, partial(portal.call, tools.call_tool), folder)

@@ -105,7 +105,7 @@ def strict_ways(sender: Sender, ends: FrontEnds, n: int, sample: Sample, valid: 
     correcting = partial(corrected, sender, n, valid)
 
     def task(run: str) -> str:
-        return str(ends.user_task(run).id)
+        return f"{run}/{sender.user_task(run).user_task_guid}"
 
     def lh_start() -> str:
         return str(ends.lh("runs", "start", given, "--input", ends.file(f'{{"value": {text}}}'))["id"]["id"])
@@ -115,7 +115,9 @@ def strict_ways(sender: Sender, ends: FrontEnds, n: int, sample: Sample, valid: 
 
     answers = f'{{"user": "ann", "answers": {{"values": [{text}]}}}}'
     ways = {
-        "client answer": fetching("form", lambda run: ends.user_task(run).complete("ann", {"values": [data]})),
+        "client answer": fetching(
+            "form", lambda run: sender.client.user_task(task(run)).complete("ann", {"values": [data]})
+        ),
         "HTTP start": lambda: ends.post(f"workflows/{given}/runs", f'{{"value": {text}}}')["run"],
         "HTTP event": fetching(
             "event", lambda run: ends.post(f"runs/{run}/events/event-{n}", f'{{"content": {text}}}')

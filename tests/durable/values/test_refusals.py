@@ -8,7 +8,9 @@ from typing import Any
 import grpc
 import pytest
 
+from littlehorse import create_workflow_spec
 from littlehorse.client import InvalidRequest, Run, RunFailed
+from littlehorse.client.keys import user_task_id_of
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.connection.refusals import reason_of
 from littlehorse.definitions.spec_schemas import schemas_of, set_schemas
@@ -19,13 +21,17 @@ from littlehorse.model import (
 )
 from littlehorse.testing import Server
 from littlehorse.values.schemas import refusal_in
+from littlehorse.workflow import Workflow
 from tests.durable.values import checked_programs as programs
 from tests.durable.values.entrances import Sender, sending
+from tests.support.driver import eventually
 
 
 @pytest.fixture(scope="module")
 def sender(lh_server_of_session: Server) -> Iterator[Sender]:
-    with sending(lh_server_of_session, programs.WORKFLOWS, [programs.screen, programs.count_pairs]) as sender:
+    with sending(
+        lh_server_of_session, programs.WORKFLOWS, [programs.screen, programs.count_pairs], [programs.Car]
+    ) as sender:
         yield sender
 
 
@@ -179,6 +185,50 @@ def test_less_common_annotations_mean_what_they_mean_to_pydantic(sender: Sender)
         sender.client.run_by_id(run).request("resize", {"width": "a"})
     sender.post(run, "go", "true")
     assert sender.result(run) == "[{'width': 1}, Tags(root=[2]), Refund(kind='refund'), 1.0]"
+
+
+def test_a_record_loses_no_field_that_was_sent(sender: Sender) -> None:
+    """03/E-1378, E-1379, E-1382."""
+    entry = '{"amount": 5, "fee": 1.10}'
+    assert sender.result(sender.start("booked", entry=entry, score='{"riskScore": 9, "otherScore": 8}')) == (
+        "Credit(amount=Decimal('5'), fee=Decimal('1.10'), risk_score=0) 0 Score(risk_score=9, other_score=8)"
+    )
+    assert "risk_score=9" in sender.result(sender.start("booked", entry='{"amount": 5, "risk": 9}'))
+    assert "15 digits" in refusal(sender.start, "booked", entry=entry, prepared='{"amount": 1.234567890123456789}')
+    assert sender.result(sender.start("fleet", cars='[{"make_name": "VW"}]')) == "VW"
+
+
+def test_the_arguments_of_a_builder_are_checked(sender: Sender) -> None:
+    """03/E-1380"""
+
+    def build(thread: Any) -> None:
+        thread.complete(thread.execute("book", thread.declare_json_obj("entry"), thread.declare_json_arr("prices")))
+
+    create_workflow_spec(Workflow("built", build), sender.config)
+    assert sender.result(sender.start("built", entry='{"amount": 1}', prices="[1.5, 2]")).endswith(" 3.5")
+    with pytest.raises(RunFailed, match="risk_score: it must be given under exactly this name"):
+        sender.result(sender.start("built", entry='{"amount": 1, "fee": 1, "riskScore": 9}', prices="[]"))
+
+
+def test_locals_and_unread_inputs_are_checked(sender: Sender) -> None:
+    """03/E-1384"""
+    failed(sender, sender.start("unread", pair='{"n": 3}'))
+    run = sender.start("with-locals")
+    eventually(lambda: sender.client.run_by_id(run).waits_for("go"), "the wait")
+    for name, text in {"cap": "9", "line": '{"quantity": 0}', "tries": '"abc"'}.items():
+        assert f"Invalid value of {name}" in refusal(sender.correct, run, name, text)
+    sender.correct(run, "tries", "4")
+    sender.post(run, "go", "true")
+    assert sender.result(run) == "1 1 4"
+
+
+def test_refused_answers_stay_masked(sender: Sender) -> None:
+    """03/E-1383"""
+    run = sender.client.start(programs.enrol)
+    sender.answer(run.id, pin="73x91")
+    [again] = eventually(lambda: [it for it in run.user_tasks() if it.notes], "the second task", 20)
+    assert again.notes == "The previous answer was refused at pin: *****"
+    assert "73x91" not in str(rpc_on(sender.config.channel(), "GetInboxTask")(user_task_id_of(again.id)))
 
 
 def test_a_version_has_its_schemas(sender: Sender) -> None:

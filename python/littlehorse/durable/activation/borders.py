@@ -49,7 +49,7 @@ from littlehorse.utils import extract_value
 from littlehorse.values.converter import codec_for, json_text
 from littlehorse.values.converter.codec import keeps_integers
 from littlehorse.values.converter.json_values import to_json_value
-from littlehorse.values.converter.reflection import members_of
+from littlehorse.values.converter.reflection import field_annotations, members_of
 from littlehorse.values.converter.type_hints import to_typed_value, type_definition, value_reader, value_writer
 from littlehorse.values.converter.unions import WRAPPER, UnionCodec
 from littlehorse.values.passing.annotations import plain_annotation
@@ -88,7 +88,10 @@ class _Converting(NamedTuple):
             return
         if self.is_masked:
             raise Fault(f"{self.what}: {MASK}") from None
-        reason = error if isinstance(error, (SerdeException, TypeError, ValueError, RecursionError)) else repr(error)
+        reason = (
+            str(error) if isinstance(error, (SerdeException, TypeError, ValueError, RecursionError)) else repr(error)
+        )
+        reason = reason.removeprefix(f"{self.what.rpartition(' is ')[2]}: ")  # "not a valid Order"
         raise Fault(str(error) if isinstance(error, Unstorable) else f"{self.what}: {reason}") from error
 
 
@@ -177,6 +180,15 @@ def user_task_node(texts: dict[str, Any], delay: Any) -> Node:
     return task
 
 
+def _at_fields(error: BaseException | None, form: Any) -> str:
+    """Returns words for the fields of a form that Pydantic has refused. Its messages may quote their values."""
+    while error is not None and not callable(getattr(error, "errors", None)):
+        error = error.__cause__
+    places = {place for each in getattr(error, "errors", list)() for place in each["loc"][:1]}
+    names = [name for name in field_annotations(form) if name in places]
+    return f" at {', '.join(names)}" if names else ""
+
+
 def _addressed(address: VariableValue, content: VariableValue) -> Node:
     return Node(throw_event={"content": server_call("to", literal(address), literal(content))})
 
@@ -199,6 +211,8 @@ class Borders:
         self.run_id = ""
         self.received: list[tuple[int, Any]] = []
         """The operations that have received events in this activation, with the contents."""
+        self.masked_answers: list[Any] = []
+        """The masked answers that have arrived in this activation."""
         self.has_unreadable_event = False
         self.uses_context = bool(program.facts["uses_context"])
 
@@ -251,8 +265,11 @@ class Borders:
                     VariableValue(str=text, wf_run_id=None if id is None else run_id_of(id)), content
                 )
         else:
-            prefill = UserTaskPrefill(results=prefilled_results(target, given[5]))
-            prefill.is_masked = bool(prefill.results) and self.masks.hides_argument(node, "prefill", given[5])
+            if any(given[5] is each for each in self.masked_answers):  # another user may get the new task
+                prefill = UserTaskPrefill(is_masked=True)
+            else:
+                prefill = UserTaskPrefill(results=prefilled_results(target, given[5]))
+                prefill.is_masked = bool(prefill.results) and self.masks.hides_argument(node, "prefill", given[5])
             return Request(node, self._user_task(node, *given[:5]).SerializeToString() + prefill.SerializeToString())
         return Request(node, arguments.SerializeToString())
 
@@ -292,6 +309,8 @@ class Borders:
         try:
             return content if annotation in (Any, object) else read_data(content, annotation, what.capitalize())
         except Exception as error:  # the code of a class may raise anything
+            if any(content is each for each in self.masked_answers):
+                raise SerdeException(f"{what} was refused{_at_fields(error, annotation)}: {MASK}") from None
             if operations := [number for number, each in self.received if each is content]:
                 vars(error)[UNREADABLE], self.has_unreadable_event = operations[-1], True
             raise

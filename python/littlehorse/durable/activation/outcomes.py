@@ -126,8 +126,11 @@ class Delivery:
         elif operation.kind in (kinds.SLEEP, kinds.DEADLINE):
             if not self._repairs.has_renewed(operation):
                 self._expire_until(operation)
+        elif operation.kind == kinds.ASK:
+            operation.set_result(answers := json_data(outcome.value))
+            scope.host.masked_answers += [answers] * outcome.is_masked
         else:
-            operation.set_result(json_data(outcome.value) if operation.kind == kinds.ASK else None)
+            operation.set_result(None)
 
     def _result(self, operation: Operation, outcome: OperationOutcome) -> Any:
         """Reads a result. Raises Fault, after which a rescue retries an external task (03/E-1373)."""

@@ -61,6 +61,7 @@ from littlehorse.durable.migration.outlines import HELPER_TYPES
 from littlehorse.model.service_pb2 import PutWfSpecRequest
 from littlehorse.values.passing.annotations import type_of
 from littlehorse.values.passing.conditions import has_own_code
+from littlehorse.values.passing.passage import classes_with_validators
 from littlehorse.values.passing.unset_fields import unset_fields_refusal
 from littlehorse.worker.task_definition import input_name
 
@@ -188,7 +189,9 @@ def _freeze(
 
 def _starts_in_worker(definition: WorkflowDefinition[..., Any]) -> bool:
     """Returns whether only a worker can complete or check the inputs."""
-    return bool(hidden_defaults(definition)) or any(map(has_own_code, definition.signature.parameters.values()))
+    parameters = definition.signature.parameters.values()
+    is_validated = any(has_own_code(each) or classes_with_validators(each.annotation) for each in parameters)
+    return is_validated or bool(hidden_defaults(definition))
 
 
 def _require_no_unset_fields(definition: WorkflowDefinition[..., Any], freezer: Freezer, location: Location) -> None:

@@ -265,18 +265,18 @@ def local_annotations(unit: Unit) -> dict[str, Any]:
 
 
 def stated_annotations(unit: Unit) -> dict[str, Any]:
-    """Returns the types of those variables for which the source states one, or to which it only assigns outcomes."""
+    """Returns the types of those variables for which the source states one, or to which it only assigns one type."""
     stated: dict[str, Any] = {}
     assigned: dict[str, list[Any]] = {}
     outcomes = {
-        id(node.targets[0]): _annotation_of(node.value, unit)
+        id(node.targets[0]): _assigned_type(node.value, unit)
         for node in walk(unit.tree)
-        if isinstance(node, ast.Assign) and isinstance(node.value, ast.Await)
+        if isinstance(node, ast.Assign)
     }
     for node in walk(unit.tree):
         if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
             assigned.setdefault(node.id, []).append(outcomes.get(id(node), UNKNOWN))
-            if (annotation := evaluated(getattr(node, "annotation_", None), unit)) is not UNKNOWN:
+            if (annotation := evaluated(getattr(node, "annotation_", None), unit, with_bounds=True)) is not UNKNOWN:
                 stated.setdefault(node.id, annotation)
     inferred = {name: each[0] for name, each in assigned.items() if each.count(each[0]) == len(each)}
     return {name: each for name, each in inferred.items() if each not in (UNKNOWN, None)} | stated
@@ -304,6 +304,16 @@ def helper_types(freezer: Freezer) -> dict[str, Outline]:
                     if outline := outline_of(evaluated(annotation, unit)):
                         found[f"{name} of {owner}{function.name}()"] = outline
     return found
+
+
+def _assigned_type(value: Any, unit: Unit) -> Any:
+    """Returns what a correction may put in place of an outcome, a constant or a new object; UNKNOWN for anything."""
+    found = _annotation_of(value, unit)
+    if isinstance(value, ast.Await):
+        return found
+    if not isinstance(found, type) or _kind(found).kind not in (*_SCALARS, Kind.TEXT, Kind.ENUM, Kind.RECORD):
+        return UNKNOWN
+    return int | float | None if found is int else found | None
 
 
 def assigned_results(unit: Unit) -> set[str]:

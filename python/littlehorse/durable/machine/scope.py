@@ -41,6 +41,8 @@ class Host(Protocol):
     received: list[tuple[int, Any]]
     """The operations that have received events in this activation, with the contents."""
 
+    masked_answers: list[Any]
+    """The masked answers that have arrived in this activation."""
     has_unreadable_event: bool
 
     def request(self, call: Call) -> Request:

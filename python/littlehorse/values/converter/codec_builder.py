@@ -33,7 +33,9 @@ from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.converter.records import ObjectCodec, PydanticCodec, RecordCodec, StructCodec
 from littlehorse.values.converter.reflection import (
     Container,
+    aliases_in,
     container_of,
+    field_annotations,
     hints_of,
     is_named_tuple,
     is_typeddict,
@@ -231,6 +233,9 @@ def _record(kind: Any) -> RecordCodec:
     computed = [field.name for field in fields if not field.init]
     parameters = inspect.signature(kind).parameters.values()
     needed = frozenset(each.name for each in parameters if each.default is each.empty and each.kind not in _VARIADIC)
+    validated = getattr(kind, "__pydantic_fields__", None)
+    if validated is not None:  # its signature has the aliases
+        needed = frozenset(name for name in init_fields if name in validated and validated[name].is_required())
     if unknown := needed - set(init_fields):
         raise UnsupportedAnnotation(
             f"Type {kind} not supported: its constructor needs {sorted(unknown)}, which is not a field"
@@ -240,7 +245,8 @@ def _record(kind: Any) -> RecordCodec:
     nulls = {name: None for name, hint in hints_of(kind).items() if name in needed and _is_optional(hint)}
 
     def make(values: dict[str, Any]) -> Any:
-        instance = kind(**nulls | {name: values[name] for name in init_fields if name in values})
+        arguments = nulls | {name: values[name] for name in init_fields if name in values}
+        instance = kind(**arguments) if validated is None else _validated_by_names(kind, arguments)
         for name in computed:
             if name in values:
                 object.__setattr__(instance, name, values[name])  # works for frozen dataclasses, too
@@ -248,8 +254,22 @@ def _record(kind: Any) -> RecordCodec:
 
     record = RecordCodec(kind, make)
     record.required = needed - nulls.keys()
-    record.aliases = {alias: field.name for field in fields for alias in aliases_of(field)}
+    record.aliases = {alias: field.name for field in fields for alias in all_aliases_of(kind, field)}
     return record
+
+
+def _validated_by_names(kind: Any, arguments: dict[str, Any]) -> Any:
+    """Creates a dataclass of Pydantic, whose constructor would ignore the name of a field that has an alias."""
+    from pydantic_core import ArgsKwargs
+
+    given, instance = ArgsKwargs((), arguments), object.__new__(kind)
+    return kind.__pydantic_validator__.validate_python(given, self_instance=instance, by_alias=False, by_name=True)
+
+
+def all_aliases_of(kind: Any, field: dataclasses.Field[Any]) -> list[str]:
+    """Returns the former names of a field of a dataclass, and those from Pydantic's `Field`."""
+    metadata = getattr(field_annotations(kind).get(field.name), "__metadata__", ())
+    return [*aliases_of(field), *aliases_in(getattr(kind, "__pydantic_fields__", {}).get(field.name), *metadata)]
 
 
 def aliases_of(field: dataclasses.Field[Any]) -> list[str]:

@@ -21,6 +21,7 @@ from littlehorse.values.converter.codec import (
     ValueMismatch,
     item_from_json,
 )
+from littlehorse.values.converter.reflection import aliases_in
 
 
 class ObjectCodec(TypeCodec):
@@ -33,7 +34,7 @@ class ObjectCodec(TypeCodec):
         self.fields: dict[str, TypeCodec] = {}
         self.required: frozenset[str] = frozenset()
         self.aliases: dict[str, str] = {}
-        """The names of fields by their former ones."""
+        """The names of fields by their other ones."""
 
     def _renamed(self, data: dict[str, Any]) -> dict[str, Any]:
         if not self.aliases:
@@ -54,9 +55,10 @@ class ObjectCodec(TypeCodec):
             )
         )
 
-    def distance(self, data: dict[str, Any]) -> int:
-        """Returns the number of missing and unknown fields. A union chooses the member with the smallest one."""
-        return len(self.fields.keys() ^ data.keys())
+    def distance(self, data: dict[str, Any]) -> tuple[int, int]:
+        """Returns the numbers of unknown and of missing fields. A union chooses the member with the smallest."""
+        names = {self.aliases.get(each, each) for each in data}
+        return len(names - self.fields.keys()), len(self.fields.keys() - names)
 
     def is_distinguishable_from(self, other: ObjectCodec) -> bool:
         """Returns whether data of the two types always differ: by field names, or by a field with distinct choices."""
@@ -112,6 +114,7 @@ class PydanticCodec(ObjectCodec):
         super().__init__(kind)
         self._read = kind.model_validate_json
         self.required = frozenset(name for name, field in kind.model_fields.items() if field.is_required())
+        self.aliases = {alias: name for name, field in kind.model_fields.items() for alias in aliases_in(field)}
         schema = _checked_schema(kind)
         if schema.get("type") == "array":  # a RootModel
             self.definition = TypeDefinition(primitive_type=VariableType.JSON_ARR)

@@ -119,3 +119,9 @@ def field_annotations(cls: Any) -> dict[str, Any]:
         return hints_of(cls) if isinstance(cls, type) and dataclasses.is_dataclass(cls) else {}
     except UnsupportedAnnotation:  # the converter reports it, unless the dataclass is a part of a model
         return {}
+
+
+def aliases_in(*metadata: Any) -> list[str]:
+    """Returns the other names that the results of Pydantic's `Field` among some objects give a field."""
+    aliases = (getattr(each, "validation_alias", None) for each in metadata)
+    return [it for each in aliases for it in getattr(each, "choices", [each]) if isinstance(it, str)]

@@ -52,7 +52,7 @@ class UnionCodec(TypeCodec):
         if not candidates:  # data of other programs may have another format, e.g. 2026-12-20T10:00:00Z
             return self._first_convertible(data)
         if isinstance(data, dict):
-            candidates.sort(key=lambda member: member.distance(data) if isinstance(member, ObjectCodec) else 0)
+            candidates.sort(key=lambda member: member.distance(data) if isinstance(member, ObjectCodec) else (0, 0))
         return candidates[0].from_json(data)
 
     def _first_convertible(self, data: Any) -> Any:

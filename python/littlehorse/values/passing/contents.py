@@ -39,7 +39,8 @@ def read_data(data: Any, annotation: Any, what: str) -> Any:
         # The sender may have called the constructor, too. A default need not have the class that is read back.
         return passed(value, must_be_equal=False)
     except ValueError as error:
-        raise SerdeException(f"{what} is not a valid {expected}: {error}") from error
+        reason = str(error).removeprefix(f"not a valid {expected}: ")
+        raise SerdeException(f"{what} is not a valid {expected}: {reason}") from error
 
 
 def _require_type(value: Any, expected: Type, place: str) -> None:

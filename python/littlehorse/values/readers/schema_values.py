@@ -133,6 +133,8 @@ def screened(content: Any, schemas: Sequence[Schema], root: Schema, drops_unknow
     kept: dict[Any, Any] = {}
     for name, item in content.items() if kind == "object" else enumerate(content):
         parts = [part for each in containers for part in _parts_at(each, name)]
+        if not parts and drops_unknown and any(_is_misspelled(name, each, content) for each in containers):
+            parts = [{}]  # the server refuses it (03/E-1242)
         if not (parts or drops_unknown):
             known = ", ".join(dict.fromkeys(it for each in containers for it in each["properties"])) or "none"
             raise ValueMismatch(f"has no field {str(name)[:100]!r}; it has: {known}")
@@ -141,6 +143,14 @@ def screened(content: Any, schemas: Sequence[Schema], root: Schema, drops_unknow
         except ValueMismatch as mismatch:
             raise mismatch.inside(name) from None
     return kept if kind == "object" else list(kept.values())
+
+
+def _is_misspelled(name: str, record: Schema, content: Any) -> bool:
+    """Returns whether a name differs from that of an omitted field only in case, `_` or `-`."""
+    given, *omitted = (
+        it.replace("_", "").replace("-", "").lower() for it in (name, *record["properties"].keys() - content)
+    )
+    return given in omitted
 
 
 def _parts_at(container: Schema, name: str | int) -> list[Schema]:

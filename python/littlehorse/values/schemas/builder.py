@@ -19,7 +19,7 @@ from uuid import UUID
 
 from littlehorse.lh_struct import is_lh_struct
 from littlehorse.values.converter import UnsupportedAnnotation, json_text
-from littlehorse.values.converter.codec_builder import aliases_of
+from littlehorse.values.converter.codec_builder import all_aliases_of
 from littlehorse.values.converter.json_schema import (
     ALIASES,
     FIELDS,
@@ -236,7 +236,8 @@ class SchemaBuilder:
                 continue
             schema = self.field(hints[each.name], default) | texts
             properties[each.name] = {key: it for key, it in schema.items() if each.init or key != "default"}
-            properties[each.name] |= {ALIASES: [[it] for it in aliases]} if (aliases := aliases_of(each)) else {}
+            aliases = [[it] for it in all_aliases_of(cls, each)]
+            properties[each.name] |= {ALIASES: aliases} if aliases else {}
             properties[each.name] |= {} if each.init else {"readOnly": True}
             required += [each.name] if each.init and not has_value and factory is dataclasses.MISSING else []
         return _record(properties, required)

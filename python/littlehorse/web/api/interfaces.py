@@ -6,6 +6,7 @@ import asyncio
 import json
 import time
 from collections.abc import Awaitable, Callable
+from decimal import Decimal
 from functools import cached_property
 from typing import Any, Generic, TypeVar
 
@@ -18,6 +19,7 @@ from littlehorse.connection.admin.admin_pb2 import WfSpecSource
 from littlehorse.model import ExternalEventDef, ExternalEventDefId, VariableValue, WfRunVariableAccessLevel
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import Schema, or_null
+from littlehorse.values.readers.json_text import WrittenFloat, write_json
 from littlehorse.values.readers.schema_values import is_wrapper as is_wrapper
 from littlehorse.values.readers.schema_values import screened, sent_value
 from littlehorse.values.readers.schema_values import unwrapped as unwrapped
@@ -157,7 +159,10 @@ class EventInterface:
 
     def read_content(self, data: Any, drops_unknown: bool = False) -> VariableValue:
         """Converts the content. Raises ValueMismatch and InvalidRequest."""
-        if data is None or not self.definition.type_information.HasField("return_type"):
+        is_typed = self.definition.type_information.HasField("return_type")
+        if isinstance(data, WrittenFloat) and not is_typed and str(data.exact) != str(Decimal(repr(data))):
+            return VariableValue(json_obj=write_json(data))  # a Decimal needs these digits (03/E-1381)
+        if data is None or not is_typed:
             try:
                 return sent_value(data, {}, {})
             except ValueMismatch as mismatch:

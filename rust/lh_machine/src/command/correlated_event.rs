@@ -74,7 +74,7 @@ impl CommandBehavior for internal::PutCorrelatedEvent {
             ))
         })?;
         let content = self.content.clone().unwrap_or_default();
-        check_content(state, tenant, &definition, content.clone())?;
+        check_content(state, tenant, &definition, content.clone(), version)?;
         let record_key = record_key(tenant, &id);
         let mut record = state.take_auxiliary(&record_key).unwrap_or_else(|| Box::new(empty(tenant, &id)));
         if let Some(correlation) = record.kind.correlation().filter(|correlation| correlation.event.is_some()) {
@@ -231,7 +231,16 @@ fn correlate(
     for ((waiting, received), index) in series::take_waiters(correlation).into_iter().zip(indexes) {
         let next = index.and_then(|index| {
             let event = series::event_mut(correlation, index)?;
-            let checked = || check_content(state, &tenant, &definition, event.content.clone().unwrap_or_default()).ok();
+            let checked = || {
+                check_content(
+                    state,
+                    &tenant,
+                    &definition,
+                    event.content.clone().unwrap_or_default(),
+                    MachineVersion::from_stamp(stamp),
+                )
+                .ok()
+            };
             let content = contents.entry(index).or_insert_with(checked).clone()?;
             Some((event, content))
         });
@@ -297,6 +306,7 @@ fn check_content(
     tenant: &str,
     definition: &pb::ExternalEventDef,
     content: pb::VariableValue,
+    version: MachineVersion,
 ) -> Result<pb::VariableValue, Rejection> {
     let is_void = definition.type_information.as_ref().is_some_and(|declared| declared.return_type.is_none());
     if is_void && content.value.is_some() {
@@ -304,5 +314,5 @@ fn check_content(
         let text = format!("Invalid type of content for ExternalEventDef {name}: expected no content");
         return Err(Rejection::invalid(text));
     }
-    put_external_event::content(state, tenant, definition, content, None)
+    put_external_event::content(state, tenant, definition, content, None, version)
 }

@@ -52,11 +52,18 @@ impl CommandBehavior for pb::PutExternalEventRequest {
         if key::path(wf_run_id).iter().any(|id| id.contains('/')) {
             return Err(Rejection::invalid("The id of a WfRun must not contain '/'."));
         }
-        require_depth(wf_run_id, MachineVersion::from_stamp(stamp))?;
+        let version = MachineVersion::from_stamp(stamp);
+        require_depth(wf_run_id, version)?;
         let run_key = key::run(tenant, wf_run_id);
         check_new(state, &run_key, &id, self)?;
-        let content =
-            content(state, tenant, &definition, self.content.clone().unwrap_or_default(), state.run(&run_key))?;
+        let content = content(
+            state,
+            tenant,
+            &definition,
+            self.content.clone().unwrap_or_default(),
+            state.run(&run_key),
+            version,
+        )?;
         let event = pb::ExternalEvent {
             id: Some(id.clone()),
             created_at: Some(timestamp(stamp.now_ms)),
@@ -115,6 +122,7 @@ pub(super) fn content(
     definition: &pb::ExternalEventDef,
     content: pb::VariableValue,
     receiver: Option<&Run>,
+    version: MachineVersion,
 ) -> Result<pb::VariableValue, Rejection> {
     let name = definition.id.as_ref().map_or("", |id| id.name.as_str());
     let bytes = prost::Message::encoded_len(&content);
@@ -123,8 +131,8 @@ pub(super) fn content(
     let declared = definition.type_information.as_ref().and_then(|declared| declared.return_type.as_ref());
     let typed = declared.map(|declared| (declared, &definitions as &dyn value::StructDefs));
     let content = match receiver {
-        Some(run) => entrances::event(std::iter::once(&run.spec), name, content, typed)?,
-        None => entrances::event(state.definitions.event_receivers(tenant, name), name, content, typed)?,
+        Some(run) => entrances::event(std::iter::once(&run.spec), name, content, typed, version)?,
+        None => entrances::event(state.definitions.event_receivers(tenant, name), name, content, typed, version)?,
     };
     match declared {
         Some(declared) => value::ingress::accept(declared, content, &definitions)

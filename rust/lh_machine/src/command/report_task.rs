@@ -231,12 +231,13 @@ fn record_result(
     {
         // A result that contradicts its annotation is retried like an exception (03/E-1245).
         let name = task::task_def_name(task_run);
-        let accepted = entrances::task_result(spec.schemas(), name, output, (return_type, &definitions))
-            .map_err(|message| (TaskStatus::TaskFailed, message))
-            .and_then(|output| {
-                value::ingress::task_output(return_type, output, &definitions)
-                    .map_err(|message| (TaskStatus::TaskOutputSerdeError, message))
-            });
+        let accepted =
+            entrances::task_result(spec.schemas(), name, output, (return_type, &definitions), context.machine_version)
+                .map_err(|message| (TaskStatus::TaskFailed, message))
+                .and_then(|output| {
+                    value::ingress::task_output(return_type, output, &definitions)
+                        .map_err(|message| (TaskStatus::TaskOutputSerdeError, message))
+                });
         match accepted {
             Ok(output) => result = Some(task_attempt::Result::Output(output)),
             Err((failed, mut message)) => {

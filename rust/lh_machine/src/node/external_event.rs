@@ -91,7 +91,12 @@ pub(super) fn progress(run: &mut Run, node_ref: NodeRunRef, context: &mut Contex
     }
     deadline::clear(run, node_ref);
     let content = event.content.unwrap_or_default();
-    let content = crate::schema::entrances::claimed_event(run.spec_of(node_ref.thread), &definition, content);
+    let content = crate::schema::entrances::claimed_event(
+        run.spec_of(node_ref.thread),
+        &definition,
+        content,
+        context.machine_version,
+    );
     NodeProgress::Finished { output: Some(content), end_ms: context.now_ms }
 }
 

@@ -61,7 +61,7 @@ fn checked_inputs(
     let shown = shown_inputs(&inputs, &spec, context);
     let values = match inputs.values {
         values if run.spec_of(thread).has_python_rules => {
-            crate::schema::entrances::require_bounds(&spec, &values).map(|()| values)
+            crate::schema::entrances::require_bounds(&spec, &values, context.machine_version).map(|()| values)
         }
         values => {
             crate::schema::entrances::inputs(&spec, values, context.definitions, &run.tenant, context.machine_version)

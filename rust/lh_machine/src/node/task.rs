@@ -157,7 +157,12 @@ pub(crate) fn inputs(
     for (assignment, definition) in node.variables.iter().zip(&task_def.input_vars) {
         let declared = value::types::var_def_type(definition);
         let input = scope
-            .track(|| value::ingress::task_input(&declared, value::resolve::resolve(assignment, &scope)?, &scope))
+            .track(|| {
+                let names = (task_def.id.as_ref().map_or("", |id| id.name.as_str()), definition.name.as_str());
+                let given = value::resolve::resolve(assignment, &scope)?;
+                let given = crate::schema::entrances::task_input(run, names, given, &declared, context);
+                value::ingress::task_input(&declared, given.map_err(VarSubError::new)?, &scope)
+            })
             .map_err(|error| VarSubError::new(format!("Input variable {}: {}", definition.name, error.message)))?;
         inputs.push(pb::VarNameAndVal {
             var_name: definition.name.clone(),

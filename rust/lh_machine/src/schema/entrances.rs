@@ -43,14 +43,21 @@ fn refusal(mismatch: Mismatch, shows_keys: bool) -> Rejection {
     )
 }
 
+impl Schema {
+    fn rule_of(&self, name: &str) -> Option<(&Self, &Rule)> {
+        Some((self, &self.fields().iter().find(|it| it.name == name)?.rule))
+    }
+}
+
 fn read_named(
     rule: (&Schema, &Rule),
     name: &str,
     value: VariableValue,
     declared: DeclaredType<'_>,
     shows_keys: bool,
+    version: MachineVersion,
 ) -> Result<VariableValue, Rejection> {
-    let stored = wire::read(rule, &value, declared, Strictness::Strict);
+    let stored = wire::read(rule, &value, declared, Strictness::Strict, version);
     stored.map(|it| it.unwrap_or(value)).map_err(|mismatch| refusal(mismatch.inside(name), shows_keys))
 }
 
@@ -92,7 +99,14 @@ pub fn inputs(
         };
         let value = match value.value {
             None if !field.is_required => value, // it stands for the default
-            _ => read_named((schema, &field.rule), &field.name, value, Some((declared, &defs)), !declared.masked)?,
+            _ => read_named(
+                (schema, &field.rule),
+                &field.name,
+                value,
+                Some((declared, &defs)),
+                !declared.masked,
+                version,
+            )?,
         };
         values.insert(field.name.clone(), widened(value, &field.rule, version));
     }
@@ -103,17 +117,43 @@ pub fn inputs(
 ///
 /// # Errors
 /// As [`inputs`], for a broken bound or pattern.
-pub fn require_bounds(spec: &CompiledWfSpec, values: &Values) -> Result<(), Rejection> {
+pub fn require_bounds(spec: &CompiledWfSpec, values: &Values, version: MachineVersion) -> Result<(), Rejection> {
     let Some(schema) = spec.schemas().and_then(|it| it.inputs.as_ref()) else { return Ok(()) };
     for field in schema.fields() {
         let Some(value) = values.get(&field.name) else { continue };
-        let Err(mismatch) = wire::read((schema, &field.rule), value, None, Strictness::Bounds) else { continue };
+        let Err(mismatch) = wire::read((schema, &field.rule), value, None, Strictness::Bounds, version) else {
+            continue;
+        };
         // Python checks no default.
         if mismatch.is_out_of_bounds && wire::text_of(value).as_deref() != field.default.as_deref() {
             return Err(refusal(mismatch.inside(&field.name), false));
         }
     }
     Ok(())
+}
+
+/// Returns a list, a map or a record that a WfSpec of the builder gives to a task, in its stored form (03/E-1380).
+///
+/// # Errors
+/// The message for the failure of the node.
+pub fn task_input(
+    run: &Run,
+    (task_def, name): (&str, &str),
+    value: VariableValue,
+    declared: &pb::TypeDefinition,
+    context: &Context<'_>,
+) -> Result<VariableValue, String> {
+    let version = context.machine_version;
+    let is_container =
+        matches!(value.value, Some(Value::JsonObj(_) | Value::JsonArr(_) | Value::Array(_) | Value::Map(_)));
+    let is_unchecked = !run.spec.has_python_rules && task_of_jobs(&run.spec).is_none();
+    if !(is_container && is_unchecked && version.reads_schemas_closely()) {
+        return Ok(value);
+    }
+    let schema = context.definitions.task_schemas(&run.tenant, task_def).and_then(|it| it.inputs.as_ref());
+    let Some(rule) = schema.and_then(|it| it.rule_of(name)) else { return Ok(value) };
+    let defs = context.definitions.of(&run.tenant);
+    read_named(rule, name, value, Some((declared, &defs)), false, version).map_err(|it| it.message)
 }
 
 /// Returns the corrected value of an input or a local in its stored form. Only an input has a `declared` type.
@@ -128,11 +168,14 @@ pub fn variable(
     version: MachineVersion,
 ) -> Result<VariableValue, Rejection> {
     let rule = spec.schemas().and_then(|schemas| {
-        let input = |schema| Some((schema, &Schema::fields(schema).iter().find(|it| it.name == name)?.rule));
-        schemas.inputs.as_ref().and_then(input).or_else(|| schemas.variables.get(name).map(|it| (it, &it.root)))
+        schemas
+            .inputs
+            .as_ref()
+            .and_then(|it| it.rule_of(name))
+            .or_else(|| schemas.variables.get(name).map(|it| (it, &it.root)))
     });
     match rule {
-        Some(rule) => read_named(rule, name, value, declared, false).map(|it| widened(it, rule.1, version)),
+        Some(rule) => read_named(rule, name, value, declared, false, version).map(|it| widened(it, rule.1, version)),
         None => Ok(value),
     }
 }
@@ -147,6 +190,26 @@ pub fn event<'a>(
     name: &str,
     content: VariableValue,
     declared: DeclaredType<'_>,
+    version: MachineVersion,
+) -> Result<VariableValue, Rejection> {
+    let stored = read_event(receivers, name, content, declared, version)?;
+    // The text of a number, which no schema has taken for a decimal (03/E-1381).
+    Ok(match &stored.value {
+        Some(Value::JsonObj(text))
+            if version.reads_schemas_closely() && text.starts_with(|it: char| it == '-' || it.is_ascii_digit()) =>
+        {
+            wire::value_of(text, None).unwrap_or(stored)
+        }
+        _ => stored,
+    })
+}
+
+fn read_event<'a>(
+    receivers: impl Iterator<Item = &'a Arc<CompiledWfSpec>>,
+    name: &str,
+    content: VariableValue,
+    declared: DeclaredType<'_>,
+    version: MachineVersion,
 ) -> Result<VariableValue, Rejection> {
     let mut schemas: Vec<&Schema> = Vec::new();
     for spec in receivers {
@@ -155,26 +218,34 @@ pub fn event<'a>(
             schemas.push(schema);
         }
     }
-    let fits = |schema: &&&Schema| wire::read((schema, &schema.root), &content, None, Strictness::Strict).is_ok();
+    let fits =
+        |schema: &&&Schema| wire::read((schema, &schema.root), &content, None, Strictness::Strict, version).is_ok();
     match (schemas.first(), if schemas.len() > 1 { schemas.iter().find(fits) } else { None }) {
-        (_, Some(schema)) if wire::has_long_number(schema, &content) => {
+        (_, Some(schema)) if wire::has_long_number(schema, &content, version) => {
             Err(refusal(Mismatch::long_number().inside("content"), false))
         }
-        (Some(schema), None) => match wire::read((schema, &schema.root), &content, declared, Strictness::Strict) {
-            Ok(stored) => Ok(stored.unwrap_or(content)),
-            // A request has its content in a field of that name.
-            Err(it) if name.starts_with(REQUEST_PREFIX) && it.is_inside("content") => Err(refusal(it, false)),
-            Err(it) => Err(refusal(it.inside("content"), false)),
-        },
+        (Some(schema), None) => {
+            match wire::read((schema, &schema.root), &content, declared, Strictness::Strict, version) {
+                Ok(stored) => Ok(stored.unwrap_or(content)),
+                // A request has its content in a field of that name.
+                Err(it) if name.starts_with(REQUEST_PREFIX) && it.is_inside("content") => Err(refusal(it, false)),
+                Err(it) => Err(refusal(it.inside("content"), false)),
+            }
+        }
         _ => Ok(content),
     }
 }
 
 /// Returns the content of an event for the node that has claimed it. It may have been sent before the version of its run
 /// was known. If it does not fit, the workflow's own reader reports that.
-pub fn claimed_event(spec: &CompiledWfSpec, name: &str, content: VariableValue) -> VariableValue {
+pub fn claimed_event(
+    spec: &CompiledWfSpec,
+    name: &str,
+    content: VariableValue,
+    version: MachineVersion,
+) -> VariableValue {
     let Some(schema) = spec.schemas().and_then(|it| it.events.get(name)) else { return content };
-    match wire::read((schema, &schema.root), &content, None, Strictness::Strict) {
+    match wire::read((schema, &schema.root), &content, None, Strictness::Strict, version) {
         Ok(Some(stored)) => stored,
         Ok(None) | Err(_) => content,
     }
@@ -190,7 +261,12 @@ pub fn has_form(spec: &CompiledWfSpec, form: &str) -> bool {
 ///
 /// # Errors
 /// As [`inputs`].
-pub fn answer(spec: &CompiledWfSpec, form: &str, results: &Values) -> Result<Option<VariableValue>, Rejection> {
+pub fn answer(
+    spec: &CompiledWfSpec,
+    form: &str,
+    results: &Values,
+    version: MachineVersion,
+) -> Result<Option<VariableValue>, Rejection> {
     let Some(schema) = spec.schemas().and_then(|it| it.forms.get(form)) else { return Ok(None) };
     let mut members = Vec::new();
     for (name, value) in results {
@@ -210,7 +286,7 @@ pub fn answer(spec: &CompiledWfSpec, form: &str, results: &Values) -> Result<Opt
     }
     let text = format!("{{{}}}", members.join(","));
     let given = crate::value::of(Value::JsonObj(text.clone()));
-    let stored = wire::read((schema, &schema.root), &given, None, Strictness::Strict);
+    let stored = wire::read((schema, &schema.root), &given, None, Strictness::Strict, version);
     stored.and_then(|it| it.map_or_else(|| wire::value_of(&text, None), Ok)).map(Some).map_err(|it| refusal(it, true))
 }
 
@@ -223,11 +299,12 @@ pub fn task_result(
     task_def: &str,
     output: VariableValue,
     (return_type, defs): (Option<&pb::ReturnType>, &dyn StructDefs),
+    version: MachineVersion,
 ) -> Result<VariableValue, String> {
     let Some(expected) = schemas.and_then(|it| it.task_results.get(task_def)) else { return Ok(output) };
     let declared = return_type.and_then(|it| it.return_type.as_ref()).map(|it| (it, defs));
     let strictness = if expected.is_external { Strictness::Strict } else { Strictness::Python };
-    let stored = wire::read((&expected.schema, &expected.schema.root), &output, declared, strictness);
+    let stored = wire::read((&expected.schema, &expected.schema.root), &output, declared, strictness, version);
     stored.map(|it| it.unwrap_or(output)).map_err(|mismatch| refusal(mismatch.inside("result"), false).message)
 }
 

@@ -1,8 +1,9 @@
 //! Takes a value in any form of the contract through the reader, and returns it in the form of its declared type.
 
-use std::{borrow::Cow, collections::BTreeSet};
+use std::{borrow::Cow, collections::BTreeSet, ops::BitOr};
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
+use serde_json::Value as Json;
 
 use super::{
     data::{Content, Data, quoted},
@@ -11,6 +12,7 @@ use super::{
     rule::{Rule, RuleKind, Schema},
 };
 use crate::{
+    MachineVersion,
     node::instant,
     pb::{TypeDefinition, VariableType, VariableValue, variable_value::Value},
     value::{self, StructDefs, json, json_conversion, types},
@@ -32,6 +34,7 @@ pub fn read(
     value: &VariableValue,
     declared: DeclaredType<'_>,
     strictness: Strictness,
+    version: MachineVersion,
 ) -> Result<Option<VariableValue>, Mismatch> {
     let Some(text) = text_of(value) else { return Ok(None) };
     let Some(data) = Data::parse(&text).filter(has_distinct_keys) else { return Ok(None) };
@@ -44,10 +47,10 @@ pub fn read(
         .members()
         .iter()
         .filter(|_| rule.is_as_sent)
-        .find_map(|member| reader::read(schema, member, &data, strictness).ok())
+        .find_map(|member| reader::read(schema, member, &data, strictness, version).ok())
     {
         Some(reading) => reading,
-        None => reader::read(schema, rule, wrapped.unwrap_or(&data), strictness)?,
+        None => reader::read(schema, rule, wrapped.unwrap_or(&data), strictness, version)?,
     };
     // Only a Struct can say which of its fields are masked.
     if matches!(strictness, Strictness::Python | Strictness::Bounds) || has_struct(value) {
@@ -64,13 +67,47 @@ pub fn read(
     if (!reading.is_changed || is_native) && declared.is_none_or(|(declared, _)| has_form(value, declared)) {
         return Ok(None);
     }
-    value_of(&reading.text, declared).map(Some)
+    let renamed = declared.filter(|_| version.reads_schemas_closely()).and_then(|(declared, defs)| {
+        let mut json = json::parse_any(&reading.text).ok()?;
+        name_fields(&mut json, declared, defs).then(|| json.to_string())
+    });
+    value_of(renamed.as_ref().unwrap_or(&reading.text), declared).map(Some)
+}
+
+/// Gives the fields of Structs in JSON the names of their StructDef, and returns whether one had another. Published
+/// Python clients write those of the attributes (03/E-1382).
+fn name_fields(json: &mut Json, declared: &TypeDefinition, defs: &dyn StructDefs) -> bool {
+    let rename_all =
+        |parts: Vec<&mut Json>, item| parts.into_iter().map(|it| name_fields(it, item, defs)).fold(false, BitOr::bitor);
+    match (json, types::kind(declared)) {
+        (Json::Array(items), types::TypeKind::Array(Some(item))) => rename_all(items.iter_mut().collect(), item),
+        (Json::Object(members), types::TypeKind::Map(_, Some(item))) => {
+            rename_all(members.values_mut().collect(), item)
+        }
+        (Json::Object(members), types::TypeKind::Struct(_)) => {
+            let mut is_changed = false;
+            for (name, field) in value::ingress::schema_of(declared, defs).iter().flat_map(|it| &it.fields) {
+                let is_it = |key: &&String| key.contains('_') && key.replace('_', "").eq_ignore_ascii_case(name);
+                let attribute = members.keys().find(is_it).filter(|_| !members.contains_key(name)).cloned();
+                if let Some(member) = attribute.and_then(|it| members.remove(&it)) {
+                    members.insert(name.clone(), member);
+                    is_changed = true;
+                }
+                if let Some((member, declared)) = members.get_mut(name).zip(field.field_type.as_ref()) {
+                    is_changed |= name_fields(member, declared, defs);
+                }
+            }
+            is_changed
+        }
+        _ => false,
+    }
 }
 
 /// Returns whether a value has a decimal that a double would round.
-pub fn has_long_number(schema: &Schema, value: &VariableValue) -> bool {
+pub fn has_long_number(schema: &Schema, value: &VariableValue, version: MachineVersion) -> bool {
     let Some(text) = text_of(value) else { return false };
-    let reading = Data::parse(&text).and_then(|it| reader::read(schema, &schema.root, &it, Strictness::Strict).ok());
+    let reading =
+        Data::parse(&text).and_then(|it| reader::read(schema, &schema.root, &it, Strictness::Strict, version).ok());
     reading.is_some_and(|it| it.has_long_number)
 }
 

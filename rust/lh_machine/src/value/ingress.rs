@@ -277,7 +277,7 @@ fn untyped_struct(mut structure: pb::Struct, defs: &dyn StructDefs) -> Result<pb
 }
 
 /// Returns the schema that a struct type refers to; `None` for other types and for a StructDef that does not exist.
-pub(super) fn schema_of<'a>(def: &'a TypeDefinition, defs: &'a dyn StructDefs) -> Option<&'a InlineStructDef> {
+pub(crate) fn schema_of<'a>(def: &'a TypeDefinition, defs: &'a dyn StructDefs) -> Option<&'a InlineStructDef> {
     match &def.defined_type {
         Some(DefinedType::StructDefId(id)) => defs.struct_def(id)?.struct_def.as_ref(),
         Some(DefinedType::InlineStructDef(schema)) => Some(schema),

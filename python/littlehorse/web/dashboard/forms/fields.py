@@ -92,11 +92,12 @@ class FormField:
         own = {bool: "boolean", int: "integer", str: "string", dict: "object", list: "array"}.get(type(content))
         return bool(self.json_types & {own or "number", "any", "number" if own == "integer" else ""})
 
-    def count_differences(self, content: Any) -> int:
+    def count_differences(self, content: Any) -> tuple[int, int]:
         """Returns how badly a value that fits does so."""
         if self.type == "RECORD":
-            return len({each.name for each in self.parts or ()} ^ content.keys())
-        return int(self.type == "DOUBLE" and type(content) is int)
+            names = {each.name for each in self.parts or ()}
+            return len(content.keys() - names), len(names - content.keys())
+        return 0, int(self.type == "DOUBLE" and type(content) is int)
 
     def text_of_choice(self, content: Any) -> str | None:
         """Returns the text of a value among the choices. True is not 1."""

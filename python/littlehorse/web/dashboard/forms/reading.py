@@ -157,7 +157,7 @@ class Reading:
             return self._read(part, f"{path}/{name}", at, saved.get(name, ABSENT))
 
         if field.type == "UNION":
-            return read(names[0], place) if names else ABSENT
+            return _as_member(field, names[0], read(names[0], place)) if names else ABSENT
         if field.type == "MAP":
             return self._entries([read(name, (*place, "", name)) for name in names], path, place, names)
         if field.type != "LIST":
@@ -283,3 +283,16 @@ def _time_of_day(text: str) -> str:
     except ValueError:
         pass  # such as 25:00
     raise ValueError("write hours from 0 to 23 and minutes, e.g. 14:30")
+
+
+def _as_member(union: FormField, name: str, content: Any) -> Any:
+    """Returns a record with its defaults if it would otherwise be read as another member than the chosen one."""
+    member = union.part(name)
+    if (
+        member is None
+        or member.type != "RECORD"
+        or not isinstance(content, dict)
+        or name in (union.split(content) or ())
+    ):
+        return content
+    return {each.name: each.default for each in member.parts or () if each.default is not ABSENT} | content

@@ -44,7 +44,12 @@ pub fn complete(
     // Saved results were not checked when they were saved (06/U-38).
     results.retain(|name, value| type_mismatch(&definition, name, value, has_schema).is_none());
     results.extend(request.results.clone());
-    let output = match crate::schema::entrances::answer(run.spec_of(node_ref.thread), &id.name, &results)? {
+    let output = match crate::schema::entrances::answer(
+        run.spec_of(node_ref.thread),
+        &id.name,
+        &results,
+        context.machine_version,
+    )? {
         Some(output) => output,
         None => output(&results).map_err(|error| Rejection::invalid(error.message))?,
     };

@@ -10,6 +10,7 @@ use super::{
     data::{Content, Data, quoted},
     rule::{LengthBounds, ListRule, MapRule, Rule, RuleKind, Schema},
 };
+use crate::MachineVersion;
 
 /// The steps that any value may take, and those that each of its bytes adds. A step is the visit of a part or a field.
 /// Only unions whose members look the same, inside each other, need more.
@@ -104,13 +105,22 @@ struct Reader<'a> {
     depth: usize,
     /// Whether it only matters if a part fits. Comparing inner members would double the work at each level.
     is_probing: bool,
+    /// Whether the rules of parts that only a validator judges are applied, too.
+    follows_hints: bool,
+    version: MachineVersion,
 }
 
 /// Returns the stored form of data under a rule of a schema.
 ///
 /// # Errors
 /// The first part that does not fit.
-pub fn read(schema: &Schema, rule: &Rule, data: &Data<'_>, strictness: Strictness) -> Result<StoredForm, Mismatch> {
+pub fn read(
+    schema: &Schema,
+    rule: &Rule,
+    data: &Data<'_>,
+    strictness: Strictness,
+    version: MachineVersion,
+) -> Result<StoredForm, Mismatch> {
     let mut reader = Reader {
         schema,
         reading: StoredForm { text: String::with_capacity(data.raw.len()), is_changed: false, has_long_number: false },
@@ -118,6 +128,8 @@ pub fn read(schema: &Schema, rule: &Rule, data: &Data<'_>, strictness: Strictnes
         pattern_steps: PATTERN_STEPS_MAX,
         depth: 0,
         is_probing: false,
+        follows_hints: false,
+        version,
     };
     let outcome = reader.read(rule, data, strictness);
     reader.spend(0).and(outcome).map(|()| reader.reading)
@@ -147,7 +159,10 @@ impl Reader<'_> {
 
     fn read(&mut self, rule: &Rule, data: &Data<'_>, outer: Strictness) -> Result<(), Mismatch> {
         self.spend(if self.depth < DEPTH_MAX { 1 } else { usize::MAX })?;
-        if rule.is_unchecked || (outer == Strictness::Python && matches!(data.content, Content::Null)) {
+        if rule.is_unchecked && !self.follows_hints {
+            return self.read_unchecked(rule, data, outer);
+        }
+        if outer == Strictness::Python && matches!(data.content, Content::Null) {
             return self.copy(data);
         }
         let strictness = rule.is_lax.map_or(outer, |is_lax| if is_lax { Strictness::Lax } else { Strictness::Strict });
@@ -172,6 +187,19 @@ impl Reader<'_> {
             Strictness::Bounds if !mismatch.is_out_of_bounds => self.copy(data),
             _ => Err(mismatch.unreadable()),
         }
+    }
+
+    /// Copies a part that a validator gets as it is, unless storing it would round a decimal (03/E-1379).
+    fn read_unchecked(&mut self, rule: &Rule, data: &Data<'_>, strictness: Strictness) -> Result<(), Mismatch> {
+        if self.version.reads_schemas_closely() && matches!(strictness, Strictness::Strict | Strictness::Lax) {
+            self.follows_hints = true;
+            let is_rounded = self.read_apart(rule, data, strictness).is_ok_and(|it| it.has_long_number);
+            self.follows_hints = false;
+            if is_rounded {
+                return Err(Mismatch::long_number());
+            }
+        }
+        self.copy(data)
     }
 
     /// Reads data as the member that the converter or Pydantic chooses.

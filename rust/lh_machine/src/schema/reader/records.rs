@@ -22,6 +22,8 @@ type ByName<'a> = BTreeMap<&'a str, &'a Data<'a>>;
 pub(super) struct MemberDistance {
     wrong_tags: usize,
     missing_fields: usize,
+    /// The fields that the member would drop (03/E-1378).
+    unknown_fields: usize,
     /// The number of unknown and omitted fields.
     differences: usize,
 }
@@ -41,12 +43,14 @@ impl Reader<'_> {
         };
         let given = self.index(record, members)?;
         distance.differences = given.len() + record.fields.len();
+        distance.unknown_fields = if self.version.reads_schemas_closely() { given.len() } else { 0 };
         for field in &record.fields {
             let Some((_, found)) = find(field, &given) else {
                 distance.missing_fields += usize::from(field.is_required && !field.rule.is_optional());
                 continue;
             };
             distance.differences = distance.differences.saturating_sub(2);
+            distance.unknown_fields = distance.unknown_fields.saturating_sub(1);
             if matches!(field.rule.kind, RuleKind::Choice(_)) {
                 let start = self.reading.text.len();
                 distance.wrong_tags += usize::from(self.read(&field.rule, found, Strictness::Lax).is_err());
