@@ -1,7 +1,7 @@
 """The process of one release of some generated programs. It compiles them once, deploys them, and is their worker.
 
 It imports the modules `shop_SEED` of its folder, prints what the check has refused, and works until its input ends.
-Its arguments are the tasks that it leaves in their queues until it has read a line.
+Its arguments are the tasks that it leaves in their queues until a line of its input names them.
 """
 
 import asyncio
@@ -41,8 +41,8 @@ async def work(config: LHConfig, deployment: Deployment, held: list[str]) -> Non
     workers = functools.partial(Workers, config=config, registers=False, drain_seconds=600, heartbeat_timeout=0)
     async with workers(functions):
         print("working", flush=True)
-        await asyncio.to_thread(sys.stdin.readline)
-        async with workers(later):
+        named = await asyncio.to_thread(sys.stdin.readline)
+        async with workers({name: later[name] for name in named.split()}):
             await asyncio.to_thread(sys.stdin.read)
 
 

@@ -163,6 +163,8 @@ class Case:
     held: str
     """The task that no worker executes before the deployment, if any."""
     outlives_old_workers: bool
+    moved: list[str] = field(default_factory=list)
+    """The tasks that only new workers execute. Old and new ones compete for the others."""
 
     @classmethod
     def of(cls, seed: int) -> "Case":
@@ -178,7 +180,9 @@ class Case:
         for name in edits:
             EDITS[name][2](new, choose)
         held = choose.choice([it for it in steps if it in TASKS] or [""]) * (choose.random() < 0.4)
-        return cls(old, new, edits, choose.randrange(steps.count("wait")), held, choose.random() < 0.4)
+        case = cls(old, new, edits, choose.randrange(steps.count("wait")), held, choose.random() < 0.4)
+        case.moved = [it for it in TASKS if it in steps and it not in steps[: case._stop] and choose.random() < 0.6]
+        return case
 
     @property
     def waits(self) -> int:

@@ -47,8 +47,8 @@ class _Process:
         assert state, (folder / "log").read_text()
         self.refused = {int(seed): reason for seed, reason in json.loads(reasons).items()}
 
-    def serve_all(self) -> None:
-        print(file=self._process.stdin, flush=True)
+    def serve(self, tasks: Iterable[str]) -> None:
+        print(*tasks, file=self._process.stdin, flush=True)
 
     def stop(self) -> None:
         self._process.stdin.close()
@@ -111,14 +111,15 @@ def outcomes_of(seeds: Iterable[int], patience: float = PATIENCE_SECONDS) -> Ite
         stack.enter_context(mock.patch.dict(os.environ, server.settings | {"XDG_CONFIG_HOME": name}))
         client = stack.enter_context(Client())
         held = [f"{it.held}-{seed}" for seed, it in cases.items() if it.held]
-        old = _Process(stack, root / "old", [it.old for it in cases.values()], held)
+        moved = {f"{name}-{seed}" for seed, it in cases.items() for name in it.moved}
+        old = _Process(stack, root / "old", [it.old for it in cases.values()], sorted({*held, *moved}))
         runs = {(seed, "old"): _start(client, it, "old", it.early_events) for seed, it in cases.items()}
         steps = sum(it.tasks_before_stop for it in cases.values())
         eventually(lambda: sum(map(len, _served(root).values())) >= steps or None, "the runs wait", PATIENCE_SECONDS)
         new = _Process(stack, root / "new", [it.new for it in cases.values()], [])
         for seed, reason in new.refused.items():
             yield seed, cases.pop(seed).refusal, reason
-        old.serve_all()
+        old.serve(name for name in held if name not in moved)
         mixed = {(seed, "new"): _start(client, it, "new", it.waits) for seed, it in cases.items()}
         for seed, case in cases.items():
             _send(runs[seed, "old"], case.waits - case.early_events - case.outlives_old_workers)

@@ -104,12 +104,16 @@ CHECKS: dict[Format, Callable[[str, Any, int], None]] = {
 }
 
 
-def message(*problems: tuple[str, str], dashboard: str = DASHBOARD) -> Message:
+def message(*problems: tuple[str, str], dashboard: str = DASHBOARD, tenant: str = "default") -> Message:
     """Returns a message about problems with these titles and errors."""
     texts = [
         ProblemText(Problem(Topic.FAILURES, title, title, error, "#/runs?a=1&b=2", 0, 0)) for title, error in problems
     ]
-    return compose("msg_1", "default", texts, dashboard, "UTC")
+    return compose("msg_1", tenant, texts, dashboard, "UTC")
+
+
+def test_a_link_leads_to_the_tenant_of_its_problem() -> None:
+    assert message(("a", "b"), tenant="shop").paragraphs(1)[0].url.endswith("#/runs?a=1&b=2&tenant=shop")
 
 
 def generated_messages() -> Iterator[Message]:

@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, tzinfo
+from urllib.parse import urlencode
 from zoneinfo import ZoneInfo
 
 from littlehorse.server.notifications.problems import Problem, ProblemText
+from littlehorse.server.rpc.identity import DEFAULT_TENANT
 
 # A message describes so many problems, and counts the others.
 PROBLEMS_MAX = 20
@@ -62,7 +64,7 @@ def compose(id: str, tenant: str, texts: Sequence[ProblemText], dashboard: str, 
         return Message(id, tenant, "Notifications from LittleHorse work", base)
     first = texts[0].problem.title
     title = first if len(texts) == 1 else f"{len(texts)} problems: {first}, …"
-    return Message(id, tenant, title, base, [_paragraph(text, base, time_zone) for text in texts])
+    return Message(id, tenant, title, base, [_paragraph(text, base, tenant, time_zone) for text in texts])
 
 
 def compose_trial(id: str, tenant: str, dashboard: str) -> Message:
@@ -83,9 +85,12 @@ def zone_named(name: str) -> tzinfo:
     return UTC if name == "UTC" else ZoneInfo(name)
 
 
-def _paragraph(text: ProblemText, base: str, time_zone: str) -> Paragraph:
+def _paragraph(text: ProblemText, base: str, tenant: str, time_zone: str) -> Paragraph:
     problem = text.problem
     began = datetime.fromtimestamp(problem.first_ms / 1000, zone_named(time_zone))
     after = f", {text.after}" if text.after else ""
     since = f"Since {began:%Y-%m-%d %H:%M} ({time_zone}){after}."
-    return Paragraph(tuple(filter(None, (problem.title, problem.text, since))), base + problem.page, problem)
+    url = base + problem.page
+    if problem.page and tenant != DEFAULT_TENANT:
+        url += ("&" if "?" in problem.page else "?") + urlencode({"tenant": tenant})
+    return Paragraph(tuple(filter(None, (problem.title, problem.text, since))), url, problem)
