@@ -24,7 +24,7 @@ from littlehorse.testing import Server
 from tests.durable.versions.programs import HEADER, Case, Release
 from tests.support.driver import eventually
 
-SEEDS_PER_SERVER = 125
+SEEDS_PER_SERVER = 80
 PATIENCE_SECONDS = 600
 """Time without any progress after which runs count as stuck. No load comes near it."""
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import copy
 import time
 import warnings
 from collections.abc import AsyncIterator, Mapping
@@ -11,7 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
 
 from littlehorse.client.asynchronous.follower import AsyncRunFollower
-from littlehorse.client.asynchronous.run_end import read_at_end
+from littlehorse.client.asynchronous.run_end import read_at_end, read_result
 from littlehorse.client.asynchronous.user_task import AsyncForms, AsyncUserTask
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import (
@@ -19,7 +18,6 @@ from littlehorse.client.errors import (
     Conflict,
     InvalidRequest,
     MaskedValue,
-    NotAllowed,
     NotFound,
     TimedOut,
     Unreachable,
@@ -29,7 +27,6 @@ from littlehorse.client.failures import failure_of, reasons
 from littlehorse.client.following import Progress, StepChange
 from littlehorse.client.keys import Key, id_of_key, new_id
 from littlehorse.client.migration import fetch_migration, version_text
-from littlehorse.client.other_versions import may_have_other_names, rename_result
 from littlehorse.client.values import moment, read, to_request_value
 from littlehorse.client.waiting import (
     AWAIT_SECONDS_MAX,
@@ -203,13 +200,7 @@ class AsyncRun(Generic[R]):
             history = await self._connection.fetch_with(lambda call: call("GetWfRunHistory", self.wf_run_id))
             if history.has_masked_output:
                 raise MaskedValue(f"Run {self.id} has completed, but its result is masked. {_HOW_TO_READ}")
-        annotation = self._result_type if annotation is Any else annotation
-        if may_have_other_names(output, annotation):
-            output = copy.deepcopy(output)
-            with suppress(NotAllowed, NotFound):  # the result is then read as it is
-                version = await self._connection.call(self._connection.rpcs.GetWfSpec, run.wf_spec_id)
-                rename_result(output, annotation, version, is_declared=annotation is self._result_type)
-        return read(output, annotation)
+        return await read_result(self._connection, run, output, annotation, self._result_type)
 
     @overload
     async def variable(self, name: str, annotation: type[T]) -> T: ...

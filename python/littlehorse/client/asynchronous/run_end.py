@@ -1,14 +1,18 @@
-"""Reads a run when it has ended, or after a short time."""
+"""Reads a run when it has ended, or after a short time, and then its result."""
 
 from __future__ import annotations
 
+import copy
+from contextlib import suppress
 from typing import Any
 
 from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
-from littlehorse.client.errors import ClientError, NotFound
+from littlehorse.client.errors import ClientError, NotAllowed, NotFound
+from littlehorse.client.other_versions import may_have_other_names, rename_result
+from littlehorse.client.values import read
 from littlehorse.client.waiting import POLL_SECONDS_MAX
 from littlehorse.connection.admin.admin_pb2 import AwaitWfRunRequest
-from littlehorse.model import WfRun, WfRunId
+from littlehorse.model import VariableValue, WfRun, WfRunId
 
 RESPONSE_SECONDS_MIN = 1.0
 """Time for a response when little or nothing of the caller's timeout is left."""
@@ -32,3 +36,14 @@ async def read_at_end(connection: AsyncConnection, id: WfRunId, seconds_left: fl
             except ClientError:  # the read below succeeds, or raises the same error
                 connection.waits.pause()
     return await connection.call(connection.rpcs.GetWfRun, id, response_seconds)
+
+
+async def read_result(connection: AsyncConnection, run: WfRun, output: VariableValue, given: Any, declared: Any) -> Any:
+    """Converts the output of a run by the `given` annotation, or for Any by the `declared` one of its function."""
+    annotation = declared if given is Any else given
+    if may_have_other_names(output, annotation):
+        output = copy.deepcopy(output)
+        with suppress(NotAllowed, NotFound):  # the result is then read as it is
+            version = await connection.call(connection.rpcs.GetWfSpec, run.wf_spec_id)
+            rename_result(output, annotation, version, is_declared=given is Any)
+    return read(output, annotation)

@@ -5,7 +5,6 @@ Made of `asynchronous/run.py` by `python -m tests.client.make_twin`: change that
 
 from __future__ import annotations
 
-import copy
 import time
 import warnings
 from collections.abc import Iterator, Mapping
@@ -19,7 +18,6 @@ from littlehorse.client.errors import (
     Conflict,
     InvalidRequest,
     MaskedValue,
-    NotAllowed,
     NotFound,
     TimedOut,
     Unreachable,
@@ -29,9 +27,8 @@ from littlehorse.client.failures import failure_of, reasons
 from littlehorse.client.following import Progress, StepChange
 from littlehorse.client.keys import Key, id_of_key, new_id
 from littlehorse.client.migration import fetch_migration, version_text
-from littlehorse.client.other_versions import may_have_other_names, rename_result
 from littlehorse.client.synchronous.follower import RunFollower
-from littlehorse.client.synchronous.run_end import read_at_end
+from littlehorse.client.synchronous.run_end import read_at_end, read_result
 from littlehorse.client.synchronous.user_task import Forms, UserTask
 from littlehorse.client.values import moment, read, to_request_value
 from littlehorse.client.waiting import (
@@ -204,13 +201,7 @@ class Run(Generic[R]):
             history = self._connection.fetch_with(lambda call: call("GetWfRunHistory", self.wf_run_id))
             if history.has_masked_output:
                 raise MaskedValue(f"Run {self.id} has completed, but its result is masked. {_HOW_TO_READ}")
-        annotation = self._result_type if annotation is Any else annotation
-        if may_have_other_names(output, annotation):
-            output = copy.deepcopy(output)
-            with suppress(NotAllowed, NotFound):  # the result is then read as it is
-                version = self._connection.call(self._connection.rpcs.GetWfSpec, run.wf_spec_id)
-                rename_result(output, annotation, version, is_declared=annotation is self._result_type)
-        return read(output, annotation)
+        return read_result(self._connection, run, output, annotation, self._result_type)
 
     @overload
     def variable(self, name: str, annotation: type[T]) -> T: ...
