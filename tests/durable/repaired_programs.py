@@ -213,6 +213,20 @@ async def parent_of_three() -> None:
     await asyncio.gather(call("x"), call("y"), call("z"))
 
 
+@workflow
+async def tolerant(has_try: bool) -> None:
+    async def optional() -> None:
+        if not has_try:
+            await asyncio.gather(do("y"), return_exceptions=True)
+            return
+        try:
+            await asyncio.gather(do("y"))
+        except ConnectionError:
+            return
+
+    await asyncio.gather(do("x"), do("z"), optional())
+
+
 @workflow(limits=Limit("one-repair", running=1))
 async def limited() -> None:
     await asyncio.gather(both("a"), child("x"))
@@ -363,3 +377,59 @@ async def answering() -> None:
 @workflow
 async def using() -> str:
     return (await do("x")).upper()
+
+
+@workflow
+async def taking(suffix: str) -> None:
+    names = ["x", "a"]
+    while names:
+        await do(names.pop(0) + suffix)
+
+
+@workflow
+async def racing(has_sleep: bool) -> bool:
+    work = asyncio.create_task(do("x"))
+    others = [asyncio.create_task(asyncio.sleep(3600))] * has_sleep
+    await asyncio.wait([work, *others], timeout=None if has_sleep else 3600, return_when=asyncio.FIRST_COMPLETED)
+    return work.done() and work.result() == "x"
+
+
+class PaymentError(Exception): ...
+
+
+async def wrap(name: str) -> None:
+    try:
+        await do(name)
+    except ConnectionError as error:
+        raise PaymentError(name) from error
+
+
+@workflow
+async def one_by_one() -> None:
+    await asyncio.gather(wrap("x"), wrap("y"), do("z"))
+
+
+@workflow
+async def collecting() -> None:
+    found = await asyncio.gather(do("x"), do("a"), return_exceptions=True)
+    if count := sum(isinstance(it, Exception) for it in found):
+        raise RuntimeError(f"{count} have failed")
+
+
+@workflow
+async def unlocking() -> None:
+    try:
+        await asyncio.gather(both("a"), do("x"), both("b"), do("c"))
+    finally:
+        await do("unlock")
+
+
+@workflow
+async def shipment() -> None:
+    await receive("packed")
+
+
+@workflow
+async def shipping() -> None:
+    await do("a")
+    await asyncio.gather(shipment(), do("x"))

@@ -12,7 +12,7 @@ from littlehorse.client import Conflict, Run, RunFailed, TimedOut
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.durable import WorkflowDefinition
 from littlehorse.durable.deployment import Deployment
-from littlehorse.model import RescueThreadRunRequest, SearchWfRunRequest
+from littlehorse.model import TASK_FAILED, TASK_SUCCESS, ListTaskRunsRequest, RescueThreadRunRequest, SearchWfRunRequest
 from littlehorse.testing import clock
 from littlehorse.testing import until as eventually
 from tests.durable import repaired_programs as programs
@@ -82,6 +82,24 @@ def test_a_rescue_restarts_a_task_that_the_failure_has_cancelled(site: Site) -> 
     assert (sorted(DONE), BEGUN.count("a1")) == (["a1", "a2", "b", "x"], 2)
 
 
+@pytest.mark.parametrize("has_try", [False, True])
+def test_a_rescue_retries_only_the_other_errors_that_would_end_the_run(site: Site, has_try: bool) -> None:
+    """03/E-1150: one activation gets all three."""
+    HELD.update("xyz")
+    DOWN.update("xyz")
+    run = site.client.start(programs.tolerant, has_try)
+    eventually(lambda: len(BEGUN) == 3)
+    run.stop()
+    HELD.clear()
+    eventually(lambda: run.status() == "HALTED")
+    run.resume()
+    assert run.wait(SECONDS) == "ERROR"
+    DOWN.clear()
+    run.rescue()
+    run.result(timeout=SECONDS)
+    assert sorted(DONE) == ["x", "z"]
+
+
 def test_a_user_task_beside_the_failure_stays_open(site: Site) -> None:
     """03/E-1150"""
     run = failed(site, programs.asking)
@@ -104,6 +122,79 @@ def test_failed_children_are_rescued_in_any_order_or_at_once(site: Site, is_at_o
         stub.RescueThreadRun(RescueThreadRunRequest(wf_run_id=id))
     eventually(lambda: run.status() == "COMPLETED")
     assert sorted(DONE) == ["x", "y", "z"]
+
+
+def test_one_rescue_retries_the_errors_that_have_followed_the_first(site: Site) -> None:
+    """03/E-1412, 03/E-1418"""
+    HELD.update("yz")
+    DOWN.update("xyz")
+    run = site.client.start(programs.one_by_one)
+    assert run.wait(SECONDS) == "ERROR"
+    HELD.clear()
+    request = ListTaskRunsRequest(wf_run_id=run.wf_run_id)
+    eventually(lambda: [it.status for it in site.config.stub().ListTaskRuns(request).results].count(TASK_FAILED) == 3)
+    DOWN.clear()
+    run.rescue()
+    run.result(timeout=SECONDS)
+    assert sorted(DONE) == ["x", "y", "z"]
+
+
+@pytest.mark.parametrize("has_sleep", [False, True])
+def test_a_timer_that_races_with_a_retried_task_begins_again(site: Site, has_sleep: bool) -> None:
+    """03/E-1417"""
+    run = failed(site, programs.racing, has_sleep)
+    clock.skip(site.server.address, timedelta(hours=2), None)
+    run.rescue()
+    assert run.result(timeout=SECONDS) is True
+
+
+def test_a_rescue_retries_a_caught_error_if_nothing_else_could_change(site: Site) -> None:
+    """03/E-1413"""
+    (run := failed(site, programs.collecting)).rescue()
+    run.result(timeout=SECONDS)
+    assert sorted(DONE) == ["a", "x"]
+
+
+def test_a_correction_takes_no_item_twice(site: Site) -> None:
+    """03/E-1416"""
+    run = failed(site, programs.taking, "")
+    run.set_variable("suffix", "!")
+    run.rescue()
+    with pytest.raises(RunFailed, match="cannot reach the arguments"):
+        run.result(timeout=SECONDS)
+    assert not DONE
+
+
+def test_a_rerun_from_the_failed_task_keeps_what_other_branches_have_done(site: Site) -> None:
+    """03/E-1414: also the task that ends after the run has failed."""
+    HELD.update("xc")
+    DOWN.add("x")
+    run, stub = site.client.start(programs.unlocking), site.config.stub()
+
+    def succeeded() -> int:
+        tasks = stub.ListTaskRuns(ListTaskRunsRequest(wf_run_id=run.wf_run_id)).results
+        return sum(it.status == TASK_SUCCESS and it.task_def_id.name == "do" for it in tasks)
+
+    eventually(lambda: succeeded() == 4)
+    HELD.remove("x")
+    assert run.wait(SECONDS) == "ERROR"
+    HELD.clear()
+    eventually(lambda: succeeded() == 6)
+    again = run.rerun("do")
+    assert again.wait(SECONDS) == "ERROR"
+    DOWN.clear()
+    again.rerun("do").result(timeout=SECONDS)
+    assert sorted(DONE) == ["a1", "a2", "b1", "b2", "c", "unlock", "unlock", "unlock", "x"]
+
+
+def test_a_rerun_does_not_double_an_open_child(site: Site) -> None:
+    """03/E-1415"""
+    run = failed(site, programs.shipping)
+    with pytest.raises(Conflict, match=r"Its child WfRun \S+ has not ended") as refusal:
+        run.rerun("gather")
+    (child := site.client.run_by_id(str(refusal.value).partition("child WfRun ")[2].split()[0])).cancel()
+    child.wait(SECONDS)
+    run.rerun("gather").cancel()
 
 
 def test_a_refusal_names_the_steps_and_the_rerun_works(site: Site) -> None:

@@ -1,5 +1,6 @@
 """Workflows read the exception behind a failure, and raise it again."""
 
+import asyncio
 import importlib.util
 import json
 import sys
@@ -9,17 +10,24 @@ from typing import Any
 import grpc
 import pytest
 
+from littlehorse.cli.main import main as lh
 from littlehorse.client import Conflict, RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.definitions.spec_extensions import RAISE, class_name, class_names, new_failure
 from littlehorse.exceptions import LHTaskException
-from littlehorse.model import ListNodeRunsRequest, ListVariablesRequest, RescueThreadRunRequest, WfRunId
+from littlehorse.model import (
+    ListNodeRunsRequest,
+    ListVariablesRequest,
+    RescueThreadRunRequest,
+    SearchWfRunRequest,
+    WfRunId,
+)
 from littlehorse.utils import to_variable_value
 from littlehorse.worker import WorkerContext, Workers
 from littlehorse.worker.calling.exception_details import describe
 from littlehorse.workflow import SpawnedThreads, Workflow, WorkflowThread
-from tests.extensions.building import SECONDS, PythonWorkflow, catch, clean_up, deployed, record_of
+from tests.extensions.building import SECONDS, PythonWorkflow, catch, clean_up, deployed, record_of, until
 
 pytestmark = [pytest.mark.anyio, pytest.mark.usefixtures("lh_server")]
 
@@ -174,6 +182,61 @@ async def test_rescues_without_activations_are_refused_unless_they_are_exact() -
         await runs[1].set_variable("status", "open")
         await runs[1].rescue()
         assert [await run.wait(SECONDS) for run in runs[:2]] == ["COMPLETED", "COMPLETED"]
+
+
+@pytest.mark.parametrize("form", ["threads", "in-turn", "one-unawaited"])
+async def test_a_rescue_without_activations_continues_all_failed_children(form: str) -> None:
+    """03/E-1410"""
+    outage, paid = [True], []
+
+    async def pay(name: str) -> None:
+        assert not outage
+        paid.append(name)
+
+    def parent(thread: WorkflowThread) -> None:
+        def start(inner: WorkflowThread, name: str) -> Any:
+            return inner.run_wf("payout", {"name": name})
+
+        if form == "threads":
+            branches = (
+                thread.spawn_thread(lambda it, name=name: it.wait_for_child_wf(start(it, name)) and None, name)
+                for name in "abc"
+            )  # type: ignore[misc]
+            thread.wait_for_threads(SpawnedThreads.from_list(*branches))
+        else:
+            for child in [start(thread, name) for name in "abc"][: 3 if form == "in-turn" else 1]:
+                thread.wait_for_child_wf(child)
+
+    payout = Workflow("payout", lambda thread: thread.execute(pay, thread.declare_str("name").required()) and None)
+    async with deployed([pay], payout, Workflow("parent", parent)) as client:
+        run = await client.start("parent")
+        search = SearchWfRunRequest(wf_spec_name="payout", parent_wf_run_id=run.wf_run_id, status="ERROR")
+        await until(lambda: len(LHConfig().stub().SearchWfRun(search).results) == 3)
+        assert await run.wait(SECONDS) == "ERROR"
+        outage.clear()
+        await run.rescue()
+        assert await run.wait(SECONDS) == "COMPLETED"
+        left = LHConfig().stub().SearchWfRun(search).results
+    assert (sorted(paid), len(left)) == ((["a"], 2) if form == "one-unawaited" else (["a", "b", "c"], 0))
+
+
+async def test_naming_a_thread_does_not_avoid_a_refusal(capsys: pytest.CaptureFixture[str]) -> None:
+    """03/E-1200"""
+
+    async def release() -> None: ...
+
+    def flow(thread: WorkflowThread) -> None:
+        def handler(inner: WorkflowThread) -> None:
+            inner.execute(release)
+            inner.raise_again()
+
+        branch = thread.spawn_thread(lambda child: step(child, "technical"), "branch")
+        thread.handle_error(thread.wait_for_threads(SpawnedThreads.from_list(branch)), handler)
+
+    async with deployed([index, release], Workflow("flow", flow)) as client:
+        assert await (run := await client.start("flow")).wait(SECONDS) == "ERROR"
+        assert await asyncio.to_thread(lh, ["runs", "rescue", run.id, "--thread", "1"]) == 1
+    assert "cancelled release" in capsys.readouterr().err
 
 
 async def test_a_rescue_can_skip_the_step_whose_error_was_raised_again() -> None:

@@ -87,3 +87,10 @@ async def claim() -> None:
         is_withdrawn = True
 
     await until(lambda: is_withdrawn)
+
+
+@workflow
+async def screened(text: str, is_late: bool) -> None:
+    if is_late:
+        raise ValueError(text)
+    raise ValueError(text)

@@ -52,7 +52,7 @@ def client() -> Iterator[Client]:
     with Server() as server, pytest.MonkeyPatch.context() as environment:
         for name, value in server.settings.items():
             environment.setenv(name, value)
-        names = ("batch", "declined", "checked", "grouped", "pages", "request", "claim")
+        names = ("batch", "declined", "checked", "grouped", "pages", "request", "claim", "screened")
         loop, workers = EventLoopThread(), server.workers(*(getattr(failing, name) for name in names))
         loop.run(workers.__aenter__())
         with Client() as connected:
@@ -102,6 +102,14 @@ def test_a_text_changes_no_outcome(
         assert (found.outcome.kind, found.title, found.cause) == (RunOutcome.FAILED, step, cause), text
         assert prefix is None or found.text.split() == f"{prefix}{text}".split()
         assert run.explain().startswith(f"it failed at {step}, line"), text
+
+
+def test_each_raise_that_the_server_executes_is_a_cause(client: Client, call: Any) -> None:
+    """03/E-1411"""
+    for is_late, text in enumerate(hostile_texts(4)):
+        client.start(failing.screened, text, is_late % 2 == 1)
+    causes = [(it.cause.partition(" (#")[0], it.runs) for it in causes_of(call, 4, "screened")]
+    assert causes == [("ValueError in screened", 2)] * 2
 
 
 def test_one_outage_is_one_incident(client: Client, call: Any, lh: Lh) -> None:

@@ -8,57 +8,92 @@ import pytest
 
 from tests.tidy.source import relative, text, tracked
 
-FALLBACK = "python/littlehorse/runs/fallback/"
-# These lines read the texts of gRPC's own library, which has no other way to say that a call was never sent.
-ALLOWED = ("startswith(NOT_SENT)",)
-# A worker recognises its own reports by a constant: the contract's attempt has no other field for that.
-OWN_REPORTS = "python/littlehorse/worker/hand_back.py"
+FALLBACK = ("python/littlehorse/runs/fallback/", "rust/lh_machine/src/node/error_text.rs")
+"""The machine needs a line of the traceback of other SDKs for the contract's message of a failure."""
+ALLOWED = {
+    "startswith(NOT_SENT)": "gRPC's library has no other way to say that a call was never sent",
+    "_PLUGIN_ERROR": "nor to pass on the error of its credentials",
+    "NO_LEADER": "a fixed refusal of our servers, of which older ones give no reason",
+    "REPEAT": "the same, between the servers of a cluster during a backup",
+    "empty_command().message": "the same, for a command that an older leader does not know",
+    'rejection == f"WfRun ': "the whole rejection of a repair's own command, with the id that the repair has chosen",
+    "failure.message == TIMED_OUT": "the machine's own constant, at a node that it has abandoned itself",
+    "strip_prefix(TASK_FAILED)": "the machine's own prefix, which it removes to store the original message",
+    "-ENTRYPOINT": "02/V-8 defines that name, which has the release",
+    "node_name.split_once('-')": "`title_of`, the machine's only reader of the names that SDKs generate",
+    "node_name.starts_with('@')": "03/E-1101 defines these names",
+    "worker/hand_back.py": "a worker recognises its own reports by a constant: an attempt has no other field for that",
+    "cli/parser.py": "argparse reports only text",
+    "pydantic_ai/compat/agent_steps.py": "so does Pydantic AI",
+}
+"""Parts of the lines that may match a text, with their file, and the reasons. None reads what a user has written."""
 
-_TEXT = r"(?:details\(\)|\.(?:error_|last_)?message\b|\.told\b|\.node_name\b|\.thread_spec_name\b)"
+_TEXT = r"(?:details\(\)|\brejection\b|\.(?:error_|last_)?message\b|\.told\b|\.node_name\b|\.thread_spec_name\b)"
 _READING = re.compile(
     "|".join(
         (
             rf'{_TEXT}(?: or "")?\)?\.(?:startswith|endswith|removeprefix|removesuffix|r?partition|r?split)\(',
             rf'(?:"|\b[A-Z_]{{3,}}|{_TEXT}) (?:not )?in \(?[\w.\[\]-]*{_TEXT}',
-            r'(?:details\(\)|\.(?:error_|last_)?message) [=!]= (?:"[^"]|[A-Z_]{3,}\b)',
+            r'(?:details\(\)|\.(?:error_|last_)?message|rejection) [=!]= (?:f?"[^"]|[A-Z_]{3,}\b)',
             rf"\.(?:match|fullmatch|search|findall|sub)\([^()]*{_TEXT}",
             # The server's own phrases, and the parts of generated names.
             r"(?:with\(|prefix\(|suffix\(|partition\(|compile\()r?f?[\"'][^\"']*"
-            r"(?:Child WfRun|Child thread|Task execution|The WfRun|Couldn't find|-INTERNAL|-TASK|_on-|-branch-)",
+            r"(?:Child WfRun|Child thread|Task execution|The WfRun|Couldn't find|Invalid value|-INTERNAL|-TASK|_on-"
+            r"|-branch-|-ENTRYPOINT)",
+            r"(?:str\(error\)|\b(?:message|details))\.(?:starts|ends)with\(",
+            r'(?:"|\b[A-Z_]{3,}) (?:not )?in \(?(?:str\(error\)|(?:message|details)\b)',
             r"with\(OF_|\bOF_[A-Z_]+ in ",
         )
     )
 )
-_HINTS = ("details()", "message", ".told", "_name", "OF_", "with(", "fix(", "partition(", "compile(")
+_TYPESCRIPT = re.compile(
+    r"\b(?:message|told|refusal|cause|node|nodeName)\??\.(?:startsWith|endsWith|includes|match|search|replace|split)"
+    r"|\.(?:test|exec)\([\w.?]*\b(?:message|told|refusal|cause|node|nodeName)\)|-INTERNAL|-TASK|Child WfRun"
+)
+_RUST = re.compile(
+    r"\b(?:message(?:\(\))?|node_name|thread_spec_name)\.(?:starts_with|ends_with|contains|strip_|r?split|r?find)"
+    r"|\.message(?:\(\))? [=!]= (?:\"|[A-Z_]{3,}|\w+\(\))"
+)
+_PATTERNS = {".py": _READING, ".ts": _TYPESCRIPT, ".tsx": _TYPESCRIPT, ".rs": _RUST}
+_HINTS = re.compile(
+    r"details|message|told|_name|OF_|with\(|fix\(|partition\(|compile\(|str\(e|rej|refusal|cause|node|-[IT]|Child"
+)
 
 
-def reads_a_text(line: str) -> bool:
-    """Returns whether a line of Python matches a message or a generated name."""
-    return any(it in line for it in _HINTS) and bool(_READING.search(line)) and not any(it in line for it in ALLOWED)
+def reads_a_text(line: str, suffix: str) -> bool:
+    """Returns whether a line of a file with this suffix matches a message or a generated name."""
+    return bool(_HINTS.search(line) and _PATTERNS[suffix].search(line))
 
 
 @pytest.mark.parametrize(
-    "line",
+    ("suffix", "line"),
     [
-        'if "frozen Variable" in (error.details() or ""):',
-        "if thread.error_message.startswith(_CANCELLED):",
-        'found = _MISSING.fullmatch(error.details() or "")',
-        "if conflict.message == SENT_BEFORE:",
-        'return name.endswith("-INTERNAL")',
-        'number = node.node_name.partition("-")[0]',
+        (".py", 'if "frozen Variable" in (error.details() or ""):'),
+        (".py", "if thread.error_message.startswith(_CANCELLED):"),
+        (".py", 'found = _MISSING.fullmatch(error.details() or "")'),
+        (".py", "if conflict.message == SENT_BEFORE:"),
+        (".py", "if str(error).endswith(AGAIN):"),
+        (".py", 'return name.endswith("-INTERNAL")'),
+        (".py", 'number = node.node_name.partition("-")[0]'),
+        (".tsx", "error.message.replace(/^Couldn't find/, '')"),
+        (".ts", "return /cancelled/.test(problem.told);"),
+        (".rs", 'if failure.message.starts_with("The WfRun") {'),
+        (".rs", "node_name.ends_with(SUFFIX)"),
     ],
 )
-def test_the_check_finds_each_form(line: str) -> None:
-    assert reads_a_text(line)
+def test_the_check_finds_each_form(suffix: str, line: str) -> None:
+    assert reads_a_text(line, suffix)
 
 
 def test_only_the_fallback_reads_messages_and_generated_names() -> None:
     """Store the fact in the outcome of the run, the source of the WfSpec or the reason of the refusal instead."""
     found = [
         f"{name}:{number}: {line.strip()}"
-        for path in tracked(".py")
-        if (name := relative(path)).startswith("python/littlehorse/") and not name.startswith((FALLBACK, OWN_REPORTS))
-        for number, line in enumerate(text(path).splitlines(), 1)
-        if reads_a_text(line)
+        for path in tracked(*_PATTERNS)
+        if re.match(r"python/|rust/lh_(machine|core|python)/src/", name := relative(path))
+        if not name.startswith(FALLBACK) and not re.search(r"/tests?/|tests?\.rs$", name)
+        for number, line in enumerate(text(path).partition("#[cfg(test)]")[0].splitlines(), 1)
+        if reads_a_text(line, path.suffix)
     ]
-    assert not found, "\n".join(found)
+    assert not [line for line in found if not any(it in line for it in ALLOWED)]
+    assert not [it for it in ALLOWED if not any(it in line for line in found)], "these exceptions are needless"

@@ -67,7 +67,7 @@ async def run_task(
     context = WorkerContext(scheduled_task, client, attempt) if task.has_context() else None
     log = TaskLog(variables) if context is None else context._log
     if task.log_level is not None:
-        log.level, log.package = task.log_level, task.package
+        log.level, log.package, log.owner = task.log_level, task.package, asyncio.current_task()
         current_log.set(log)
     if headers := task_headers(scheduled_task):
         with continue_trace(headers):

@@ -365,6 +365,24 @@ impl MachineVersion {
         self.0 >= 12
     }
 
+    /// Returns whether an outcome has the place at which a shortcut has raised an exception. Before version 13, it had
+    /// none (03/E-1411).
+    pub fn stores_raising_places(self) -> bool {
+        self.0 >= 13
+    }
+
+    /// Returns whether a rescue also retries the failures that the run would only fail with again. Before version 13,
+    /// each needed its own rescue, or had none (03/E-1412, E-1413).
+    pub fn retries_earlier_failures(self) -> bool {
+        self.0 >= 13
+    }
+
+    /// Returns whether a rerun avoids doing again what other branches and children of a failed run have done, or still
+    /// do. Before version 13, it did not (03/E-1414, E-1415).
+    pub fn reruns_spare_other_work(self) -> bool {
+        self.0 >= 13
+    }
+
     /// Returns whether a masked output is also masked in the log and the error of its attempt. Before version 12, only
     /// inputs were (01/MSK-5).
     pub fn masks_output_in_reports(self) -> bool {

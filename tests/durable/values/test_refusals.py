@@ -19,8 +19,8 @@ from littlehorse.model import (
     TaskDefId,
     WfRunId,
 )
+from littlehorse.runs.fallback.refusals import refused_value
 from littlehorse.testing import Server
-from littlehorse.values.schemas import refusal_in
 from littlehorse.workflow import Workflow
 from tests.durable.values import checked_programs as programs
 from tests.durable.values.entrances import Sender, sending
@@ -47,7 +47,7 @@ def test_a_refusal_has_the_path_and_what_is_allowed(sender: Sender) -> None:
     with pytest.raises(grpc.RpcError) as raised:
         sender.start("total", order='{"lines": [{"quantity": 1}, {"quantity": -77}]}')
     assert raised.value.details() == "Invalid value of order.lines.1.quantity: it must be at least 1."
-    reason, parsed = reason_of(raised.value), refusal_in(raised.value.details())
+    reason, parsed = reason_of(raised.value), refused_value(raised.value)
     assert (reason.code, reason.parameters["allowed"]) == ("INVALID_VALUE", "must be at least 1")
     assert parsed is not None
     assert json.loads(reason.parameters["path"]) == list(parsed.path) == ["order", "lines", "1", "quantity"]

@@ -5,6 +5,7 @@ import logging
 import re
 import tracemalloc
 from typing import Any
+from urllib.parse import quote, urlencode
 
 import pytest
 
@@ -47,6 +48,19 @@ def in_process(name: str, code: str) -> None:
     write_lines(name, code)
 
 
+BATCHERS: list[asyncio.Task[None]] = []
+
+
+@task(masked="code")
+async def in_branches(name: str, code: str) -> None:
+    async def write(text: str, seconds: float) -> None:
+        write_lines(text, code)
+        await asyncio.sleep(seconds)
+
+    BATCHERS.append(asyncio.create_task(write("another run", 3600)))
+    await asyncio.create_task(write(name, 0))
+
+
 def logs_of(*calls: tuple[Any, str]) -> list[list[str]]:
     """Runs jobs at the same time, and returns the logs of their attempts without the times."""
 
@@ -63,7 +77,14 @@ def logs_of(*calls: tuple[Any, str]) -> list[list[str]]:
 
 
 def test_each_attempt_has_the_records_of_its_own_code(lh_server: Server) -> None:
-    calls = (in_loop, "ann"), (in_loop, "failing"), (in_thread, "bob"), (in_process, "cy"), (in_process, "di")
+    calls = (
+        (in_loop, "ann"),
+        (in_loop, "failing"),
+        (in_thread, "bob"),
+        (in_process, "cy"),
+        (in_process, "di"),
+        (in_branches, "ed"),
+    )
     assert logs_of(*calls) == [[f"INFO {name} has the code *****"] * (1 + (name == "failing")) for _, name in calls]
 
 
@@ -93,6 +114,13 @@ def test_a_traceback_keeps_its_frames(count: int, last: str) -> None:
     masked = MaskedTexts([VarNameAndVal(value=VariableValue(json_arr=str(list(range(count)))), masked=True)])
     frames = 'Traceback (most recent call last):\n  File "a.py", line 7, in pay\n    check(items[7])\n'
     assert masked.mask(f"{frames}ValueError: 7, not 70") == frames + last
+
+
+def test_encoded_forms_are_masked() -> None:
+    secret = "jörg k@example.com/1"
+    masked = MaskedTexts([VarNameAndVal(value=VariableValue(str=secret), masked=True)])
+    for text in (urlencode({"to": secret}), quote(secret), ascii(secret), str(secret.encode())):
+        assert "example" not in masked.mask(text), text
 
 
 def test_an_unreadable_input_masks_the_whole_message() -> None:

@@ -19,8 +19,10 @@ from littlehorse.model import (
     COMPLETED,
     ERROR,
     EXCEPTION,
+    FAILURE_HANDLER,
     HALTED,
     HALTING,
+    INTERRUPT,
     DeleteCorrelatedEventRequest,
     DeleteWfRunRequest,
     RescueThreadRunRequest,
@@ -35,7 +37,7 @@ from littlehorse.model import (
 from littlehorse.runs.display.spelling import word
 from littlehorse.runs.story import describe_run, fetch_current_steps
 from littlehorse.runs.story.outcome import cancellation_of
-from littlehorse.runs.story.rescue_target import planned_request, refusal_of_request, rescue_plan
+from littlehorse.runs.story.rescue_target import planned_request, refusal_of_request, rescue_further, rescue_plan
 from littlehorse.runs.story.run_data import fetch_program, find_run
 from littlehorse.runs.story.wait_reasons import tasks_with_workers
 from littlehorse.text.run_ids import run_name
@@ -177,10 +179,11 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     request = RescueThreadRunRequest(
         wf_run_id=wf_run_id, thread_run_number=arguments.thread, skip_current_node=arguments.skip
     )
-    plan = None if arguments.thread else if_permitted(lambda: rescue_plan(connection.call, wf_run_id), otherwise=None)
-    if plan is not None:
-        if not arguments.force and (refusal := refusal_of_request(plan, request)):
-            raise CliError(refusal)
+    plan = if_permitted(lambda: rescue_plan(connection.call, wf_run_id), otherwise=None)
+    refusal = "" if plan is None or arguments.force else refusal_of_request(plan, request)
+    if refusal and not _is_handler(connection, request):
+        raise CliError(refusal)
+    if (plan := None if arguments.thread else plan) is not None:
         origin = planned_request(plan, arguments.skip)
         if not arguments.skip:
             request = origin
@@ -191,9 +194,17 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
             where = f"thread {origin.thread_run_number}" if is_own else f"child run {run_name(origin.wf_run_id)}"
             note = f"The step of thread 0 was skipped. The failure began in {where}, which remains failed\n{note}"
     reply: WfRun = connection.call("RescueThreadRun", request)
-    if request.wf_run_id != wf_run_id:
+    if plan is not None and not arguments.skip:
+        rescue_further(connection.call, plan)
+    if request.wf_run_id != wf_run_id or (plan is not None and plan.further):
         reply = connection.call("GetWfRun", wf_run_id)
     return CommandResult(reply, show.wf_run(reply, obstacle(connection, reply, arguments)), note)
+
+
+def _is_handler(connection: Connection, request: RescueThreadRunRequest) -> bool:
+    """Returns whether a rescue is that of a handler, which continues after the steps that it has executed."""
+    threads = connection.call("GetWfRun", request.wf_run_id).thread_runs
+    return any(it.number == request.thread_run_number and it.type in (FAILURE_HANDLER, INTERRUPT) for it in threads)
 
 
 def delete_wf_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:

@@ -13,7 +13,6 @@ from littlehorse.runs.display.terminal import Screen, faint, one_line, status, t
 _BAR_COLUMNS = 20
 _FINAL = ("COMPLETED", "ERROR", "EXCEPTION")
 # A file or a pipe gets a line only when a task has advanced by this part.
-_FRACTION_STEP = 0.1
 
 Place = tuple[int, int]
 

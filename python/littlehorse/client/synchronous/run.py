@@ -80,7 +80,7 @@ from littlehorse.runs.story.corrections import report_correction
 from littlehorse.runs.story.declared_variables import declared_variables
 from littlehorse.runs.story.failure_trace import failure_traceback
 from littlehorse.runs.story.find_step import find_step
-from littlehorse.runs.story.rescue_target import planned_request, refusal_of_request, rescue_plan
+from littlehorse.runs.story.rescue_target import planned_request, refusal_of_request, rescue_further, rescue_plan
 from littlehorse.runs.story.run_data import fetch_failed_steps
 from littlehorse.runs.story.wait_reasons import handled_events
 from littlehorse.text.run_ids import run_name
@@ -449,6 +449,8 @@ class Run(Generic[R]):
         if not force and (refusal := refusal_of_request(plan, request)):
             raise Conflict(refusal)
         self._connection.call(self._connection.rpcs.RescueThreadRun, request)
+        if plan.further and not skip:
+            self._connection.fetch_with(partial(rescue_further, plan=plan))
 
     def set_variable(self, name: str, value: Any) -> tuple[str, ...]:
         """Corrects a variable of a run that has failed, was stopped or is running.

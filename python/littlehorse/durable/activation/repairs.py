@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import logging
 from asyncio import CancelledError
+from collections.abc import Iterator, Sequence
 from types import NoneType
 from typing import Any
 
@@ -14,6 +15,7 @@ from littlehorse.durable.activation.failures import is_rescuable, related
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.steps import MAIN_BRANCH, frames_of
 from littlehorse.durable.machine.frames import Frame
+from littlehorse.durable.machine.futures import Future, Task
 from littlehorse.durable.machine.loop import Handle
 from littlehorse.durable.machine.operations import CHILD, DEADLINE, RECEIVE, SLEEP, TASK, Call, Operation
 from littlehorse.durable.machine.scope import Fault, scope
@@ -23,6 +25,25 @@ _CLOCK_STEP = 0.001
 """Resolution of the server's clock, in seconds."""
 
 _log = logging.getLogger("littlehorse.workflow")
+
+
+def _ways_up(operation: Operation) -> Iterator[tuple[Future, list[Future], list[Any]]]:
+    """Yields an operation and the futures that would get its error, each with the next ones and with its watchers.
+
+    A watcher only learns that it has ended, as `asyncio.wait` does.
+    """
+    passed: list[Future] = [operation]
+    for future in passed:
+        # Each version has its own classes for `gather`, `wait` and `TaskGroup`.
+        calls = (it.callback if isinstance(it, Handle) else it for it in future.callbacks)
+        above = [getattr(owner, "_parent", owner) for owner in (getattr(it, "__self__", it) for it in calls)]
+        raising = [it for it in above if isinstance(it, Task) or getattr(it, "returns_exceptions", None) is False]
+        yield future, raising, [it for it in above if it not in raising and not hasattr(it, "returns_exceptions")]
+        passed += (it for it in raising if it not in passed)
+
+
+def _watchers(operation: Operation) -> set[int]:
+    return {id(it) for _, _, watchers in _ways_up(operation) for it in watchers}
 
 
 def _may_limit_work(timer: Operation) -> bool:
@@ -54,12 +75,37 @@ class Repairs:
         self._has_timed_out = False
         self._without_result: list[int] = []
         self._postponed: list[int] = self._notes.pop("postponed", [])
-        failed = (it for it in request.outcomes if it.kind == it.FAILED and is_rescuable(json.loads(it.value.json_obj)))
-        operations = filter(
-            None, (self._loop.operations.get(it.operation) for it in failed if it.branch != MAIN_BRANCH)
-        )
-        self._unhandled = [it.number for it in operations if not any(frame.blocks for frame in self._own_frames(it))]
-        """The operations of branches that have failed with an error, for which the workflow has no `try`."""
+        self._unhandled: dict[int, tuple[Any, set[Future]]] = {}
+        """The operations that have failed with an error for which their branch has no `try`, each with the classes of
+        that error and with what may catch it above the branch."""
+        for it in request.outcomes:
+            if (
+                it.kind == it.FAILED
+                and it.branch != MAIN_BRANCH
+                and (failed := self._loop.operations.get(it.operation))
+            ):
+                failure = json.loads(it.value.json_obj)
+                if is_rescuable(failure) and not any(frame.blocks for frame in self._own_frames(failed)):
+                    self._unhandled[failed.number] = failure.get("classes"), self._catchers(failed)
+
+    def _catchers(self, operation: Operation) -> set[Future]:
+        """Returns the futures above an operation whose error may be caught, or may never be raised."""
+        found = set[Future]()
+        for future, raising, _ in _ways_up(operation):
+            frames = frames_of(future) if isinstance(future, Task) else []
+            has_try = any(it.blocks and self._program.site(it).get("place") is not None for it in frames)
+            if has_try or not (raising or future is self._loop.main):
+                found.add(future)
+        return found
+
+    def _further(self, causes: Sequence[int]) -> list[int]:
+        """Returns the failed operations that would end the run too, as far as that is certain (03/E-1150)."""
+        passed = [self._unhandled[it] for it in causes if it in self._unhandled]
+        return [
+            number
+            for number, (classes, catchers) in self._unhandled.items()
+            if not catchers or any(classes == same and catchers <= theirs for same, theirs in passed)
+        ]
 
     def _frames(self, operation: Operation) -> list[Frame]:
         task = self._loop.tasks.get(operation.branch)
@@ -129,16 +175,20 @@ class Repairs:
             scope.changed.add(id(cells[name]))
 
     def restart_timeouts(self) -> None:
-        """Starts the timeouts again that have expired around the work which a rescue retries (03/E-1150)."""
+        """Starts expired timers again that limit the work of a rescue, or race with it (03/E-1150, E-1417)."""
         operations = self._loop.operations.values()
-        if self._request.is_rescued and any(each.kind in (TASK, CHILD) for each in operations):
-            for timer in operations:
-                if timer.kind == DEADLINE and timer.detail[0] <= scope.now and _may_limit_work(timer):
+        if self._request.is_rescued and (work := [each for each in operations if each.kind in (TASK, CHILD)]):
+            races = set[int]().union(*map(_watchers, work))
+            for timer in (it for it in operations if it.kind in (DEADLINE, SLEEP) and it.detail[0] <= scope.now):
+                if _may_limit_work(timer) or not races.isdisjoint(_watchers(timer)):
                     _renew(timer)
+                    if timer.kind == SLEEP:
+                        self._notes["renewed"] = [*self._notes.get("renewed", ()), timer.number]
 
     def has_renewed(self, timer: Operation) -> bool:
         """Returns whether a timer that the server has ended was started again, and has it wait for that if so."""
-        is_renewed: bool = timer.kind == DEADLINE and timer.detail[0] > scope.now + _CLOCK_STEP
+        may_be = timer.kind == DEADLINE or timer.number in self._notes.get("renewed", ())
+        is_renewed: bool = may_be and timer.detail[0] > scope.now + _CLOCK_STEP
         if is_renewed:
             _request(timer)
         return is_renewed
@@ -153,7 +203,7 @@ class Repairs:
         elif self._without_result:
             result.failure.operations.extend(self._without_result)
         elif result.failure.operations:
-            result.failure.further_operations.extend(self._unhandled)
+            result.failure.further_operations.extend(self._further(result.failure.operations))
         elif unreadable := [vars(it)[UNREADABLE] for it in related(error, set()) if UNREADABLE in vars(it)]:
             result.failure.operations.extend(unreadable)
         elif any(type(it) is TimeoutError and isinstance(it.__cause__, CancelledError) for it in related(error, set())):

@@ -10,14 +10,16 @@ from littlehorse.definitions.spec_extensions import new_failure
 from littlehorse.exceptions import LHTaskException
 from littlehorse.worker.calling.exception_details import public_attributes
 
+_TECHNICAL_PACKAGES = {*sys.stdlib_module_names, "pydantic", "pydantic_core"}
+
 
 def failure_of_class(cls: type, text: str = "") -> dict[str, Any]:
     """Returns the failure for an exception that a workflow raises.
 
-    The user's own classes end a run as EXCEPTION, named after the class; those of Python end it as ERROR.
+    The user's own classes end a run as EXCEPTION, named after the class; those of Python and Pydantic as ERROR.
     """
     words = re.findall(r"[A-Z]+(?![a-z])|[A-Z]?[a-z0-9]+", cls.__name__)
-    if cls.__module__ == "builtins" or cls.__module__.partition(".")[0] in sys.stdlib_module_names or not words:
+    if cls.__module__.partition(".")[0] in _TECHNICAL_PACKAGES or not words:
         return new_failure(cls, text)
     return new_failure(cls, text, name="-".join(words).lower())
 

@@ -11,15 +11,13 @@ from littlehorse.model import VariableValue
 from littlehorse.runs.display.terminal import faint, one_line, problem, status, visible
 from littlehorse.runs.display.tree import Branch
 from littlehorse.runs.display.user_task_log import entry_text
-from littlehorse.runs.fallback.messages import is_repeated
-from littlehorse.runs.story.attempts import equal_attempts
+from littlehorse.runs.story.attempts import equal_attempts, repeats_attempt
 from littlehorse.runs.story.model import (
     Attempt,
     AwaitedEvent,
     AwaitedThreads,
     ChildRun,
     Failure,
-    Problem,
     Sleep,
     Step,
     Task,
@@ -142,20 +140,13 @@ def _draw_child_run(_step: Step, child: ChildRun, branch: Branch, _clock: Clock)
 def _draw_failure(step: Step, failure: Failure, branch: Branch) -> None:
     handled = "handled" if failure.is_handled else "not handled"
     text = f"failure {failure.problem.name} ({handled})"
-    if not _is_repeated(step, failure.problem):
+    if not repeats_attempt(step, failure.problem):
         text += f": {failure.problem.told}"
     below = branch.add(problem(visible(text)))
     if failure.problem.content is not None:
         below.add(f"content {short_value(failure.problem.content)}")
     if step.added_at and not failure.is_handled:
         below.add(faint(one_line(f"the step is at {step.added_at}")))
-
-
-def _is_repeated(step: Step, found: Problem) -> bool:
-    """Returns whether the last attempt of the step's task has this message, which the server repeats as failure."""
-    attempts = step.detail.attempts if isinstance(step.detail, Task) and not step.is_internal else ()
-    last = attempts[-1].problem if attempts else None
-    return last is not None and is_repeated(found.told, last.told)
 
 
 _DRAWERS: dict[type, Callable[[Step, Any, Branch, Clock], None]] = {

@@ -106,11 +106,6 @@ def own_error(text: str, words: re.Pattern[str] = _PASSED_ON) -> str:
     return text
 
 
-def is_of_child(error: str) -> bool:
-    """Returns whether an error says that it comes from a child run."""
-    return error.startswith(OF_CHILD)
-
-
 def is_of_task_group(error: str) -> bool:
     """Returns whether an error says that it comes from a TaskGroup."""
     return _OF_TASK_GROUP in error

@@ -36,6 +36,11 @@ def node_title(name: str, workflow: str = "code") -> str:
     return match["name"]
 
 
+def child_title(name: str) -> str:
+    """Returns the workflow after which a builder has named the node that starts a child run."""
+    return node_title(name).removeprefix("run-")
+
+
 def node_number(name: str) -> int | None:
     """Returns the number that an SDK has given a node, in the order of the program."""
     number, hyphen, _ = name.partition("-")

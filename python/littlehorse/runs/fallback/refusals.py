@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Callable
 
 from littlehorse.connection.event_ids import OTHER_CONTENT, SENT_BEFORE
 from littlehorse.connection.refusals import Reason, reason_of
+from littlehorse.values.converter.codec import ValueMismatch
 
 _MESSAGES = {
     "NOT_FOUND": re.compile(
@@ -36,6 +38,17 @@ def refusal_reason(error: BaseException | None) -> Reason:
         if found := pattern.search(message):
             return Reason(code, {name: value for name, value in found.groupdict().items() if value})
     return reason
+
+
+def refused_value(error: BaseException | None) -> ValueMismatch | None:
+    """Returns the path and the reason in the server's refusal of a value; None for any other error."""
+    code, given = reason_of(error)
+    if code != "INVALID_VALUE":
+        return None
+    # A long parameter is only in the message.
+    path, _, allowed = getattr(error, "details", str)().partition("Invalid value of ")[2].partition(": it ")
+    names = json.loads(given["path"]) if "path" in given else path.split(".")
+    return ValueMismatch(given.get("allowed", allowed.removesuffix(".")), tuple(names))
 
 
 def in_current_words(message: str, status_word: Callable[[str], str]) -> str:

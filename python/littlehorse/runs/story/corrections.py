@@ -40,7 +40,7 @@ def unreached(wf_run_id: WfRunId, correction: VariableCorrection, call: Call) ->
     """Returns a sentence, without a full stop, for each kind of open step that keeps the value before a correction."""
     run: WfRun = call("GetWfRun", wf_run_id)
     name, kind = correction.name, correction.before.WhichOneof("value")
-    threads = [it for it in run.thread_runs if it.status != COMPLETED and kind in (*_COLLECTIONS, "str", "int")]
+    threads = [it for it in run.thread_runs if it.status != COMPLETED and kind != "bool"]
     rerun, sentences = "A rerun from that step can use the new value", []
     for thread in threads[:THREADS_MAX]:
         id = NodeRunId(wf_run_id=run.id, thread_run_number=thread.number, position=thread.current_node_position)
@@ -50,8 +50,7 @@ def unreached(wf_run_id: WfRunId, correction: VariableCorrection, call: Call) ->
             continue
         if kind in _COLLECTIONS and is_call and is_branch(thread):
             sentences.append(f"Calls that `each` or `gather` has already made from {name} keep their items. {rerun}")
-        is_waiting = kind in ("str", "int") and wait.HasField("correlation_key") and not node.HasField("end_time")
-        if is_waiting and (wait.mask_correlation_key or str(getattr(correction.before, kind)) in wait.correlation_key):
+        if wait.HasField("correlation_key") and not node.HasField("end_time"):
             event = wait.external_event_def_id.name
             sentences.append(f"The wait for {event} keeps its key, even if that came from {name}. {rerun}")
     return list(dict.fromkeys(sentences))

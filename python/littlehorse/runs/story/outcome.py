@@ -106,8 +106,10 @@ def _cause(original: OriginalFailure) -> str:
     if not original.exception and _is_technical(original.name):
         return messages.cause_of(reason_of(messages.titled(original.name, original.message)))
     place = f" in {original.function}, line {original.line}" if original.line else ""
+    if original.HasField("place"):  # a WfSpec has no lines
+        place = f" in {original.step} (#{original.place + 1})"
     earlier = f" after {original.earlier_exception or 'a failure'} at {original.earlier_step}"
-    if original.line or _is_technical(original.name):
+    if place or _is_technical(original.name):
         return f"{original.exception}{place}{earlier if original.earlier_step else ''}"
     return original.name
 

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+
 import grpc
 
 from littlehorse.connection.admin.admin_pb2 import RescuePlan, WfRunHistory
@@ -31,6 +34,27 @@ def planned_request(plan: RescuePlan, skips: bool) -> RescueThreadRunRequest:
         return RescueThreadRunRequest(wf_run_id=plan.wf_run_id, thread_run_number=plan.thread_run_number)
     run, thread = plan.origin_wf_run_id, plan.origin_thread_run_number
     return RescueThreadRunRequest(wf_run_id=run, thread_run_number=thread, skip_current_node=True)
+
+
+def rescue_further(call: Call, plan: RescuePlan) -> None:
+    """Rescues the other failed children of a run whose failed step has just been retried."""
+    for request in further_requests(plan.further, partial(rescue_plan, call)):
+        call("RescueThreadRun", request)
+
+
+def further_requests(
+    children: Sequence[WfRunId], plan_of: Callable[[WfRunId], RescuePlan]
+) -> Iterator[RescueThreadRunRequest]:
+    """Yields the exact rescues of failed children (03/E-1410). Each must be sent before the next one is planned."""
+    refused = []
+    for child in children:
+        if (plan := plan_of(child)).refusal:
+            refused.append(child)
+        elif plan.node_name:  # otherwise it is no longer failed
+            yield planned_request(plan, skips=False)
+            yield from further_requests(plan.further, plan_of)
+    if len(refused) < len(children):  # the threads that wait for them may have been halted until now
+        yield from further_requests(refused, plan_of)
 
 
 def refusal_of_request(plan: RescuePlan, request: RescueThreadRunRequest) -> str:

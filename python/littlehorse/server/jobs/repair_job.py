@@ -260,7 +260,8 @@ def result_of(
         return "good", status
     # An activation may fail the run again.
     waiting = (before.node, ACTIVATION_NODE)
-    is_unchanged = any(it.node_name in waiting and it.id.thread_run_number == before.thread for it in nodes)
+    own = (it for it in nodes if it.id.thread_run_number == before.thread and not it.HasField("wait_for_child_wf"))
+    is_unchanged = any(it.node_name in waiting for it in own)
     return None if is_unchanged or (not repair.skips and is_retrying(wf_run.id)) else ("good", status)
 
 

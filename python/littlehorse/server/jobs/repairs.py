@@ -23,6 +23,7 @@ from littlehorse.model import (
     DeleteWfRunRequest,
     LHStatus,
     NodeRun,
+    RescueThreadRunRequest,
     ResumeWfRunRequest,
     StopWfRunRequest,
     WfRun,
@@ -30,7 +31,7 @@ from littlehorse.model import (
     WorkflowMigrationPlanId,
 )
 from littlehorse.runs.fallback.names import is_python, with_titles
-from littlehorse.runs.story.rescue_target import planned_request, refusal_of_request
+from littlehorse.runs.story.rescue_target import further_requests, planned_request, refusal_of_request
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange, StoredDefinition
 from littlehorse.server.internal.command_pb2 import CancelWfRun, Command, ConditionalCommand
@@ -93,6 +94,8 @@ class PlannedAction:
     has_titles: bool = False
     # For `migrate`: the rescue that follows.
     then: Command | None = None
+    # The other failed children that a rescue continues.
+    further: tuple[WfRunId, ...] = ()
 
 
 class RepairRunner:
@@ -199,10 +202,8 @@ class RepairRunner:
     def _with_rescue(self, tenant: str, repair: RepairJob, action: PlannedAction, id: WfRunId) -> PlannedAction:
         """Adds the rescue of a run to an action, or the reason against it."""
         request = planned_request(plan := self._rescue_plan(tenant, id), repair.skips)
-        inner = Command(tenant=tenant, rescue_thread_run=request)
-        condition = ConditionalCommand(wf_run_id=request.wf_run_id, status=ERROR, command=inner)
-        action = replace(action, refusal=refusal_of_request(plan, request) or None)
-        command = Command(tenant=tenant, conditional_command=condition)
+        command, further = _rescue_command(tenant, request), () if repair.skips else tuple(plan.further)
+        action = replace(action, refusal=refusal_of_request(plan, request) or None, further=further)
         return replace(action, command=command) if repair.does == RESCUE else replace(action, then=command)
 
     def _is_any_left(self, index: RunIndex, repair: RepairJob) -> bool:
@@ -327,6 +328,10 @@ class RepairRunner:
                 rejection = action.refusal or self._submit(tenant, repair, action.command)
                 if rejection is None and action.then is not None:
                     rejection = self._submit(tenant, replace(repair, does=RESCUE), action.then)
+                children = action.further if rejection is None else ()
+                for request in further_requests(children, partial(self._rescue_plan, tenant)):
+                    # A child that is refused stays failed, and so the run fails again.
+                    self._submit(tenant, replace(repair, does=RESCUE), _rescue_command(tenant, request))
             except Exception:
                 repair.last_ms, repair.last_id = action.after
                 raise
@@ -379,6 +384,12 @@ class RepairRunner:
             return change
 
         self._services.definitions.change_unread(evaluate)
+
+
+def _rescue_command(tenant: str, request: RescueThreadRunRequest) -> Command:
+    inner = Command(tenant=tenant, rescue_thread_run=request)
+    condition = ConditionalCommand(wf_run_id=request.wf_run_id, status=ERROR, command=inner)
+    return Command(tenant=tenant, conditional_command=condition)
 
 
 def _for_migration(action: PlannedAction, route: MigrationRoute | None, row: RunWithNodes) -> PlannedAction:

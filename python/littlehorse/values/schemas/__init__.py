@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from inspect import Parameter, Signature
 from typing import Any
 
-from littlehorse.values.converter import ValueMismatch, codec_for
+from littlehorse.values.converter import codec_for
 from littlehorse.values.converter.json_schema import AS_SENT, FORMAT_BOUNDS, WRAPPED, Schema
 from littlehorse.values.converter.unions import UnionCodec
 from littlehorse.values.passing.passage import is_checked
@@ -87,9 +87,3 @@ def resolved(schema: Schema, root: Schema) -> Schema:
         return schema
     own = {keyword: value for keyword, value in schema.items() if keyword not in ("$ref", "$defs")}
     return {**root["$defs"][schema["$ref"].removeprefix("#/$defs/")], **own}
-
-
-def refusal_in(text: str) -> ValueMismatch | None:
-    """Returns the path and the reason in the server's refusal of a value; None for any other error."""
-    path, separator, reason = text.partition("Invalid value of ")[2].partition(": it ")
-    return ValueMismatch(reason.removesuffix("."), tuple(path.split("."))) if separator else None

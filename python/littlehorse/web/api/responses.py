@@ -15,8 +15,8 @@ from starlette.responses import Response
 from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotFound
 from littlehorse.client_interceptors import retry_delay_seconds
 from littlehorse.connection.trouble import is_connection_failure
+from littlehorse.runs.fallback.refusals import refused_value
 from littlehorse.values.converter import ValueMismatch
-from littlehorse.values.schemas import refusal_in
 
 JSON = "application/json"
 PROBLEM = "application/problem+json"
@@ -71,7 +71,7 @@ def refusals_at(*place: str) -> Iterator[None]:
     try:
         yield
     except InvalidRequest as error:
-        if (mismatch := refusal_in(f"{error.message.rstrip('.')}.")) is None:
+        if (mismatch := refused_value(error.__cause__)) is None:
             raise
         raise ValueMismatch(mismatch.reason, (*place, *mismatch.path)) from error
 

@@ -5,7 +5,14 @@ from __future__ import annotations
 from typing import Any
 
 from littlehorse.model import FailureHandlerDef, Node, ThreadVarDef, TypeDefinition, VariableDef, VariableType, WfSpec
-from littlehorse.runs.fallback.names import is_generated, is_node_name, is_python, named_variables, node_title
+from littlehorse.runs.fallback.names import (
+    child_title,
+    is_generated,
+    is_node_name,
+    is_python,
+    named_variables,
+    node_title,
+)
 from littlehorse.runs.story.program import Program, thread_title
 from littlehorse.runs.story.step_order import nodes_in_order, steps_of
 from littlehorse.web.dashboard.expressions import condition_of, mutation_text, text_of
@@ -136,7 +143,7 @@ def title_of(name: str, kind: str, node: Node) -> str:
     if kind == "run_child_wf":
         return node.run_child_wf.wf_spec_name or text_of(node.run_child_wf.wf_spec_var)
     if kind == "wait_for_child_wf":
-        return node_title(node.wait_for_child_wf.child_wf_run_source_node).removeprefix("run-")
+        return child_title(node.wait_for_child_wf.child_wf_run_source_node)
     return node_title(name)
 
 

@@ -9,6 +9,7 @@ from typing import Any
 import grpc
 
 from littlehorse.connection.trouble import is_connection_failure
+from littlehorse.runs.fallback.refusals import refusal_reason
 
 # HTTP status for each status of the server. All others become 502, because the browser did not cause them.
 _STATUS = {
@@ -67,4 +68,6 @@ def server_error_response(error: grpc.RpcError) -> Response:
     message = error.details() or "The server gave no reason."
     if code is grpc.StatusCode.UNAVAILABLE and is_connection_failure(error.details() or ""):
         message = f"The server cannot be reached: {message}"
+    elif (reason := refusal_reason(error)).code == "NOT_FOUND" and reason.parameters.get("kind") == "WfRun":
+        message = f"There is no run {reason.parameters.get('id', 'with this id')}."
     return error_response(_STATUS.get(code, 502), code.name, message)

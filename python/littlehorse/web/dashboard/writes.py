@@ -27,7 +27,7 @@ from littlehorse.connection.admin.admin_pb2 import (
 from littlehorse.connection.admin.struct_form import InvalidStruct, from_struct, to_struct
 from littlehorse.model import GetLatestWfSpecRequest, RescueThreadRunRequest, WfSpec, service_pb2
 from littlehorse.runs.fallback.names import node_title
-from littlehorse.runs.story.rescue_target import planned_request, refusal_of_request, rescue_plan
+from littlehorse.runs.story.rescue_target import planned_request, refusal_of_request, rescue_further, rescue_plan
 from littlehorse.web.dashboard.forms import FORMS, FormInput, changed_values
 from littlehorse.web.dashboard.graph import inputs_of
 from littlehorse.web.dashboard.query import Query
@@ -99,20 +99,21 @@ def write(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:
     if rpc not in RPCS:
         raise RequestError(404, "not found", f"The dashboard cannot call {rpc[:50]!r}.")
     request = _parse(body, _message(rpc))
-    if rpc == "RescueThreadRun":
-        request = _as_planned(client, request)
     logger.info("%s asks for %s of %s", user, rpc, _object_of(request))
-    reply = client.call(rpc, request)
+    reply = _rescue(client, request) if rpc == "RescueThreadRun" else client.call(rpc, request)
     return as_json(MessageToDict(reply))
 
 
-def _as_planned(client: ServerClient, request: RescueThreadRunRequest) -> RescueThreadRunRequest:
+def _rescue(client: ServerClient, request: RescueThreadRunRequest) -> Any:
     """Refuses a rescue that would not be exact, and redirects a retry to the child run in which the failure began."""
     plan = rescue_plan(client.call, request.wf_run_id)
     if refusal := refusal_of_request(plan, request):
         raise RequestError(409, "FAILED_PRECONDITION", refusal)
     is_redirected = not request.skip_current_node and plan.wf_run_id != request.wf_run_id
-    return planned_request(plan, skips=False) if is_redirected else request
+    reply = client.call("RescueThreadRun", planned_request(plan, skips=False) if is_redirected else request)
+    if not request.skip_current_node:
+        rescue_further(client.call, plan)
+    return reply
 
 
 def submit(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:

@@ -11,6 +11,7 @@ import re
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 from typing import Any
+from urllib.parse import quote, quote_plus
 
 from littlehorse.model import VariableValue, VarNameAndVal
 
@@ -105,6 +106,8 @@ def _forms_of(data: Any) -> Iterator[str]:
         yield from (repr(data)[2:-1], data.hex(), base64.b64encode(data).decode(), data.decode(errors="replace"))
     elif isinstance(data, str):
         yield from (data, data.upper(), data.lower(), repr(data)[1:-1], json.dumps(data)[1:-1])
+        raw = data.encode(errors="replace")
+        yield from (ascii(data)[1:-1], repr(raw)[2:-1], quote(raw), quote(raw, safe=""), quote_plus(raw))
         yield from (piece for piece in map(str.strip, _ESCAPED.split(data)) if len(piece) > _WORD_LENGTH_MAX)
         with contextlib.suppress(ValueError):  # it is no time
             yield from _forms_of_time(datetime.fromisoformat(data))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import functools
 import logging
 import sysconfig
@@ -28,11 +29,14 @@ class TaskLog:
     # An attempt that logs nothing sets none of these.
     _masked: MaskedTexts | None = None
     _omitted_bytes = 0
+    _of_branches: dict[asyncio.Task[Any], TaskLog] | None = None
 
     level = logging.NOTSET
     """The lowest level of the records that it takes."""
     package = ""
     """The package of the task's function, whose records count even if it is installed."""
+    owner: asyncio.Task[Any] | None = None
+    """The asyncio task of the attempt."""
 
     def __init__(self, inputs: Iterable[VarNameAndVal] = ()) -> None:
         self._inputs, self._data = inputs, bytearray()
@@ -44,7 +48,9 @@ class TaskLog:
 
     @property
     def is_empty(self) -> bool:
-        """Whether nothing was logged."""
+        """Whether nothing was logged, also by the asyncio tasks that have just ended."""
+        for branch in [it for it in self._of_branches if it.done()] if self._of_branches else ():
+            self._join(branch)
         return not self._data
 
     def add(self, entry: Any) -> None:
@@ -66,10 +72,30 @@ class TaskLog:
         package = record.name.partition(".")[0]
         is_own = package == self.package or not _is_of_library(record.pathname)
         if record.levelno >= self.level and is_own and package != "littlehorse":
+            log = self._of_current_branch()
             try:
-                self.add(_FORMATTER.format(record))
+                log.add(_FORMATTER.format(record))
             except Exception as error:  # as in any handler, arguments that do not fit must not fail the task
-                self.add(f"{record.levelname} The record of line {record.lineno} is invalid: {type(error).__name__}")
+                log.add(f"{record.levelname} The record of line {record.lineno} is invalid: {type(error).__name__}")
+
+    def _of_current_branch(self) -> TaskLog:
+        """Returns the log of the running asyncio task, which joins this one only if it ends before the attempt does.
+
+        One that outlives the attempt works for other runs too, whose values this log could neither mask nor erase.
+        """
+        branch = asyncio.current_task() if asyncio._get_running_loop() else None
+        if branch is None or branch is self.owner:
+            return self
+        branches = self._of_branches = self._of_branches or {}
+        if branch not in branches:
+            branches[branch] = TaskLog()
+            branches[branch]._masked = self._masked = self._masked or MaskedTexts(self._inputs)
+            branch.add_done_callback(self._join)
+        return branches[branch]
+
+    def _join(self, branch: asyncio.Task[Any]) -> None:
+        if self._of_branches and (log := self._of_branches.pop(branch, None)):
+            self.add_lines(log.text(settings.LOG_MAX_BYTES).encode())
 
     def text(self, most_bytes: int) -> str:
         """Returns the log, with a note in place of its middle if it is too long."""

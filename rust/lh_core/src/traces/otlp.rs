@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use lh_machine::{
+    extensions::title_of,
     internal::SpanLink,
     run::control::cancellation::{CANCELLED, REPLACED},
     trace::{Span, SpanSubject},
@@ -152,7 +153,7 @@ fn convert(span: &Span) -> OtlpSpan {
             attributes.extend(text("littlehorse.step.kind", kind));
             attributes.push(number("littlehorse.step.thread", node_ref.thread.into()));
             attributes.push(number("littlehorse.step.position", node_ref.position.into()));
-            (format!("step {}", title(node_name)), KIND_INTERNAL, None)
+            (format!("step {}", title_of(node_name)), KIND_INTERNAL, None)
         }
         SpanSubject::Attempt { task_def, number: earlier, worker_id, queued_ms } => {
             attributes.extend(text("littlehorse.worker.id", worker_id));
@@ -181,13 +182,6 @@ fn convert(span: &Span) -> OtlpSpan {
 fn convert_link(link: SpanLink) -> OtlpLink {
     let trace_id = [link.trace_id_high.to_be_bytes(), link.trace_id_low.to_be_bytes()].concat();
     OtlpLink { trace_id, span_id: link.span_id.to_be_bytes().into() }
-}
-
-/// Returns the name of a node without the number and the kind that an SDK adds, as in `3-charge-TASK`.
-fn title(node_name: &str) -> &str {
-    let rest = node_name.split_once('-').filter(|(number, _)| number.bytes().all(|it| it.is_ascii_digit()));
-    let is_kind = |kind: &str| kind.bytes().all(|it| it.is_ascii_uppercase() || it == b'_');
-    rest.and_then(|(_, rest)| rest.rsplit_once('-')).filter(|(_, kind)| is_kind(kind)).map_or(node_name, |it| it.0)
 }
 
 /// Returns an attribute; `None` for an empty text.

@@ -14,7 +14,7 @@ use crate::{
     extensions::{COMPUTING_TASK, PYTHON_RULES, title_of},
     internal::{NodeRecord, VariableBefore},
     key,
-    pb::{self, LhStatus, node_run::NodeType, variable_value::Value},
+    pb::{self, LhStatus, node::Node, node_run::NodeType, variable_value::Value},
     run::{
         NodeRunRef, Run, VariableRef,
         activation::rescue::{self, LATER_NODES_MAX},
@@ -27,6 +27,9 @@ use crate::{
 
 /// Maximum number of NodeRuns that are read for the handling of one failure. With more, a rescue is refused.
 const HANDLING_NODE_RUNS_MAX: usize = 200;
+
+/// Maximum number of other failed children of a run that are read for a plan. The rest need another rescue.
+const FURTHER_MAX: usize = 256;
 
 /// Returns the plan of a run; `None` unless it is in ERROR.
 pub(super) fn plan(
@@ -49,11 +52,13 @@ pub(super) fn plan(
         }
         None => reader.refusal(&run, 0)?,
     };
-    let mut whole = None;
+    let (mut whole, mut further) = (None, Vec::new());
     loop {
         whole = whole.or_else(|| rescue::applies(&run).then(|| (run.id(), 0)));
         let child = targets::failed_child(&run, thread).map(|id| reader.failed_run(&id)).transpose()?;
-        let Some(child) = child.flatten() else { break };
+        let child = child.flatten();
+        further.extend(reader.further(&run, child.as_ref().map(|child| child.id()).as_ref())?);
+        let Some(child) = child else { break };
         above.add_ancestor(std::mem::replace(&mut run, child));
         thread = targets::failed_thread(&run);
     }
@@ -70,6 +75,7 @@ pub(super) fn plan(
         origin_wf_run_id: Some(run.id()),
         origin_thread_run_number: thread,
         node_name: failed.node_name,
+        further,
         ..plan
     }))
 }
@@ -107,6 +113,19 @@ fn useless(run: &Run, failed: &pb::NodeRun) -> Option<RescuePlan> {
     }
 }
 
+/// Returns the child runs for which a failed run without activations waits, or will wait after its rescue.
+fn awaited_children(run: &Run) -> Vec<pb::WfRunId> {
+    let awaits_all = run.spec.wf_spec.thread_specs.values().all(|thread| {
+        let awaits = |start: &String, node: &pb::Node| {
+            matches!(&node.node, Some(Node::WaitForChildWf(wait)) if wait.child_wf_run_source_node == *start)
+        };
+        let mut starts = thread.nodes.iter().filter(|(_, node)| matches!(node.node, Some(Node::RunChildWf(_))));
+        starts.all(|(start, _)| thread.nodes.values().any(|node| awaits(start, node)))
+    });
+    let awaited = run.children.values().filter(|child| awaits_all || child.waiting.is_some());
+    awaited.map(|child| pb::WfRunId { id: child.id.clone(), parent_wf_run_id: Some(Box::new(run.id())) }).collect()
+}
+
 /// Reads the records of a tree of runs.
 struct PlanReader<'a> {
     state: &'a State,
@@ -131,6 +150,27 @@ impl PlanReader<'_> {
 
     fn failed_run(&self, id: &pb::WfRunId) -> Result<Option<Box<Run>>, ReadInterrupt> {
         Ok(self.run(id)?.filter(|run| run.wf_run.status() == LhStatus::Error))
+    }
+
+    /// Returns the failed children of a run that the command does not rescue together with the `first` (03/E-1410).
+    fn further(&self, run: &Run, first: Option<&pb::WfRunId>) -> Result<Vec<pb::WfRunId>, ReadInterrupt> {
+        let is_whole = rescue::applies(run);
+        let mut ids = if is_whole { rescue::awaited_children(run) } else { awaited_children(run) };
+        ids.retain(|id| {
+            Some(id) != first && history::child_result(run, id).is_some_and(|it| it.status() == LhStatus::Error)
+        });
+        let (mut found, mut missing) = (Vec::new(), Vec::new());
+        for id in ids.into_iter().take(FURTHER_MAX) {
+            match self.failed_run(&id) {
+                Ok(Some(child)) if child.wf_run.parent_trigger.is_some() && !(is_whole && rescue::applies(&child)) => {
+                    found.push(id);
+                }
+                Ok(_) => {}
+                Err(ReadInterrupt::Fetch(keys)) => missing.extend(keys),
+                Err(rejected) => return Err(rejected),
+            }
+        }
+        if missing.is_empty() { Ok(found) } else { Err(ReadInterrupt::Fetch(missing)) }
     }
 
     fn nodes(&self, run: &Run, at: impl IntoIterator<Item = NodeRunRef>) -> Result<Vec<NodeRecord>, ReadInterrupt> {
@@ -184,7 +224,7 @@ impl PlanReader<'_> {
         let later = nodes.iter().skip(1).filter(|record| has_effect(record)).filter_map(|it| it.node_run.as_ref());
         let later_steps: Vec<String> = later.take(LATER_NODES_MAX).map(|it| it.node_name.clone()).collect();
         if !later_steps.is_empty() || nodes.len() == HANDLING_NODE_RUNS_MAX {
-            let refusal = rescue::too_late(&later_steps, failed);
+            let refusal = rescue::too_late(run, &later_steps, failed);
             return Ok(Some(RescuePlan { later_steps, ..refused(Reason::LaterSteps, refusal) }));
         }
         let outlasts = |before: &&VariableBefore| {

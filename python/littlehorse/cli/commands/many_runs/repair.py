@@ -27,7 +27,6 @@ from littlehorse.connection.admin.repair_outcome import count_left_behind, is_in
 from littlehorse.model import STARTING, SearchWfRunRequest, SearchWfSpecRequest, VariableMatch
 from littlehorse.runs.display.spelling import status_word, word
 from littlehorse.runs.display.statuses import run_status, status_words
-from littlehorse.runs.fallback.messages import is_of_child
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.values.readers.durations import second_text
 from littlehorse.values.readers.timestamps import earliest, latest
@@ -327,16 +326,11 @@ def _next_step_hint(repair: Repair) -> str:
 
 
 def _advice_after_stop(repair: Repair) -> str:
-    """Returns how to continue a stopped repair. Some runs fail again although their cause has been fixed."""
-    advice = [f"Fix the cause, then: lh repairs try {repair.id}"]
-    is_retry = repair.does == "rescue" and not repair.skips
-    errors = [run.text for run in repair.results if is_retry and run.result == "same"]
-    if any(map(is_of_child, errors)):
-        advice.append(
-            "If it is fixed already, several child runs may have failed. A rescue of the builder retries one: repeat "
-            "that command, or repair the workflow of the child runs."
-        )
-    return "\n".join(advice)
+    """Returns how to continue a stopped repair, after the reason if its last run was refused."""
+    last = repair.results[-1] if repair.results else None
+    if last is not None and all(run.result == "refused" for run in repair.results):
+        return f"{last.run} was refused. {last.text}\nTo try a further run: lh repairs try {repair.id}"
+    return f"Fix the cause, then: lh repairs try {repair.id}"
 
 
 def _time(repair: Repair) -> str:

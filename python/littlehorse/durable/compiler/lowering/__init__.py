@@ -15,6 +15,7 @@ Statements that cannot suspend stay as they are, and variables are cells, so CPy
 | `comprehensions.py` | turns comprehensions that await or outlive their statement into functions |
 | `blocks.py`, `expressions.py`, `statements.py` | build the blocks of one function |
 | `liveness.py` | finds the variables that are read after each await |
+| `repetition.py` | decides which statements a repair may evaluate again |
 | `tracked.py` | makes the blocks report which objects they use |
 | `assembly.py` | applies all this to a definition |
 """

@@ -32,7 +32,9 @@ class Site:
     """The places of the operations that the operand calls."""
     is_operation: bool
     again: int | None = None
-    """The block that evaluates the statement again."""
+    """The block that evaluates the statement again, if that has no effect."""
+    is_correctable: bool = False
+    """Whether a correction of what the statement reads must reach the await, or else fail the run."""
     after: int | None = None
     """The block after the statement, if that only assigns the result or ignores it."""
     replaced: tuple[str, ...] = ()

@@ -8,6 +8,7 @@ import inspect
 from typing import Any
 
 from littlehorse.durable.compiler.lowering.expressions import Expressions
+from littlehorse.durable.compiler.lowering.repetition import is_repeatable
 from littlehorse.durable.compiler.lowering.templates import expression, statements
 from littlehorse.durable.compiler.names import SCOPES, bound_names, own_nodes, static_value, suspends
 from littlehorse.durable.compiler.trees import Transformer, walk
@@ -94,8 +95,8 @@ class Statements(Expressions):
 
     def _simple(self, node: Any) -> None:
         waits = [each for each in own_nodes(node) if isinstance(each, ast.Await)]
-        again = None
-        if self.is_main and len(waits) == 1:
+        again, is_correctable = None, self.is_main and len(waits) == 1
+        if is_correctable and is_repeatable(waits[0], node):
             (again,) = self.labels(1)
             self.jump(again, again)
         read = {it.id for it in walk(node) if isinstance(it, ast.Name) and isinstance(it.ctx, ast.Load)}
@@ -114,7 +115,7 @@ class Statements(Expressions):
         site = self.sites.get(self.current)
         self.emit("S", S=[_Jumps(self).visit(node)])
         if site is not None:
-            site.again = again
+            site.again, site.is_correctable = again, is_correctable
         if site is not None and is_whole:
             (site.after,), site.replaced = self.labels(1), replaced
             self.jump(site.after, site.after)

@@ -204,7 +204,7 @@ class Shortcuts:
             site, node = awaited.get(step.place.call), self._graph.thread.nodes[step.name]
             is_direct = site is not None and site.operand is step.place.call
             unknown = set() if is_direct else self._inner if site else self._inner | self._rebound
-            is_repeatable = site is not None and is_direct and site.again is not None
+            is_repeatable = site is not None and is_direct and site.is_correctable
             with contextlib.suppress(Unsupported):
                 inputs = calls.correctable(step, variables, variables.stored.keys() - unknown, is_repeatable)
                 node.CopyFrom(calls.filled(node, inputs))

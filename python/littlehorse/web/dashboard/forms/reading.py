@@ -14,6 +14,7 @@ import grpc
 
 from littlehorse.client.catalog.schemas import to_json
 from littlehorse.model import TypeDefinition, VariableValue
+from littlehorse.runs.fallback.refusals import refused_value
 from littlehorse.text.typed_text import plain, trimmed
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_values import duration_of, duration_text
@@ -22,7 +23,6 @@ from littlehorse.values.readers.json_text import read_json, write_json
 from littlehorse.values.readers.numbers import read_decimal, read_double
 from littlehorse.values.readers.timestamps import local_zone, parse_date, parse_time
 from littlehorse.values.readers.variables import read_value
-from littlehorse.values.schemas import refusal_in
 from littlehorse.web.dashboard.forms.fields import ABSENT, FormField
 from littlehorse.web.dashboard.forms.sources import Form
 from littlehorse.web.dashboard.response import RequestError
@@ -92,7 +92,7 @@ class Reading:
         try:
             yield
         except grpc.RpcError as error:
-            mismatch = refusal_in(error.details() or "") if error.code() is grpc.StatusCode.INVALID_ARGUMENT else None
+            mismatch = refused_value(error)
             if mismatch is None or mismatch.path[:1] not in self._places:
                 raise
             self._refuse(mismatch)

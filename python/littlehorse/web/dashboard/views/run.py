@@ -19,7 +19,7 @@ from littlehorse.runs.display.run_tree import RunTree
 from littlehorse.runs.display.spelling import spelled
 from littlehorse.runs.fallback.messages import in_own_words, titled
 from littlehorse.runs.story import RunData, describe_run, fetch_newest_steps, fetch_run_data
-from littlehorse.runs.story.attempts import equal_attempts
+from littlehorse.runs.story.attempts import equal_attempts, repeats_attempt
 from littlehorse.runs.story.checkpoints import fetch_checkpoints
 from littlehorse.runs.story.failure_trace import failure_traceback
 from littlehorse.runs.story.model import Problem, Step, Task, Thread
@@ -144,7 +144,9 @@ def view_step(client: ServerClient, query: Query) -> dict[str, Any]:
         data.thrown.append(client.call("GetWorkflowEvent", node.throw_event.workflow_event_id))
     fetch_checkpoints(client.call, data)
     [step] = [step for thread in describe_run(with_programs(client.call, data)).threads for step in thread.steps]
-    failures = tuple(replace(it, problem=_with_titles(it.problem)) for it in step.failures)
+    failures = tuple(
+        replace(it, problem=_with_titles(it.problem)) for it in step.failures if not repeats_attempt(step, it.problem)
+    )
     step = replace(step, failures=failures, error=step.error and _with_titles(step.error))
     details: dict[str, Any] = to_json_value(step, DETAIL_TEXT_MAX)
     # The task of an internal step is not part of the source.

@@ -12,10 +12,12 @@ use crate::{
     key,
     limits::run_start,
     missing_records::descendants,
-    pb::{self, LhStatus},
+    pb::{self, LhStatus, node_run::NodeType},
     read::public_wf_run,
     run::{
-        NodeRunRef, Run, StoreState, VariableRef, activation, advance, edge,
+        NodeRunRef, Run, StoreState, VariableRef,
+        activation::{self, rerun::RerunRules},
+        advance, edge,
         history::{
             self, VariableWriter,
             moment::{self, Moment},
@@ -60,7 +62,7 @@ impl CommandBehavior for internal::RerunWfRun {
             let text = format!("WfRun with id {} already exists!", new_id.id);
             return Err(Rejection::new(RejectionCode::AlreadyExists, text));
         }
-        let (step, moment) = restore(state, old, self)?;
+        let (step, moment) = restore(state, old, self, MachineVersion::from_stamp(stamp))?;
         let values =
             accept_variables(self, state, tenant, old, (step.thread, &moment), MachineVersion::from_stamp(stamp))?;
         let damaged = |text: String| Rejection::new(RejectionCode::Internal, text);
@@ -179,7 +181,12 @@ fn declaring_thread(run: &Run, thread: i32, name: &str) -> i32 {
 }
 
 /// Returns the step that the command refers to, and the state before it.
-fn restore(state: &State, run: &Run, command: &internal::RerunWfRun) -> Result<(NodeRunRef, Moment), Rejection> {
+fn restore(
+    state: &State,
+    run: &Run,
+    command: &internal::RerunWfRun,
+    version: MachineVersion,
+) -> Result<(NodeRunRef, Moment), Rejection> {
     if run.wf_run.parent_trigger.is_some() || run.id().parent_wf_run_id.is_some() {
         return Err(refused(run, "It is a child WfRun: rerun its parent from the step that has started it."));
     }
@@ -203,12 +210,44 @@ fn restore(state: &State, run: &Run, command: &internal::RerunWfRun) -> Result<(
         *latest.ok_or_else(|| refused(run, &format!("It has no step {name}.")))?.0
     };
     let chosen_name = nodes.get(&step).and_then(|record| Some(record.node_run.as_ref()?.node_name.clone()));
-    let first = activation::rerun::first_node(&nodes, step);
-    let mut moment = moment::restore(run, nodes, first, &state.definitions).map_err(|reason| refused(run, &reason))?;
+    let spares_work = version.reruns_spare_other_work();
+    let failing = activation::rerun::failing_activation(run, &nodes, step).filter(|_| spares_work);
+    let first = failing.unwrap_or_else(|| activation::rerun::first_node(&nodes, step));
+    let doubled = open_child(state, run, &nodes, first).filter(|_| spares_work);
+    let rules = RerunRules { keeps_halted_results: spares_work, retries_errors: failing.is_some() };
+    let moment = moment::restore(run, nodes, first, &state.definitions, rules);
+    let mut moment = moment.map_err(|reason| refused(run, &reason))?;
+    if let Some(id) = doubled {
+        let id = key::path(&id).join("_");
+        return Err(refused(
+            run,
+            &format!("Its child WfRun {id} has not ended, and would be started again. Cancel it first."),
+        ));
+    }
     if moment.node_name == extensions::ACTIVATION_NODE {
         moment.node_name = chosen_name.unwrap_or_default();
     }
     Ok((first, moment))
+}
+
+/// Returns a run below a failed one that has not ended, and that a rerun from this step would start again (03/E-1415).
+fn open_child(
+    state: &State,
+    run: &Run,
+    nodes: &BTreeMap<NodeRunRef, NodeRecord>,
+    step: NodeRunRef,
+) -> Option<pb::WfRunId> {
+    if !matches!(run.wf_run.status(), LhStatus::Error | LhStatus::Exception) || run.is_cancelled() {
+        return None;
+    }
+    let arrival = history::arrival(step, nodes.get(&step)?);
+    let later = nodes.iter().filter(|(at, record)| history::arrival(**at, record) >= arrival);
+    let children = later.filter_map(|(_, record)| match record.node_run.as_ref()?.node_type.as_ref()? {
+        NodeType::RunChildWf(started) => started.child_wf_run_id.as_ref().filter(|id| id.parent_wf_run_id.is_some()),
+        _ => None,
+    });
+    let mut below = children.flat_map(|id| std::iter::once(id.clone()).chain(descendants(state, &run.tenant, id)));
+    below.find(|id| state.run(&key::run(&run.tenant, id)).is_some_and(|it| !it.is_terminal() && !it.is_being_deleted()))
 }
 
 /// Returns whether a NodeRun has this name. The SDK adds a number before, and the kind of the node behind it.

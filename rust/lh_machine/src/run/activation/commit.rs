@@ -125,6 +125,9 @@ fn finish(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
     }
     let mut activation = record.activation.replace(Box::default()).unwrap_or_default();
     let result = activation.result.take().and_then(|result| ActivationResult::decode(result.as_slice()).ok());
+    if let Some(failure) = result.as_ref().and_then(|it| it.failure.as_ref()).filter(|_| !activation.is_outdated) {
+        retries::void_earlier_failures(run, failure);
+    }
     let result = result.filter(|_| !activation.is_outdated && !retries::has_void(run, activation.outcomes as usize));
     let assignments = result.as_ref().map(|result| result.assignments.clone()).unwrap_or_default();
     let arrivals_before = run.history.arrivals;

@@ -12,7 +12,7 @@ use crate::{
     admin::{BranchStep, OperationOutcome, operation_outcome::Kind},
     extensions::REPEATED,
     internal::{Activations, Branch, Decision, NodeRecord, OperationRecord, PendingOutcome},
-    pb::{LhStatus, node_run::NodeType},
+    pb::{LhStatus, TaskStatus, node_run::NodeType},
     run::{
         NodeRunRef, Run,
         control::abandonment,
@@ -97,6 +97,39 @@ pub fn first_node(nodes: &BTreeMap<NodeRunRef, NodeRecord>, step: NodeRunRef) ->
     found.map_or(step, |(at, _)| *at)
 }
 
+/// Returns the activation that has got the error of a task, if that has failed a run with branches. A rerun from the
+/// task begins there instead, so that it keeps what the other branches had done by then (03/E-1414).
+pub fn failing_activation(run: &Run, nodes: &BTreeMap<NodeRunRef, NodeRecord>, task: NodeRunRef) -> Option<NodeRunRef> {
+    let operation = nodes.get(&task).filter(|record| record.task_run.is_some())?.operation.as_deref()?;
+    let failure = run.history.activations.as_deref()?.failure.as_ref()?;
+    let is_cause = operation.outcome_kind() == Kind::Failed && failure.operations.contains(&operation.number);
+    if !is_cause || run.wf_run.status() != LhStatus::Error || run.wf_run.greatest_threadrun_number == 0 {
+        return None;
+    }
+    let is_left = |left: &Activations| {
+        let waiting = left.inbox.iter().chain(&left.postponed).filter_map(|pending| pending.outcome.as_ref());
+        waiting.map(|outcome| outcome.operation).any(|number| number == operation.number)
+    };
+    let mut later: Vec<_> = nodes
+        .iter()
+        .filter(|(_, record)| record.activation.is_some())
+        .filter_map(|(at, record)| Some((history::arrival(*at, record), *at, decisions(record).next()?)))
+        .filter(|(_, _, decision)| decision.outcomes >= operation.outcome_order)
+        .collect();
+    later.sort_by_key(|(arrival, ..)| *arrival);
+    let committed = later.iter().find(|(_, _, decision)| decision.left.as_ref().is_some_and(|left| !is_left(left)));
+    committed.or(later.last()).map(|(_, at, _)| *at)
+}
+
+/// How a rerun treats the work of other branches.
+#[derive(Clone, Copy)]
+pub struct RerunRules {
+    /// A task that has succeeded while its thread was halted keeps its result.
+    pub keeps_halted_results: bool,
+    /// The step is a [`failing_activation`], whose fatal errors are retried instead of being delivered.
+    pub retries_errors: bool,
+}
+
 /// What a rerun does with the node at which a branch was.
 pub enum Continuation {
     /// It has ended, or a step leaves it.
@@ -127,6 +160,7 @@ struct Past<'a> {
     decision: Decision,
     /// Number of the outcomes that count whatever they are, because the step may depend on them.
     known_outcomes: u64,
+    rules: RerunRules,
 }
 
 /// Restores the activations before a step. `run` has all NodeRuns in memory, and `open` has the last NodeRun of each
@@ -139,6 +173,7 @@ pub fn restore(
     step: NodeRunRef,
     open: &[NodeRunRef],
     definitions: &Definitions,
+    rules: RerunRules,
 ) -> Result<RestoredActivations, String> {
     let (Some(record), Some(now)) = (run.nodes.get(&step), run.history.activations.as_deref()) else {
         return Err("The step is unknown.".to_owned());
@@ -155,12 +190,24 @@ pub fn restore(
     }
     let own = record.activation.as_ref().map(|_| decisions(record).next());
     let known_outcomes = own.map_or(decision.outcomes, |own| own.map_or(now.outcomes, |own| own.outcomes));
-    let mut restored = Past { run, definitions, step, arrival, decision, known_outcomes }.build(open);
+    let mut restored = Past { run, definitions, step, arrival, decision, known_outcomes, rules }.build(open);
     restored.activations.outcomes = now.outcomes;
     if let Some(own) = own {
         restored.activations.is_due = true;
         restored.activations.assignments = own.map(|own| own.assignments.clone()).unwrap_or_default();
         restored.steps.get_or_insert_default();
+    }
+    if let Some(failure) = now.failure.as_ref().filter(|_| rules.retries_errors) {
+        let is_fatal = |pending: &mut PendingOutcome| {
+            let fatal = || failure.operations.iter().chain(&failure.further_operations);
+            retries::is_retriable_error(pending)
+                && pending.outcome.iter().any(|it| fatal().any(|one| *one == it.operation))
+        };
+        let RestoredActivations { activations, steps, .. } = &mut restored;
+        let steps = steps.get_or_insert_default();
+        steps.extend(activations.postponed.extract_if(.., is_fatal));
+        steps.extend(activations.inbox.extract_if(.., is_fatal));
+        activations.assignments.clear();
     }
     Ok(restored)
 }
@@ -238,6 +285,7 @@ impl Past<'_> {
         };
         let is_cancelled = (1..=self.decision.arrivals_after).contains(&operation.cancelled_after);
         let kind = (operation.outcome_order > 0).then(|| operation.outcome_kind());
+        let has_succeeded = run.nodes[&at].task_run.as_ref().is_some_and(|it| it.status() == TaskStatus::TaskSuccess);
         match node_type(run, at) {
             _ if at.position == 0 || run.nodes[&at].activation.is_some() => Some(Continuation::Closed),
             // Thread 0 was rescued.
@@ -248,6 +296,10 @@ impl Past<'_> {
             Some(NodeType::WaitForThreads(_)) => None,
             _ if !is_awaited(run, at) => None,
             _ if self.is_timer(at) => closed_as(Kind::Outdated),
+            _ if has_succeeded && kind.is_none() && self.rules.keeps_halted_results => {
+                unfinished.extend(self.outcome_of(at));
+                Some(Continuation::Closed)
+            }
             _ if is_cancelled && kind.is_none() => closed_as(Kind::Cancelled),
             _ if is_cancelled || kind == Some(Kind::Finished) => Some(Continuation::Closed),
             _ if kind == Some(Kind::Failed) && self.was_handled(at, operation.number) => Some(Continuation::Closed),
@@ -345,6 +397,10 @@ pub fn close(record: &mut NodeRecord) {
 /// Executes the first steps of a rerun.
 pub fn start(run: &mut Run, steps: Vec<PendingOutcome>, context: &mut Context<'_>) {
     let (main, arrivals) = (run.current_node_ref(0).unwrap_or_default(), run.history.arrivals);
+    let is_retry = steps.iter().any(retries::is_retriable_error);
     steps.into_iter().for_each(|step| retries::retry(run, step, context));
+    if is_retry {
+        retries::record_earlier_failures(run);
+    }
     record_retries(run, main, arrivals);
 }

@@ -10,6 +10,7 @@ use crate::{
     admin::{ActivationResult, ActivationVariable, BranchStep, OperationOutcome, operation_outcome::Kind},
     extensions::{RENEWING, title_of},
     internal::{Activations, PendingOutcome, Savepoint},
+    key,
     pb::{self, LhStatus, node_run::NodeType},
     run::{
         NodeRunRef, Run, edge, finish,
@@ -179,22 +180,22 @@ pub fn check(run: &Run) -> Result<(), String> {
     }
     let origin = run.threads.get(&0).and_then(|main| main.origin.as_deref());
     let failed = origin.map_or("the step that failed", |origin| &origin.node_name);
-    Err(too_late(&activations.later_nodes, failed))
+    Err(too_late(run, &activations.later_nodes, failed))
 }
 
 /// Returns why a run cannot be rescued after these nodes have followed the failure of another one.
-pub fn too_late(later_nodes: &[String], failed_node: &str) -> String {
+pub fn too_late(run: &Run, later_nodes: &[String], failed_node: &str) -> String {
     let mut later: Vec<&str> = later_nodes.iter().map(|name| title_of(name)).collect();
     later.dedup();
     let later = match later.is_empty() {
         true => "gone on".to_owned(),
         false => format!("begun or cancelled {}", later.join(", ")),
     };
-    format!(
-        "Since its failure, the workflow has {later}, which a rescue cannot undo. Start a rerun \
-         from {} or an earlier step instead.",
-        title_of(failed_node)
-    )
+    let start = match key::path(&run.id()).as_slice() {
+        [root, _, ..] => format!("of {root} from the step that has led to its child run of {}", run.spec.id.name),
+        _ => format!("from {} or an earlier step", title_of(failed_node)),
+    };
+    format!("Since its failure, the workflow has {later}, which a rescue cannot undo. Start a rerun {start} instead.")
 }
 
 /// Checks that the child runs still exist for which a rescue would wait again.
@@ -230,6 +231,13 @@ pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
     if !failure.operations.is_empty() || savepoint.as_ref().is_some_and(|it| it.outcomes.iter().any(was_delivered)) {
         activations_mut(run).assignments.clear();
     }
+    let is_complete = !skips && context.machine_version.retries_earlier_failures();
+    // Without a correction or another version, only an error that the code has caught can turn out differently.
+    let retries_caught = is_complete
+        && is_from_worker
+        && failure.operations.is_empty()
+        && whole::pending(run).is_none()
+        && !activations_mut(run).written.values().any(|is_corrected| *is_corrected);
     let mut undone = savepoint.map(|savepoint| return_to(run, savepoint, context)).unwrap_or_default();
     let activations = activations_mut(run);
     undone.append(&mut activations.inbox);
@@ -253,11 +261,16 @@ pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
                 Some(_) => retries::retry_later(run, pending),
                 None => retried.push(pending),
             },
+            Kind::Failed if retries_caught && retries::is_retriable_error(&pending) => retried.push(pending),
             _ if retries::is_void(run, &pending) => retried.push(pending),
             _ => activations_mut(run).inbox.push(pending),
         }
     }
     retried.into_iter().for_each(|pending| retries::retry(run, pending, context));
+    activations_mut(run).earlier_failures.clear();
+    if is_complete {
+        retries::record_earlier_failures(run);
+    }
     // The workflow function says where it waits.
     activations_mut(run).is_due |= branch(run, 0).is_some_and(|main| main.is_idle);
     rerun::record_retries(run, main, arrivals);

@@ -6,10 +6,10 @@ use prost::Message;
 
 use super::{activations_mut, arguments, rerun, steps};
 use crate::{
-    admin::{BranchStep, OperationOutcome, branch_step::Action, operation_outcome::Kind},
+    admin::{ActivationFailure, BranchStep, OperationOutcome, branch_step::Action, operation_outcome::Kind},
     internal::PendingOutcome,
-    pb::{self, LhStatus, node::Node, variable_assignment::Source, variable_value::Value},
-    run::{Run, history, scope::RunScope},
+    pb::{self, LhStatus, TaskStatus, node::Node, variable_assignment::Source, variable_value::Value},
+    run::{Run, failure, history, scope::RunScope},
     spec::variables_of,
     state::Context,
     value,
@@ -58,6 +58,51 @@ pub(super) fn retry_void(run: &mut Run, context: &mut Context<'_>) -> bool {
     void.into_iter().for_each(|pending| retry(run, pending, context));
     rerun::record_retries(run, main, arrivals);
     true
+}
+
+/// Returns whether an outcome is a technical error of an operation that can begin again, which a child run cannot.
+pub(super) fn is_retriable_error(pending: &PendingOutcome) -> bool {
+    let Some(outcome) = pending.outcome.as_ref().filter(|it| it.kind() == Kind::Failed) else { return false };
+    let object = outcome.value.as_ref().and_then(|it| value::json::from_value(it).ok()).unwrap_or_default();
+    object["name"].as_str().is_some_and(|name| failure::status_of(name) == LhStatus::Error)
+        && pending.retry.is_some()
+        && awaited_child(pending).is_none()
+}
+
+/// Records the errors that a rescue leaves to the workflow: those in the inbox, and those of halted threads.
+pub(super) fn record_earlier_failures(run: &mut Run) {
+    let current = run.wf_run.thread_runs.iter().filter_map(|thread| run.current_node(thread));
+    let failed = current.filter(|record| {
+        record
+            .task_run
+            .as_ref()
+            .is_some_and(|it| matches!(it.status(), TaskStatus::TaskFailed | TaskStatus::TaskTimeout))
+    });
+    let mut found: BTreeSet<u64> = failed.filter_map(|record| Some(record.operation.as_ref()?.number)).collect();
+    let activations = activations_mut(run);
+    let waiting = activations.inbox.iter().chain(&activations.postponed).filter(|it| is_retriable_error(it));
+    found.extend(waiting.filter_map(|pending| Some(pending.outcome.as_ref()?.operation)));
+    activations.earlier_failures = found.into_iter().collect();
+}
+
+/// Makes the outcomes void with which an activation would fail the run, if all are older than its rescue (03/E-1412).
+pub(super) fn void_earlier_failures(run: &mut Run, failure: &ActivationFailure) {
+    let activations = activations_mut(run);
+    let is_earlier = |pending: &PendingOutcome| {
+        let operation = pending.outcome.as_ref()?.operation;
+        (activations.earlier_failures.binary_search(&operation).is_ok() && is_retriable_error(pending))
+            .then_some(operation)
+    };
+    let earlier: BTreeSet<u64> = activations.inbox.iter().filter_map(is_earlier).collect();
+    if failure.operations.is_empty() || !failure.operations.iter().all(|it| earlier.contains(it)) {
+        return;
+    }
+    let fatal = failure.operations.iter().chain(&failure.further_operations);
+    let fatal: BTreeSet<u64> = fatal.copied().filter(|it| earlier.contains(it)).collect();
+    let outcomes = activations.inbox.iter_mut().filter_map(|pending| pending.outcome.as_mut());
+    outcomes.filter(|it| fatal.contains(&it.operation)).for_each(|outcome| outcome.set_kind(Kind::Cancelled));
+    activations.earlier_failures.retain(|operation| !fatal.contains(operation));
+    activations.uncancelled.extend(fatal);
 }
 
 /// Drops the retries of the outcomes in the inbox for which, by these steps, their branches no longer wait.

@@ -44,10 +44,11 @@ pub fn restore(
     nodes: BTreeMap<NodeRunRef, NodeRecord>,
     step: NodeRunRef,
     definitions: &Definitions,
+    rules: rerun::RerunRules,
 ) -> Result<Moment, String> {
     let builder = Builder::new(run, nodes, step)?;
     builder.check()?;
-    let restored = run.spec.is_resumable.then(|| builder.activations(definitions)).transpose()?;
+    let restored = run.spec.is_resumable.then(|| builder.activations(definitions, rules)).transpose()?;
     let ended_children = builder.ended_children(restored.as_ref())?;
     Ok(builder.build(ended_children, restored))
 }
@@ -210,12 +211,12 @@ impl<'a> Builder<'a> {
         }
     }
 
-    fn activations(&self, definitions: &Definitions) -> Result<RestoredActivations, String> {
+    fn activations(&self, definitions: &Definitions, rules: rerun::RerunRules) -> Result<RestoredActivations, String> {
         let mut whole = self.run.clone();
         whole.nodes = self.nodes.iter().map(|(at, record)| (*at, Box::new(record.clone()))).collect();
         let open = self.threads.iter().filter(|(_, (_, has_ended))| !has_ended);
         let open: Vec<_> = open.map(|(number, (last, _))| NodeRunRef::new(*number, *last)).collect();
-        let mut restored = rerun::restore(&whole, self.step, &open, definitions)?;
+        let mut restored = rerun::restore(&whole, self.step, &open, definitions, rules)?;
         if restored.activations.state.is_none() {
             let inputs = self.variables().0.into_iter().filter(|it| it.value.iter().any(|it| it.value.is_some()));
             for id in inputs.filter_map(|variable| variable.id).filter(|id| id.thread_run_number == 0) {

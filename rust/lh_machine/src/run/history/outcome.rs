@@ -25,14 +25,14 @@ pub(in crate::run) fn store(run: &mut Run, failure: &pb::Failure, version: Machi
         // These WfSpecs pass failures on in variables, which the machine cannot follow.
         RunOutcome { kind: Kind::Failed as i32, ..Default::default() }
     } else {
-        of_failure(run)
+        of_failure(run, version)
     };
     if let Some(main) = run.threads.get_mut(&0) {
         main.outcome = Some(Box::new(outcome));
     }
 }
 
-fn of_failure(run: &Run) -> RunOutcome {
+fn of_failure(run: &Run, version: MachineVersion) -> RunOutcome {
     let threads: Vec<i32> =
         std::iter::successors(Some(0), |it| failed_handler(run, *it).or_else(|| failed_child(run, *it))).collect();
     let last = threads.last().copied().unwrap_or_default();
@@ -48,7 +48,7 @@ fn of_failure(run: &Run) -> RunOutcome {
 
     let original = path.last().map(|step| {
         let of_child = awaited_child(run, step).and_then(|(_, child)| child.original.as_deref().cloned());
-        let mut original = of_child.unwrap_or_else(|| own_failure(run, last, step));
+        let mut original = of_child.unwrap_or_else(|| own_failure(run, last, step, version));
         mask_error(run.variables.values(), &mut original.message);
         original
     });
@@ -113,7 +113,7 @@ fn awaited_child<'a>(run: &'a Run, step: &FailedStep) -> Option<(pb::WfRunId, &'
 }
 
 /// Describes the failure of a thread, which began at this step.
-fn own_failure(run: &Run, thread: i32, step: &FailedStep) -> OriginalFailure {
+fn own_failure(run: &Run, thread: i32, step: &FailedStep, version: MachineVersion) -> OriginalFailure {
     let state = run.threads.get(&thread);
     let failure = state.and_then(|state| state.failure.clone()).unwrap_or_default();
     let cause = state.and_then(|state| state.cause.as_deref().cloned());
@@ -139,6 +139,7 @@ fn own_failure(run: &Run, thread: i32, step: &FailedStep) -> OriginalFailure {
         exception,
         function,
         line,
+        place: raising_place(run).filter(|_| is_code && version.stores_raising_places()),
         earlier_step: earlier_step.to_owned(),
         earlier_exception: earlier_exception.to_owned(),
     }
@@ -155,6 +156,12 @@ fn message_of_step(failure: &pb::Failure, exception: &str, cause: &FailureCause)
         Some(_) => truncate_message(&format!("{exception}: {}", cause.text)),
         None => truncate_message(&failure.message),
     }
+}
+
+/// Returns the place of the `raise` statement if a shortcut has executed it. A WfSpec has no lines.
+fn raising_place(run: &Run) -> Option<u32> {
+    let failure = run.history.activations.as_ref()?.failure.as_ref().filter(|failure| failure.is_from_shortcut)?;
+    failure.call_path.last().copied()
 }
 
 /// Returns the function and the line at which a workflow has raised an exception (03/E-1141).

@@ -138,7 +138,7 @@ export function RunName({ id, about, isOwnId, isBrief }: { id: string; about: Na
 
 /** An error message. Data that was loaded earlier may remain visible. */
 export function Trouble({ error }: { error?: ApiError | undefined }) {
-  return error ? <p class="trouble" role="alert">{error.message.replace(/^Couldn't find WfRun /, "There is no run ")}</p> : null;
+  return error ? <p class="trouble" role="alert">{error.message}</p> : null;
 }
 
 /** Shown until data has been loaded. The text appears with a delay, because most responses arrive quickly. */

@@ -13,9 +13,6 @@ export function StepPanel({ run, thread, position }: { run: string; thread: numb
   const { detail } = data;
   const attempts = detail?.attempts ?? [];
   const latest = attempts[attempts.length - 1];
-  // The failure of a task step repeats the last line of the last attempt's error.
-  const lastLine = latest?.problem?.told.trim().split("\n").pop();
-  const problems = data.failures.filter(({ problem }) => !lastLine || !problem.message.includes(lastLine));
   return (
     <>
       <header class="row">
@@ -28,7 +25,7 @@ export function StepPanel({ run, thread, position }: { run: string; thread: numb
       </p>
       {detail?.is_withdrawn && <p>The task is withdrawn: no worker gets it{data.ended === null && " unless its thread is resumed"}.</p>}
       {latest?.problem && <ErrorText problem={latest.problem} />}
-      {problems.map(({ problem, is_handled }) => (
+      {data.failures.map(({ problem, is_handled }) => (
         <div key={problem.message}>
           <ErrorText problem={problem} />
           {is_handled && <p class="soft">It was passed to a handler, or to an <code>except</code> or <code>finally</code> clause.</p>}
