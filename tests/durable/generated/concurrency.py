@@ -20,16 +20,20 @@ RACING = "~"
 class Concurrency:
     """The source of the concurrent statements of one program."""
 
-    def __init__(self, draw: random.Random, expressions: Expressions, statements: Statements) -> None:
+    def __init__(
+        self, draw: random.Random, expressions: Expressions, statements: Statements, passes_outages: bool = False
+    ) -> None:
         self._draw = draw
         self._make = expressions
         self._statements = statements
+        self._passing = "    except ConnectionAbortedError:\n        raise\n" if passes_outages else ""
         self.definitions: list[Node] = []
         """The helpers that the statements so far need."""
         self.rules: list[Rule] = [
             self._gather, self._gather, self._failing_gather, self._collecting_gather, self._fan_out, self._fan_out,
             self._task_group, self._failing_group, self._timeout, self._expiry,
         ]  # fmt: skip
+        self.groups: list[Rule] = [self._gather, self._gather, self._task_group, self._task_group, self._fan_out]
 
     def _lane(self, scope: Scope, suffix: str = "") -> str:
         return f"lane + '/{self._make.site(scope)}{suffix}'"
@@ -52,7 +56,7 @@ class Concurrency:
         self.definitions.append(
             clause(
                 f"async def {guarded.name}(lane: str{parameters}) -> {result.annotation}:\n"
-                f"    try:\n        return await {function.name}(lane{arguments})\n"
+                f"    try:\n        return await {function.name}(lane{arguments})\n{self._passing}"
                 f"    except Exception as error:\n        await note(lane, -1, str(error))\n"
                 f"        return {result.literals[0]}\n\n"
             )

@@ -29,6 +29,8 @@ class _Calls:
     def clear(self) -> None:
         self.by_lane = defaultdict[str, list[tuple[int, str]]](list)
         self.ordered: list[tuple[str, int, str]] = []
+        self.failed = set[str]()
+        """The lanes in which a call has failed by itself."""
         self.outages: dict[tuple[str, int], list[str]] = {}
         """The calls that fail without an effect, by lane and index. Each lists what its execution has done since."""
 
@@ -217,14 +219,16 @@ def _record(lane: str, site: int, value: object) -> None:
         events.append("outage")
         raise ConnectionAbortedError(OUTAGE)
     later = [it for (down, _), it in CALLS.outages.items() if it and down.split("/")[0] == lane.split("/")[0]]
-    for events in later:
-        events.append("call")
+    for (down, _), events in CALLS.outages.items():
+        if events and f"{down}/".startswith(f"{lane}/"):  # in the branch of the outage, or in one around it
+            events.append("call")
     calls.append((site, repr(value)))
     CALLS.ordered.append((lane, *calls[-1]))
     if len(calls) > CALLS_MAX:
         raise RuntimeError("too many calls")
     draw = zlib.crc32(f"{lane.partition(':')[2]} {site} {sum(call[0] == site for call in calls)}".encode())
     if site >= 0 and draw % 100 < (50 if site >= RISKY_SITE_MIN else FAILURE_PERCENT):
+        CALLS.failed.add(lane)
         for events in later:
             events.append("failure")
         raise FAILURES[draw // 100 % len(FAILURES)](("no", f"at site {site}: é", "", QUOTED)[draw // 1000 % 4])

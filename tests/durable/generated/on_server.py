@@ -12,6 +12,7 @@ import subprocess
 import sys
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
+from functools import cache
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -22,6 +23,7 @@ from littlehorse.config import LHConfig
 from littlehorse.definitions.spec_extensions import class_name
 from littlehorse.durable.compiler import shortcuts
 from littlehorse.durable.deployment import Deployment
+from littlehorse.durable.task_schemas import put_with_schemas
 from littlehorse.worker import Workers
 from tests.durable.generated import comparison
 from tests.durable.generated.comparison import Calls, Finding, Verdict
@@ -34,6 +36,7 @@ from tests.support.driver import ServerProcess
 RUN_SECONDS_MAX = 240
 """Time without any call of a task after which a run is stuck. The activation of a killed worker must time out."""
 RUNS_AT_ONCE = 32
+_PUT_TASK = "littlehorse.durable.deployment.put_with_schemas"
 
 Check = Callable[[Program, Any, dict[str, Any], AsyncClient], Awaitable[Finding]]
 
@@ -64,7 +67,8 @@ async def compare(
         async with slots:
             findings[index] = await (check_one or _compare)(programs[index], workflows[index], vars(module), client)
 
-    with comparison.imported(source) as module:
+    # All programs use the same tasks.
+    with comparison.imported(source) as module, mock.patch(_PUT_TASK, cache(put_with_schemas)):
         workflows = [getattr(module, f"main_{number}") for number in numbers]
         for index, workflow in enumerate(workflows):
             try:

@@ -18,6 +18,7 @@ SIMPLE_SHARE = 0.2
 ALIASING_SHARE = 0.5
 """Share of programs that change any object in place."""
 CONCURRENT_SHARE = 0.4
+REPAIRED_CONCURRENT_SHARE = 0.7
 EXECUTIONS = 2
 """Number of executions of a program, each with its own inputs and failures of tasks."""
 _MAIN_LENGTHS = (1, 2, 2, 2, 3, 3, 4, 6)
@@ -38,19 +39,22 @@ class Program:
         return f"# seed {self.seed}, inputs {' and '.join(f'({it})' for it in self.inputs)}\n{self.tree}"
 
 
-def generate(seed: int, concurrent_share: float = CONCURRENT_SHARE, may_race: bool = True) -> Program:
-    """Returns the program of a seed. Unless it `may_race`, its effects do not depend on the order of outcomes."""
+def generate(seed: int, may_race: bool = True, is_repaired: bool = False) -> Program:
+    """Returns the program of a seed. Unless it `may_race`, its effects do not depend on the order of outcomes.
+
+    If it `is_repaired` and concurrent, it begins with a group, mostly of child workflows, that an outage can end.
+    """
     draw = random.Random(seed)
     is_simple = draw.random() < SIMPLE_SHARE
     expressions = Expressions(draw, is_simple)
     statements = Statements(draw, expressions, is_simple)
-    concurrency = Concurrency(draw, expressions, statements)
-    is_concurrent = not is_simple and draw.random() < concurrent_share
+    concurrency = Concurrency(draw, expressions, statements, is_repaired)
+    is_concurrent = not is_simple and draw.random() < (REPAIRED_CONCURRENT_SHARE if is_repaired else CONCURRENT_SHARE)
     may_alias = not is_simple and (may_race or not is_concurrent) and draw.random() < ALIASING_SHARE
     if is_concurrent:
         statements.compound += concurrency.rules
     names = [f"helper_{NUMBER}_{index}" for index in range(0 if is_simple else draw.choice((0, 0, 0, 1, 1, 2)))]
-    names += [f"child_{NUMBER}"] if is_concurrent and draw.random() < 0.4 else []
+    names += [f"child_{NUMBER}"] if is_concurrent and draw.random() < (0.7 if is_repaired else 0.4) else []
     draw.shuffle(names)
     functions: list[Function] = []
     definitions = []
@@ -66,7 +70,10 @@ def generate(seed: int, concurrent_share: float = CONCURRENT_SHARE, may_race: bo
         if is_main and not is_simple:
             forms = snippets.RACING if is_concurrent and may_race else snippets.SEQUENTIAL
             statements.compound += [lambda inner: statements.snippet(inner, draw.choice(forms))] * 8  # noqa: B023
-            first.append(statements.snippet(scope, draw.choice(forms))[0])
+            opening = draw.choice(concurrency.groups)(scope) if is_repaired and is_concurrent else None
+            first, scope = (
+                ([opening[0]], opening[1]) if opening else ([statements.snippet(scope, draw.choice(forms))[0]], scope)
+            )
         length = draw.choice(_MAIN_LENGTHS) if is_main else draw.randint(1, 2)
         body, scope = statements.sequence(scope, length + may_alias)
         shown = [statements.show(variable) for variable in _assigned(scope, body)] if is_main else []

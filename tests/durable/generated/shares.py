@@ -13,7 +13,6 @@ from tests.durable.generated.programs import Program, generate
 PROGRAMS_PER_PROCESS = 250
 """Bounds the memory for code, of which a process keeps all."""
 PROGRAMS_PER_SERVER = 100
-REPAIRED_CONCURRENT_SHARE = 0.8
 
 
 def on_new_server(programs: Sequence[Program], is_disturbed: bool = False, repairs: bool = False) -> list[Finding]:
@@ -47,7 +46,7 @@ def findings_of(on_server: bool, disturbed_every: int, repairs: bool, seeds: ran
     logging.disable(logging.CRITICAL)  # tasks fail on purpose
     gc.set_threshold(50_000, 20, 100)  # syntax trees make the collector slow
     if repairs:
-        return on_new_server([generate(seed, REPAIRED_CONCURRENT_SHARE, False) for seed in seeds], repairs=True)
+        return on_new_server([generate(seed, False, is_repaired=True) for seed in seeds], repairs=True)
     programs = [generate(seed, may_race=not on_server) for seed in seeds]
     is_disturbed = disturbed_every > 0 and seeds.start // PROGRAMS_PER_SERVER % disturbed_every == 0
     if on_server:

@@ -13,7 +13,7 @@ from littlehorse.durable.state import instances, shapes
 from tests.durable.generated import snippets
 from tests.durable.generated.comparison import Finding, Verdict, compare
 from tests.durable.generated.programs import Program, generate, only
-from tests.durable.generated.shares import REPAIRED_CONCURRENT_SHARE, on_new_server
+from tests.durable.generated.shares import on_new_server
 from tests.durable.generated.shrinking import shrink
 from tests.durable.simulated.schedule import Open
 
@@ -45,7 +45,7 @@ def test_programs_do_the_same_on_a_server_with_and_without_shortcuts() -> None:
 @pytest.mark.slow
 def test_a_repaired_run_does_what_cpython_does_without_the_failure() -> None:
     """`python -m tests.durable.generated --repairs` runs more of them."""
-    findings = on_new_server([generate(seed, REPAIRED_CONCURRENT_SHARE, False) for seed in range(16)], repairs=True)
+    findings = on_new_server([generate(seed, False, is_repaired=True) for seed in range(16)], repairs=True)
     assert not faults(findings)
     assert any(it.verdict is Verdict.EQUAL for it in findings)
 
