@@ -33,7 +33,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "values+utils+lh_struct",
         "connection+config+client_interceptors",
         "text",
-        "logs exceptions compat",
+        "logs exceptions compat cgroups",
         "model",
     ),
     "runs.": ("display versions", "story", "fallback"),

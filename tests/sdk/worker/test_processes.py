@@ -20,7 +20,7 @@ pytestmark = pytest.mark.usefixtures("lh_server")
 
 def test_a_crash_fails_only_its_task(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """09/PY-38a: the error names the signal. A process that is killed while idle fails nothing."""
-    monkeypatch.setattr(os, "cpu_count", lambda: 2)
+    monkeypatch.setattr("littlehorse.worker.calling.processes.available_processors", lambda: 2)
     small, huge = tmp_path / "small", tmp_path / "huge"
 
     async def scenario() -> None:
@@ -44,7 +44,7 @@ def test_a_crash_fails_only_its_task(tmp_path: Path, monkeypatch: pytest.MonkeyP
 
 def test_a_waiting_task_does_not_begin_after_a_stop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """04/TW-54b: even if the process is free before the worker watches the attempt. A running function ends."""
-    monkeypatch.setattr(os, "cpu_count", lambda: 1)
+    monkeypatch.setattr("littlehorse.worker.calling.processes.available_processors", lambda: 1)
     monkeypatch.setattr("littlehorse.worker.WATCH_INTERVAL_SECONDS", 3600)
     monkeypatch.setattr("littlehorse.worker.LATE_START_SECONDS", 3600)
     first, second = tmp_path / "first", tmp_path / "second"
@@ -89,7 +89,7 @@ def test_a_worker_takes_no_more_tasks_than_it_has_processes(
     lh_server: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """09/PY-38a: the others wait in the server, where their timeouts do not run."""
-    monkeypatch.setattr(os, "cpu_count", lambda: 1)
+    monkeypatch.setattr("littlehorse.worker.calling.processes.available_processors", lambda: 1)
     first, second = tmp_path / "first", tmp_path / "second"
     release(second)
 

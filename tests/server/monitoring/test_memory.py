@@ -1,11 +1,13 @@
-"""Tests the default memory limit and its division."""
+"""Tests the default memory limit and its division, and the limits of control groups."""
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 import pytest
 
+from littlehorse.cgroups import available_processors
 from littlehorse.server.monitoring import memory
 
 MIB = 1 << 20
@@ -45,6 +47,33 @@ def test_limits_of_control_groups(
     machine = memory.available_bytes(tmp_path / "no such file", tmp_path)
     found = memory.available_bytes(tmp_path / "membership", tmp_path / "groups")
     assert found == (machine if expected is None else min(expected, machine))
+
+
+@pytest.mark.parametrize(
+    ("membership", "quotas", "expected"),
+    [
+        ("0::/\n", {"cpu_dot_max": "400000 100000\n"}, 4),
+        ("0::/\n", {"cpu_dot_max": "50000 100000\n"}, 1),
+        ("0::/\n", {"cpu_dot_max": "max 100000\n"}, 64),
+        ("0::/\n", {"cpu_dot_max": "9900000 100000\n"}, 64),
+        ("0::/a/b\n", {"a__b__cpu_dot_max": "max 100000\n", "a__cpu_dot_max": "250000 100000\n"}, 2),
+        (
+            "5:cpu,cpuacct:/docker/1f\n3:cpuset:/\n0::/\n",
+            {"cpu__cpu_dot_cfs_quota_us": "150000\n", "cpu__cpu_dot_cfs_period_us": "50000\n"},
+            3,
+        ),
+        ("5:cpu:/\n", {"cpu__cpu_dot_cfs_quota_us": "-1\n", "cpu__cpu_dot_cfs_period_us": "100000\n"}, 64),
+    ],
+)
+def test_quotas_of_control_groups(
+    membership: str, quotas: dict[str, str], expected: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """03/E-1520: the host has 64 processors."""
+    monkeypatch.setattr(os, "cpu_count", lambda: 64)
+    monkeypatch.setattr(os, "sched_getaffinity", lambda _: range(64), raising=False)
+    files(tmp_path, membership=membership)
+    files(tmp_path / "groups", **quotas)
+    assert available_processors(tmp_path / "membership", tmp_path / "groups") == expected
 
 
 @pytest.mark.parametrize(("available", "limit"), [(64 << 30, 1024), (1 << 30, 512), (512 * MIB, 256), (100 * MIB, 64)])

@@ -4,10 +4,10 @@ parts."""
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
 from dataclasses import dataclass
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 
+from littlehorse.cgroups import CGROUPS, MEMBERSHIP, memory_limits
 from littlehorse.server.settings.setting import MEMORY_BYTES_MIN
 
 # The other half is for other processes and the page cache.
@@ -26,9 +26,6 @@ RUNS_PEAK = 5
 CALLS_SHARE = 0.2
 # Reserve on top of a small limit, which a server exceeds.
 RESERVE_BYTES = 256 << 20
-
-CGROUP = Path("/proc/self/cgroup")
-CGROUPS = Path("/sys/fs/cgroup")
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,29 +51,7 @@ def default_limit() -> int:
     return max(min(int(available_bytes() * SHARE), LIMIT_BYTES_MAX), MEMORY_BYTES_MIN)
 
 
-def available_bytes(membership: Path = CGROUP, cgroups: Path = CGROUPS) -> int:
+def available_bytes(membership: Path = MEMBERSHIP, cgroups: Path = CGROUPS) -> int:
     """Returns the bytes available to this process: the least of the machine's memory and the limits of its cgroups."""
     machine = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
-    return min([machine, *_limits(membership, cgroups)])
-
-
-def _limits(membership: Path, cgroups: Path) -> Iterator[int]:
-    """Yields the limits of the process's control groups, of version 1 and 2; none where there are no such groups."""
-    if not membership.exists():
-        return
-    for line in membership.read_text().splitlines():
-        _, controllers, path = line.split(":", 2)
-        if controllers == "":
-            root, name = cgroups, "memory.max"
-        elif "memory" in controllers.split(","):
-            root, name = cgroups / "memory", "memory.limit_in_bytes"
-        else:
-            continue
-        # A group is also bound by the limits of its ancestors. In a container its own group may be mounted as the root,
-        # so that the path does not exist.
-        group = PurePosixPath(path.lstrip("/"))
-        for ancestor in (group, *group.parents):
-            limit = root / ancestor / name
-            # `max` = no limit; version 1 has a number larger than any memory.
-            if limit.exists() and (text := limit.read_text().strip()) != "max":
-                yield int(text)
+    return min([machine, *memory_limits(membership, cgroups)])

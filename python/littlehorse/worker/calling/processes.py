@@ -23,6 +23,7 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures.process import BrokenProcessPool
 from typing import Any
 
+from littlehorse.cgroups import available_processors
 from littlehorse.worker.attempt import AttemptCancelled, Cancellation, RunningAttempt
 from littlehorse.worker.calling import pool_process
 from littlehorse.worker.calling.hooks import Hook
@@ -118,7 +119,7 @@ class ProcessPool:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self.size = os.cpu_count() or 1
+        self.size = available_processors()
         self._free = self.size
         self._waiting: deque[threading.Event] = deque()
         self._idle: list[_Process] = []
