@@ -1,7 +1,8 @@
-"""A nearly full disk gets back the space of tables that RocksDB has not deleted after a compaction."""
+"""The disk gets back the space of deleted entries, and of tables that RocksDB has not deleted after a compaction."""
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 import pytest
@@ -9,6 +10,7 @@ import pytest
 from littlehorse.server.jobs.reclaimed_space import reclaim_space
 from littlehorse.server.monitoring.metric_samples import MetricSamples
 from littlehorse.shard.store import Store, StoreMemory
+from tests.support.driver import eventually
 
 
 @pytest.mark.parametrize(
@@ -29,3 +31,24 @@ def test_a_lasting_obsolete_table_causes_a_flush(
         assert store._rocks.property_int_value("rocksdb.num-entries-active-mem-table") == 0
     assert (counts, store.scan(b"", b"\xff\xff", 1)) == (flushes, [])
     store.close()
+
+
+def test_an_idle_store_frees_what_was_deleted(tmp_path: Path) -> None:
+    """03/E-1518: without a search or further writes, as on a follower. A few deletions are not worth a flush."""
+    store = Store(tmp_path, StoreMemory.share(64 << 20, 1))
+    keys = [b"%03d" % number for number in range(100)]
+    batch = store.new_batch()
+    for key in keys:
+        batch.put(key, os.urandom(60_000))
+    store.write(batch)
+    store.persist()
+    for deleted in (keys[:5], keys[5:]):
+        assert store._rocks.property_int_value("rocksdb.num-deletes-active-mem-table") == keys.index(deleted[0])
+        batch = store.new_batch()
+        for key in deleted:
+            batch.delete(key)
+        store.write(batch)
+        reclaim_space(MetricSamples(), [store])
+    eventually(lambda: not list(tmp_path.glob("*.sst")), "the tables are deleted")
+    store.close()
+    reclaim_space(MetricSamples(), [store])

@@ -34,7 +34,7 @@ from rocksdict import (
 
 from littlehorse.shard.close_guard import CloseGuard
 from littlehorse.shard.durable import empty_drive_cache, sync_file
-from littlehorse.shard.store_options import COMPACTION_BYTES_MAX, DELETIONS_MIN, TABLES_PER_MERGE, store_options
+from littlehorse.shard.store_options import COMPACTION_BYTES_MAX, TABLES_PER_MERGE, is_flush_due, store_options
 
 # Table files that a store keeps open. The maximum is sufficient for a shard; with fewer, RocksDB opens tables again.
 OPEN_FILES_MAX = 512
@@ -75,7 +75,7 @@ WRITTEN_BY_READERS = ("rocksdict-config.json", "LOG")
 WRITE_STALL_SECONDS = 3.0
 # Processor time of one read of a view from which it has probably passed many deletions; a usual one takes a tenth.
 SLOW_READ_SECONDS = 0.002
-# Shortest interval between two flushes of the write buffer for such reads, since small tables cost more compactions.
+# Shortest interval between two flushes of the write buffer for deletions, since small tables cost more compactions.
 EARLY_FLUSH_SECONDS = 10.0
 
 
@@ -212,7 +212,7 @@ class Store:
     damage: str | None = None
     # Time (s of `time.monotonic`) until which flushes fail without an attempt, because the disk is full.
     _no_flush_until = -math.inf
-    # Time (s of `time.monotonic`) from which a slow read may cause another flush.
+    # Time (s of `time.monotonic`) from which deletions may cause another flush.
     _next_early_flush = -math.inf
     # Tables outside the store's list, as of the latest `reclaim_space`.
     _unlisted: frozenset[str] = frozenset()
@@ -437,7 +437,7 @@ class Store:
             if not is_open or time.monotonic() < self._no_flush_until:
                 return
             names = "num-running-compactions", "num-running-flushes", "cur-size-all-mem-tables"
-            compactions, flushes, buffered = (self._rocks.property_int_value(f"rocksdb.{name}") or 0 for name in names)
+            compactions, flushes, buffered = self._numbers(*names)
             has_space = shutil.disk_usage(self.path).free > buffered + BUFFER_BYTES_MIN
             has_deletions = self._rocks.property_int_value("rocksdb.num-deletes-active-mem-table")
             before, self._unlisted = self._unlisted, self._unlisted_tables()
@@ -478,20 +478,26 @@ class Store:
         finally:
             view._cursor = None
         if view.has_slow_read:
-            self._flush_deletions()
+            self.flush_deletions(delay_reads=True)
 
-    def _flush_deletions(self) -> None:
-        """Begins to flush a write buffer with many deletions: RocksDB compacts only those in tables."""
-        now = time.monotonic()
-        if now < max(self._next_early_flush, self._no_flush_until) or self.views_end < math.inf:
-            return
-        deletions = self._rocks.property_int_value("rocksdb.num-deletes-active-mem-table") or 0
-        if deletions >= DELETIONS_MIN and shutil.disk_usage(self.path).free > self._buffer_bytes + SPARE_BYTES:
-            self._next_early_flush = now + EARLY_FLUSH_SECONDS
-            try:
-                self._rocks.flush(False)
-            except Exception as error:
-                self._raise(error)
+    def flush_deletions(self, *, delay_reads: bool = False) -> None:
+        """Begins to flush deletions that keep much space, or many that `delay_reads`: RocksDB compacts only those in
+        tables, and nothing else makes an idle replica flush."""
+        with self._maintenance.use() as is_open:
+            now = time.monotonic()
+            if not is_open or now < max(self._next_early_flush, self._no_flush_until) or self.views_end < math.inf:
+                return
+            names = "num-deletes-active-mem-table", "estimate-num-keys", "live-sst-files-size"
+            is_due = is_flush_due(*self._numbers(*names), delay_reads=delay_reads)
+            if is_due and shutil.disk_usage(self.path).free > self._buffer_bytes + SPARE_BYTES:
+                self._next_early_flush = now + EARLY_FLUSH_SECONDS
+                try:
+                    self._rocks.flush(False)
+                except Exception as error:
+                    self._raise(error)
+
+    def _numbers(self, *properties: str) -> list[int]:
+        return [self._rocks.property_int_value(f"rocksdb.{name}") or 0 for name in properties]
 
     def close(self) -> None:
         """Releases the directory. Writes that were not persisted are lost, and are replayed from the shard's log."""

@@ -25,8 +25,21 @@ WINDOW_ENTRIES = 10_000
 DELETIONS_MIN = 2_000
 # The same for a whole small table, as a share of its entries.
 DELETIONS_SHARE = 0.5
+# Size and share of a store's tables that deletions in the write buffer may keep on the disk. Flushes for less would
+# cost more compactions than the space is worth.
+DELETED_BYTES_MIN = 4 << 20
+DELETED_SHARE_MIN = 0.1
 # Compaction and flush threads of one shard. Most of the processor time belongs to the shards themselves.
 BACKGROUND_JOBS = 2
+
+
+def is_flush_due(deletions: int, entries: int, table_bytes: int, *, delay_reads: bool) -> bool:
+    """Returns whether so many deletions in a write buffer are worth a flush. `entries` remain, and those that were
+    deleted count as equally large."""
+    if delay_reads and deletions >= DELETIONS_MIN:
+        return True
+    share = deletions / max(deletions + entries, 1)
+    return share >= DELETED_SHARE_MIN and share * table_bytes >= DELETED_BYTES_MIN
 
 
 def store_options(cache: Cache, write_buffer_bytes: int, open_files: int) -> Options:

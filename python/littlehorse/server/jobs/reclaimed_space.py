@@ -1,4 +1,4 @@
-"""Keeps disk space free for compactions, and frees that of deleted records while the disk is nearly full."""
+"""Keeps disk space free for compactions, and frees that of deleted records."""
 
 from __future__ import annotations
 
@@ -41,11 +41,15 @@ def reserve_space(engine: SpaceEngine, stores: Iterable[Store]) -> float:
 
 
 def reclaim_space(samples: MetricSamples, stores: Iterable[Store]) -> float:
-    """Lets the stores compact their deletions if the server refuses new runs; returns the seconds to pause."""
-    for store in stores if samples.total("lh_disk_space") >= REFUSING_LEVEL else ():
+    """Lets the stores compact their deletions, all of them if the server refuses new runs; returns the pause."""
+    is_refusing = samples.total("lh_disk_space") >= REFUSING_LEVEL
+    for store in stores:
         try:
-            store.reclaim_space()
+            if is_refusing:
+                store.reclaim_space()
+            else:
+                store.flush_deletions()
         except OSError as error:
-            # The server reports the full disk already, and the next step tries again.
+            # The server reports a full disk or damage already, and the next step tries again.
             logger.debug("no space can be reclaimed yet: %s", error)
     return INTERVAL_SECONDS
