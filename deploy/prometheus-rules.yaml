@@ -28,6 +28,24 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Work has stopped in shard {{ $labels.shard }} of {{ $labels.lh_cluster_id }}: see `lh cluster status`"
+      # A server that only lags behind the others stops no work.
+      - alert: LittleHorseWritesNotCommitted
+        expr: |
+          max by (lh_cluster_id, shard) (
+            lh_shard_stalled_seconds > 10
+            and lh_shard_applied_index == on (lh_cluster_id, shard) group_left max by (lh_cluster_id, shard) (lh_shard_applied_index)
+          )
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "Shard {{ $labels.shard }} of {{ $labels.lh_cluster_id }} commits no writes: see `lh cluster status`"
+      # A restart takes less time, and so does the replacement of a small replica.
+      - alert: LittleHorseMissingReplicas
+        expr: count by (lh_cluster_id) (max by (lh_cluster_id, shard) (lh_shard_missing_replicas) > 0)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} shards of {{ $labels.lh_cluster_id }} lack a replica: see `lh cluster status`"
       - alert: LittleHorseServerSilent
         expr: min by (lh_cluster_id, server) (lh_other_responds) == 0
         for: 1m
@@ -39,7 +57,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} reports {{ $value }} problems; its /status names them"
+          summary: "{{ $labels.instance }} reports {{ $value }} problems; its /status and `lh cluster status` name them"
       - alert: LittleHorseLag
         expr: max by (instance) (lh_shard_unapplied_entries) > 1000
         for: 5m
@@ -59,3 +77,23 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.instance }} is nearly full"
+      # For daily backups. An archive has its own, and the next alert.
+      - alert: LittleHorseBackupOld
+        expr: min by (lh_cluster_id) (lh_backup_age_seconds) > 26 * 3600 unless on (lh_cluster_id) lh_archive_lag_seconds
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The latest backup of {{ $labels.lh_cluster_id }} is {{ $value | humanizeDuration }} old"
+      - alert: LittleHorseArchiveLag
+        expr: lh_archive_lag_seconds > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The archive of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind; its /status says why"
+      # From 14 days on, the server reports a problem.
+      - alert: LittleHorseCertificateExpiry
+        expr: lh_certificate_valid_seconds < 3 * 86400
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The certificate {{ $labels.file }} of {{ $labels.instance }} expires within three days, or has expired"

@@ -10,6 +10,7 @@ from littlehorse.connection.admin.admin_pb2 import (
     ClusterServer,
     ClusterStatusResponse,
     MemberProgress,
+    ServerHealth,
     ShardStatus,
 )
 from littlehorse.connection.admin.cluster_view import ClusterView
@@ -38,6 +39,7 @@ def view(
     **fields: Mapping[int, Any],
 ) -> ClusterView:
     """Merges the reports of servers, given by number with their shards. `fields` has further fields by server."""
+    fields["health"] = dict.fromkeys(groups, ServerHealth(reached=groups)) | dict(fields.get("health", {}))
     entries = [member(number + 1) for number in range(members)] if isinstance(members, int) else members
     reports = [
         ClusterStatusResponse(

@@ -14,9 +14,16 @@ from littlehorse.connection.admin.admin_pb2 import (
     MemberProgress,
     PlacementDelays,
     ReplicaCopy,
+    ServerHealth,
     ShardStatus,
 )
-from littlehorse.connection.admin.cluster_advice import advice, removal_obstacle, server_state, summary
+from littlehorse.connection.admin.cluster_advice import (
+    advice,
+    removal_obstacle,
+    reported_problems,
+    server_state,
+    summary,
+)
 from littlehorse.connection.admin.cluster_view import ClusterView
 from tests.admin.statuses import group, member, peers, view
 
@@ -46,9 +53,47 @@ def test_a_silent_server_is_no_spare() -> None:
     )
 
 
+@pytest.mark.parametrize(
+    ("reached", "expected"),
+    [
+        ({1: [2], 2: [1], 3: []}, "Server 3 runs, but has no connection to servers 1 and 2"),
+        ({1: [2, 3], 2: [1, 3], 3: [1]}, "Server 2 runs, but has no connection to server 3"),
+        # The caller does not reach server 3, but server 2 does.
+        ({1: [2], 2: [1, 3]}, "Server 1 runs, but has no connection to server 3"),
+        ({1: [2], 2: [1]}, "Server 3 does not answer"),
+    ],
+)
+def test_broken_links_are_named_once(reached: dict[int, list[int]], expected: str) -> None:
+    """03/E-1515: a server that nothing reaches is silent instead."""
+    health = {server: ServerHealth(reached=others) for server, others in reached.items()}
+    cluster = view(dict.fromkeys(reached, group(1)), health=health)
+    assert [one.text.partition(":")[0] for one in advice(cluster)] == [expected]
+
+
+def test_problems_are_listed_as_far_as_they_are_known() -> None:
+    """03/E-1515: server 3 has an older release, server 4 is busy, and server 5 is down."""
+    health = {
+        1: ServerHealth(problems=["shared", "own"], reached=[2, 3, 4]),
+        2: ServerHealth(problems=["shared"], obstacle="it waits", reached=[1, 3, 4]),
+        3: None,
+        4: None,
+    }
+    groups: Any = {1: group(1), 2: group(1), 3: group(1), 4: []}
+    cluster = view(groups, 5, health=health, replica_problems={1: ["own"], 3: ["old"]})
+    assert [one.text for one in reported_problems(cluster)] == [
+        "Servers 1 and 2: shared.",
+        "Server 1: own.",
+        "Server 2: it is not ready, because it waits.",
+        "Server 3: old.",
+        "This status is partial: it lacks the problems of server 3 (older release), server 4 (running, but no report "
+        "in time: check its load, disk and network), server 5 (no answer).",
+    ]
+    assert (server_state(cluster, 1).text, cluster.broken_links) == ("has problems", {})
+
+
 def test_a_server_of_an_older_release_is_not_silent() -> None:
     """It reports nothing, but the leader gets its answers."""
-    cluster = view({1: group(1, others=peers()), 2: group(1)})
+    cluster = view({1: group(1, others=peers()), 2: group(1)}, health={1: None, 2: None})
     assert server_state(cluster, 3).text == "works"
     assert texts(cluster) == "1 of 3 servers may fail."
 

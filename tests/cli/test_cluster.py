@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 import json
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 
-from littlehorse.cli.commands.cluster import _result
+import grpc
+
+from littlehorse.cli.access.connection import Connection, ConnectionSettings
+from littlehorse.cli.commands.cluster import _result, fetch_cluster
 from littlehorse.cli.display.output import to_json
-from littlehorse.connection.admin.admin_pb2 import ReplicaCopy
+from littlehorse.connection.admin.admin_pb2 import ClusterStatusResponse, ReplicaCopy, ServerHealth
 from tests.admin.statuses import group, peers, view
 
 
@@ -25,6 +30,39 @@ def test_a_server_that_does_not_respond_is_silent() -> None:
     result = _result(view({1: group(1, others=peers(3)), 2: group(1)}))
     assert "SILENT" in result.blocks[0].render()
     assert "Server 3 does not answer" in result.note
+
+
+def test_problems_and_links_are_shown() -> None:
+    """03/E-1515: each problem has a line."""
+    health = {1: ServerHealth(problems=["the disk is slow"]), 2: ServerHealth(reached=[1])}
+    result = _result(view({1: group(1), 2: group(1)}, health=health))
+    assert result.note.splitlines()[1:] == [
+        "Server 1: the disk is slow.",
+        "This status is partial: it lacks the problems of server 3 (no answer).",
+    ]
+    output = json.loads(to_json(result.message))  # type: ignore[arg-type]
+    assert (output["problems"], output["isPartial"]) == ([{"server": 1, "text": "the disk is slow"}], True)
+    assert [server["brokenLinks"] for server in output["servers"]] == [[2], [1], []]
+
+
+def test_the_next_listed_server_is_asked() -> None:
+    """03/E-1515: the chosen one answers, but without a status."""
+
+    def respond(_request: bytes, context: grpc.ServicerContext) -> bytes:
+        if not (answer := answers.pop()):
+            context.abort(grpc.StatusCode.UNAVAILABLE, "Server Initializing")
+        return answer
+
+    answers = [ClusterStatusResponse(server=2).SerializeToString(), b""]
+    methods = {"ClusterStatus": grpc.unary_unary_rpc_method_handler(respond)}
+    server = grpc.server(ThreadPoolExecutor(1), [grpc.method_handlers_generic_handler("lhadmin.Admin", methods)])
+    listed = tuple(f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}" for _ in range(2))
+    server.start()
+    try:
+        with Connection(replace(ConnectionSettings.read({}), address=listed[0], listed=listed)) as connection:
+            assert list(fetch_cluster(connection).reports) == [2]
+    finally:
+        server.stop(None).wait()
 
 
 def test_a_move_shows_its_progress() -> None:

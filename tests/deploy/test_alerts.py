@@ -12,6 +12,9 @@ import yaml
 
 POD = 'job="kubernetes-pods",instance="a"'
 SERVER = f'{POD},lh_cluster_id="shop"'
+SHARD, OTHER = f'{SERVER},shard="0"', 'job="kubernetes-pods",instance="b",lh_cluster_id="shop"'
+STALLED = {f"lh_shard_stalled_seconds{{{SHARD}}}": "0+60x20", f"lh_shard_applied_index{{{SHARD}}}": "70x20"}
+OLD_BACKUP = {f"lh_backup_age_seconds{{{SERVER}}}": "100000+60x20"}
 # Series with one sample per minute, and the alerts that fire after 20 minutes.
 CASES: list[tuple[dict[str, str], set[str]]] = [
     ({f"up{{{POD}}}": "1x20", f"lh_ready{{{SERVER}}}": "1x20", f"lh_shard_leader{{{SERVER}}}": "1x20"}, set()),
@@ -29,6 +32,25 @@ CASES: list[tuple[dict[str, str], set[str]]] = [
     ({f"lh_problems{{{SERVER}}}": "1x20"}, {"Problem"}),
     ({f"lh_shard_unapplied_entries{{{SERVER}}}": "5000x20"}, {"Lag"}),
     ({f"lh_clock_ahead_seconds{{{SERVER}}}": "-3x20"}, {"Clock"}),
+    (STALLED, {"WritesNotCommitted"}),
+    (STALLED | {f'lh_shard_applied_index{{{OTHER},shard="0"}}': "70x20"}, {"WritesNotCommitted"}),
+    (STALLED | {f'lh_shard_applied_index{{{OTHER},shard="0"}}': "71x20"}, set()),
+    ({f"lh_shard_missing_replicas{{{SHARD}}}": "1x20"}, {"MissingReplicas"}),
+    ({f"lh_shard_missing_replicas{{{SHARD}}}": "0x14 1x5"}, set()),
+    # The leader changes.
+    (
+        {
+            f"lh_shard_missing_replicas{{{SHARD}}}": "1x9 stale",
+            f'lh_shard_missing_replicas{{{OTHER},shard="0"}}': "_x10 1x10",
+        },
+        {"MissingReplicas"},
+    ),
+    (OLD_BACKUP, {"BackupOld"}),
+    (OLD_BACKUP | {f"lh_backup_age_seconds{{{OTHER}}}": "80000+60x20"}, set()),
+    (OLD_BACKUP | {f"lh_archive_lag_seconds{{{OTHER}}}": "7x20"}, set()),
+    ({f"lh_archive_lag_seconds{{{SERVER}}}": "7+60x20"}, {"ArchiveLag"}),
+    ({f'lh_certificate_valid_seconds{{{SERVER},file="a.pem"}}': "90000-60x20"}, {"CertificateExpiry"}),
+    ({f'lh_certificate_valid_seconds{{{SERVER},file="a.pem"}}': "900000-60x20"}, set()),
 ]
 
 
@@ -45,7 +67,7 @@ def rule_test(series: dict[str, str], alerts: set[str]) -> dict[str, Any]:
 
 
 def test_each_alert_fires_for_its_cause_only(repository: Path, tmp_path: Path) -> None:
-    """Also under the job name that all annotated pods share, where the pods of other programs cause none."""
+    """03/E-1517: also under the job name that all annotated pods share, where the pods of other programs cause none."""
     if shutil.which("promtool") is None:
         pytest.skip("promtool is not here: the Debian package is prometheus")
     rules = repository / "deploy/prometheus-rules.yaml"

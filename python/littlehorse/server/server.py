@@ -22,7 +22,7 @@ from littlehorse.server.backup.recovery.coordinator import Coordinator
 from littlehorse.server.backup.recovery.participant import PROCEDURE, Participant
 from littlehorse.server.backup.shard_backup import ShardBackups
 from littlehorse.server.cluster.bootstrap import configured_servers, find_or_begin_cluster
-from littlehorse.server.cluster.cluster_status import own_status
+from littlehorse.server.cluster.cluster_status import own_status, replica_samples
 from littlehorse.server.cluster.compat import whole_server
 from littlehorse.server.cluster.local_member import Membership
 from littlehorse.server.cluster.membership.expulsion import require_no_expulsion
@@ -207,7 +207,12 @@ class Server:
         self.lifecycle.sources.append(lambda: [store.damage for store in self._open_stores if store.damage])
         certificates = [listener.certificate for listener in self._listeners if listener.certificate]
         certificates += self._peers.files[:1] if self._peers.files else []
-        self.lifecycle.sources.append(CertificateExpiry(certificates, engine.certificate_valid_until).problems)
+        expiry, backups = (
+            CertificateExpiry(certificates, engine.certificate_valid_until),
+            BackupList(self._config.data_dir),
+        )
+        self.lifecycle.sources += [expiry.problems, self._replicas.warnings]
+        self.lifecycle.gauges += [expiry.samples, lambda: backups.samples(self._engine.wall_ms())]
         if self.audit is not None:
             self.lifecycle.sources.append(self.audit.problems)
 
@@ -256,6 +261,7 @@ class Server:
         webhooks, notifier = WebhookSender(with_cluster), Notifier(with_cluster)
         slot_mover = self._create_slot_mover(services)
         self.lifecycle.sources.append(lambda: self._archive.problems)
+        self.lifecycle.gauges += [self._archive.samples, lambda: replica_samples(self._cluster)]
         self.lifecycle.sources.append(lambda: self._problems_of_jobs([webhooks, notifier, slot_mover]))
         leads_metadata = self._cluster.leads_metadata
         erased_data = ErasedDataRemover(self._engine, lambda: len(services.stores), lambda: self._open_stores)
@@ -325,7 +331,7 @@ class Server:
         ]
 
     def _reclaim_space(self) -> float:
-        return reclaim_space(MetricSamples(self._engine.metrics()), self._open_stores)
+        return reclaim_space(MetricSamples(self._engine.member_metrics()), self._open_stores)
 
     def _has_disk_space(self) -> bool:
         return self.lifecycle.status().samples.total("lh_disk_space") == 0
@@ -363,6 +369,7 @@ class Server:
             self._replicas,
             self._threads,
         )
+        member.all_problems = lambda: self.lifecycle.status().problems
         self._replicas.set_cluster(identity.cluster, member)
         self._replicas.calls.offer(ClusterStatusRequest, lambda _request: own_status(member))
         member.start()
@@ -465,7 +472,8 @@ class Server:
         return StartError(text, is_permanent=_is_permanent(error))
 
     def _monitor(self) -> None:
-        problem_log = ProblemLog(self.lifecycle.status, time.monotonic())
+        problem_log = ProblemLog(self.lifecycle.samples, time.monotonic())
+        self.lifecycle.sources.append(lambda: problem_log.problems)
         while not self._stopping.is_set():
             reason = self._engine.wait_failed(MONITOR_INTERVAL_MS)
             try:
@@ -510,7 +518,9 @@ def _configured_listeners(config: ServerConfig) -> Sequence[Listener]:
 
 def health_handlers(config: ServerConfig, lifecycle: ServerLifecycle) -> Health:
     """Returns the handlers for probes and Prometheus."""
-    metrics = Exposition(lifecycle.status, lambda: lifecycle.queue_lengths(), config.data_dir, config.cluster_id)
+    metrics = Exposition(
+        lifecycle.status, lambda: lifecycle.queue_lengths(), config.data_dir, config.cluster_id, lifecycle.gauges
+    )
     return Health(lifecycle.status, metrics, config.data_dir, lambda: lifecycle.archive())
 
 

@@ -16,6 +16,20 @@ const PURGE_DELAY_MS: c_long = 2_000;
 unsafe extern "C" {
     /// Sets an option to any number. mimalloc reads the option at each use.
     safe fn mi_option_set(option: c_int, value: c_long);
+    /// Reclaims the blocks of this thread that other threads have freed.
+    safe fn mi_collect(force: bool);
+}
+
+/// Size above which mimalloc gives a block a page of its own.
+const LARGE_BLOCK_BYTES: usize = 64 << 10;
+
+/// Copies bytes that another thread will free. By itself, a thread reclaims such blocks only after a hundred slow
+/// allocations, so one that allocates little else would retain a hundred of them, whatever their size.
+pub fn copy_for_other_thread(bytes: &[u8]) -> Vec<u8> {
+    if bytes.len() > LARGE_BLOCK_BYTES {
+        mi_collect(false);
+    }
+    bytes.to_vec()
 }
 
 /// Size from which the C library returns blocks to the system as soon as they are freed. RocksDB allocates its write

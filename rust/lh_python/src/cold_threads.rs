@@ -1,7 +1,8 @@
 //! Runs Python's cold handlers on OS threads behind bounded queues. Only these threads attach to Python for a request.
 //!
 //! Searches have threads of their own, because they can take long, and workers request their TaskDef before they start.
-//! So have calls of other servers: threads that wait for each other's servers would never end.
+//! So have calls of other servers: threads that wait for each other's servers would never end. So has the
+//! status of the cluster, which operators need most while all other calls wait for a leader.
 
 use std::{
     io,
@@ -17,6 +18,7 @@ use pyo3::{intern, prelude::*, types::PyBytes};
 use tonic::Status;
 
 use lh_core::{
+    allocator::copy_for_other_thread,
     environment::{self, SystemEntropy},
     frontend::{
         cold_handler::{ColdHandler, ColdRequest},
@@ -38,6 +40,7 @@ pub struct ColdThreads {
 
 struct ColdQueues {
     searches: SyncSender<ColdRequest>,
+    statuses: SyncSender<ColdRequest>,
     others: SyncSender<ColdRequest>,
     server_calls: SyncSender<ServerCall>,
 }
@@ -46,7 +49,7 @@ struct ColdQueues {
 const SERVER_CALL_THREADS: usize = 4;
 
 impl ColdThreads {
-    /// Starts `count` threads for this handler (`littlehorse.server.ports.ColdHandler`), half of them for searches.
+    /// Starts the threads for this handler (`littlehorse.server.ports.ColdHandler`): half of `count` for each queue.
     pub fn start(count: usize, handler: Py<PyAny>) -> io::Result<Self> {
         let handler = Arc::new(handler);
         let mut threads = Vec::with_capacity(count);
@@ -60,7 +63,7 @@ impl ColdThreads {
             }
             io::Result::Ok(queue)
         };
-        let (searches, others) = (open("search")?, open("lane")?);
+        let (searches, statuses, others) = (open("search")?, open("status")?, open("lane")?);
         let (server_calls, calls) = sync_channel(limits::MAX_QUEUED_COLD_REQUESTS);
         let calls = Arc::new(Mutex::new(calls));
         for number in 0..SERVER_CALL_THREADS {
@@ -68,7 +71,7 @@ impl ColdThreads {
             let builder = std::thread::Builder::new().name(format!("lh-server-{number}"));
             threads.push(builder.spawn(move || run_server_calls(&calls, &handler))?);
         }
-        let queues = ColdQueues { searches, others, server_calls };
+        let queues = ColdQueues { searches, statuses, others, server_calls };
         Ok(Self { queues: Mutex::new(Some(queues)), threads: Mutex::new(threads) })
     }
 
@@ -88,7 +91,11 @@ impl ColdHandler for ColdThreads {
         let queues = self.queues.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
         let stopped = || ShardError::Unavailable(status::SHUTTING_DOWN.to_owned());
         let queues = queues.as_ref().ok_or_else(stopped)?;
-        let queue = if call.rpc.starts_with("Search") { &queues.searches } else { &queues.others };
+        let queue = match call.rpc {
+            "ClusterStatus" => &queues.statuses,
+            rpc if rpc.starts_with("Search") => &queues.searches,
+            _ => &queues.others,
+        };
         match queue.try_send(call) {
             Ok(()) => Ok(()),
             Err(TrySendError::Full(_)) => {
@@ -125,7 +132,7 @@ fn run_server_calls(calls: &Mutex<Receiver<ServerCall>>, handler: &Py<PyAny>) {
             let response = handler
                 .bind(py)
                 .call_method1(intern!(py, "handle_server_call"), (&rpc, PyBytes::new(py, &request)))
-                .and_then(|response| Ok(response.cast::<PyBytes>().map_err(PyErr::from)?.as_bytes().to_vec()));
+                .and_then(|response| copy_response(&response));
             response.map_err(|error| {
                 let status = errors::status_of(py, &error).unwrap_or_else(|| internal_error(py, &rpc, &error));
                 errors::to_shard_error(&status)
@@ -158,10 +165,12 @@ fn run(calls: &Mutex<Receiver<ColdRequest>>, handler: &Py<PyAny>) {
 fn handle(py: Python<'_>, handler: &Bound<'_, PyAny>, call: &ColdRequest) -> Result<Vec<u8>, Status> {
     let (request, profile) = (PyBytes::new(py, &call.request), PyBytes::new(py, &call.profile));
     let arguments = (call.rpc, request, &call.tenant, &call.principal, call.uses_struct, profile);
-    let response = handler
-        .call1(arguments)
-        .and_then(|response| Ok(response.cast::<PyBytes>().map_err(PyErr::from)?.as_bytes().to_vec()));
+    let response = handler.call1(arguments).and_then(|response| copy_response(&response));
     response.map_err(|error| errors::status_of(py, &error).unwrap_or_else(|| internal_error(py, call.rpc, &error)))
+}
+
+fn copy_response(response: &Bound<'_, PyAny>) -> PyResult<Vec<u8>> {
+    Ok(copy_for_other_thread(response.cast::<PyBytes>()?.as_bytes()))
 }
 
 /// Converts an exception that is no `RpcError`, and hence a bug: the log gets everything, the client an id (08 section

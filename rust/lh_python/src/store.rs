@@ -10,7 +10,7 @@ use pyo3::{
     types::{PyBytes, PyList, PyTuple},
 };
 
-use lh_core::ports::Store;
+use lh_core::{allocator::copy_for_other_thread, ports::Store};
 
 use crate::errors::store_error;
 
@@ -112,7 +112,7 @@ fn next_pause(pause: Duration) -> Duration {
 }
 
 fn optional_bytes(value: &Bound<'_, PyAny>) -> PyResult<Option<Vec<u8>>> {
-    if value.is_none() { Ok(None) } else { Ok(Some(value.cast::<PyBytes>()?.as_bytes().to_vec())) }
+    if value.is_none() { Ok(None) } else { Ok(Some(copy_for_other_thread(value.cast::<PyBytes>()?.as_bytes()))) }
 }
 
 fn pair_of_bytes(entry: &Bound<'_, PyAny>) -> PyResult<Entry> {

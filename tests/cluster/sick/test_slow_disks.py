@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import shutil
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -17,6 +15,7 @@ from littlehorse.config import LHConfig
 from littlehorse.connection.server_choice import Health, probe_channel
 from littlehorse.workflow import Workflow
 from tests.cluster.servers import Cluster, cluster
+from tests.cluster.sick.disks import control_disks, delay
 from tests.support.driver import DEADLINE_SECONDS, eventually
 
 pytestmark = pytest.mark.slow
@@ -27,24 +26,14 @@ HANDOVER = "the disk hangs or is very slow"
 @pytest.fixture
 def servers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
     """Three servers with a workflow, whose disks `delay` controls."""
-    compiler, library = shutil.which("cc"), tmp_path / "slow_disk.so"
-    assert compiler, "Rust links with it, too"
-    source = Path(__file__).with_name("slow_disk.c")
-    subprocess.run([compiler, "-shared", "-fPIC", "-o", str(library), str(source), "-ldl"], check=True)
     with cluster(tmp_path) as servers:
-        for server in servers.servers:
-            server.environment = {"LD_PRELOAD": str(library), "SLOW_DISK": f"{server.data_dir}.delay"}
+        control_disks(servers, tmp_path)
         servers.start_first()
         servers.grow()
         monkeypatch.setenv("LHC_API_HOST", servers.addresses)
         with LHConfig() as config:
             create_workflow_spec(Workflow("nap", lambda thread: thread.sleep(3600)), config)
         yield servers
-
-
-def delay(servers: Cluster, at: int, seconds: float) -> None:
-    """Makes each sync of a server take this long."""
-    Path(f"{servers.servers[at].data_dir}.delay").write_bytes(b"." * round(seconds * 10))
 
 
 def start(client: Client) -> bool:

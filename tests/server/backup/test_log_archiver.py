@@ -252,6 +252,20 @@ def test_an_interrupted_copy_is_deleted(fixture: Fixture) -> None:
     assert not interrupted.exists()
 
 
+def test_the_lag_grows_while_a_step_hangs(fixture: Fixture) -> None:
+    """03/E-1517: no error reports that."""
+    fixture.await_copies(1)
+    fixture.archiver.step()
+    lag = fixture.archiver.lag_seconds()
+    assert lag is not None
+    assert not fixture.archiver.problems
+    fixture.now_ms += 100_000
+    assert fixture.archiver.problems == [f"the archive of the log is {lag + 100:.0f} s behind"]
+    fixture.settings = None
+    fixture.archiver.step()
+    assert (fixture.archiver.lag_seconds(), fixture.archiver.problems) == (None, [])
+
+
 def test_a_deleted_archive_begins_again(fixture: Fixture) -> None:
     """A missing directory is a problem. Once `lh backups create --follow` has created it again, it gets a new part."""
     fixture.await_copies(1)

@@ -6,7 +6,7 @@ from collections import Counter
 from types import SimpleNamespace
 from typing import Any
 
-from littlehorse.connection.admin.admin_pb2 import ClusterStatusResponse
+from littlehorse.connection.admin.admin_pb2 import ClusterStatusResponse, ServerHealth
 from littlehorse.server.cluster.cluster_status import cluster_status
 from littlehorse.server.cluster.placement.replica_keeper import CopyProgress
 from littlehorse.server.internal.server_calls_pb2 import ServerReport
@@ -40,12 +40,15 @@ def test_a_busy_server_is_listed_without_its_status() -> None:
         leads_metadata=lambda: False,
         slot_problems=lambda: ["new shards wait"],
         threads=2,
+        all_problems=lambda: ["the disk is slow"],
+        readiness=SimpleNamespace(obstacle=None),
     )
     status = cluster_status(cluster, with_others=True)
     assert [(other.server, other.data_bytes) for other in status.others] == [(2, 5), (3, 0)]
     assert (status.data_bytes, status.free_bytes, status.disk_space, status.load) == (7, 9, 2, 0.375)
     assert (status.copy.shard, status.copy.source, status.copy.copied_bytes, status.copy.total_bytes) == ("5", 2, 1, 4)
     assert (status.copies, list(status.replica_problems)) == (3, ["a problem"])
+    assert status.health == ServerHealth(problems=["the disk is slow"], reached=[2, 3])
     assert not cluster_status(cluster, with_others=False).others
     assert status.wanted_shards == 0, "only the leader of the metadata group knows that"
     cluster.leads_metadata = lambda: True

@@ -28,7 +28,9 @@ def test_certificates_are_reported_before_they_expire(tmp_path: Path) -> None:
     """A missing file is no problem here, because the engine keeps the previous certificate."""
     authority = Authority(tmp_path / "tls")
     files = [authority.issue(name, name, days=days)[0] for name, days in (("old", -1), ("soon", 13), ("fresh", 15))]
-    old, soon = CertificateExpiry([*files, tmp_path / "missing"], engine.certificate_valid_until).problems()
+    expiry = CertificateExpiry([*files, tmp_path / "missing"], engine.certificate_valid_until)
+    assert [round(seconds / 86_400) for _, _, seconds in expiry.samples()] == [15, -1, 13]
+    old, soon = expiry.problems()
     assert "old.pem has expired on" in old
     assert "soon.pem expires on" in soon
 
@@ -83,6 +85,7 @@ def test_a_server_reports_both(tmp_path: Path) -> None:
         # A slow disk is a third problem for a moment.
         counted = re.compile(r"^lh_problems\{.*\} 2\.0$", re.MULTILINE)
         eventually(lambda: counted.search(fetch_probe(health, "metrics")[1]), "the metric counts both")
+        assert "\nlh_certificate_valid_seconds{" in fetch_probe(health, "metrics")[1]
     finally:
         server.kill()
 

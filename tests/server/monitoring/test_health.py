@@ -13,6 +13,7 @@ import grpc
 import pytest
 
 from littlehorse.model import LittleHorseStub, PutTaskDefRequest, TaskDefId
+from littlehorse.server.backup.backup_list import BackupEntry, BackupList
 from littlehorse.server.monitoring import health_port, health_server
 from littlehorse.server.monitoring.health import Health
 from littlehorse.server.monitoring.metric_samples import MetricSamples
@@ -74,6 +75,32 @@ def test_problems_are_named(lifecycle: ServerLifecycle, url: str) -> None:
     lifecycle.sources.append(lambda: ["the disk is nearly full"])
     assert fetch(url, "/readiness") == (200, "text/plain; charset=utf-8", "OK!\nthe disk is nearly full")
     assert json.loads(fetch(url, "/status")[2])["problems"] == ["the disk is nearly full"]
+
+
+def test_a_server_that_is_not_ready_names_all_problems(lifecycle: ServerLifecycle) -> None:
+    """03/E-1515, 03/E-1516: a shard that waits for an election is none yet."""
+    stalled = [("lh_shard_stalled_seconds", [("shard", shard)], it) for shard, it in (("0", 2), ("1", 9), ("2", 7))]
+    lifecycle.samples, lifecycle.obstacle = lambda: MetricSamples(stalled), lambda: "it has no leader"
+    lifecycle.set_state(State.RUNNING)
+    health = Health(lifecycle.status, Exposition(lifecycle.status, list, Path(), "shop"), Path())
+    assert health.paths["/readiness"]()[2].decode().splitlines() == [
+        "The server is running, but not ready: it has no leader",
+        "writes to shard 1 and 1 more have not been committed on this server for 9 s",
+    ]
+
+
+def test_a_failing_gauge_leaves_the_others(lifecycle: ServerLifecycle, tmp_path: Path) -> None:
+    """03/E-1517: the age of a backup counts also after it was moved."""
+    backups = BackupList(tmp_path)
+    assert backups.samples(9_000) == []
+    backups.add(BackupEntry(str(tmp_path / "moved"), 2_000))
+    (tmp_path / "damaged").mkdir()
+    (tmp_path / "damaged" / "backups.json").write_text("[")
+    gauges = [lambda: BackupList(tmp_path / "damaged").samples(9_000), lambda: backups.samples(9_000)]
+    assert (
+        b'lh_backup_age_seconds{lh_cluster_id="a"} 7.0'
+        in Exposition(lifecycle.status, list, tmp_path, "a", gauges).text()[1]
+    )
 
 
 def test_a_stuck_disk_is_a_problem() -> None:
@@ -227,8 +254,9 @@ def test_a_whole_server(start: Start) -> None:
     assert value("lh_connections") == 1
     names = {name for name, _ in found}
     missing = {metric for metric in METRICS if not any(name.startswith(metric) for name in names)}
-    alone = {"lh_clock_ahead_seconds", "lh_other_disk_space", "lh_other_responds"}
-    assert missing == {"lh_in_memory_task_queue_size"} | alone, "no task waits, and there is no other server"
+    alone = {"lh_clock_ahead_seconds", "lh_other_disk_space", "lh_other_responds", "lh_shard_missing_replicas"}
+    unused = {"lh_in_memory_task_queue_size", "lh_backup_age_seconds", "lh_archive_lag_seconds"}
+    assert missing == {*unused, "lh_certificate_valid_seconds", *alone}, "no task waits, and there is no other server"
 
 
 def test_the_documentation_has_every_metric(repository: Path) -> None:

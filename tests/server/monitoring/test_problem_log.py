@@ -19,7 +19,7 @@ def calls(method: str, status: str, count: float) -> Sample:
 def logged(caplog: pytest.LogCaptureFixture, *moments: list[Sample]) -> list[str]:
     """Returns the messages for a sequence of metrics, which are checked much more often than they change."""
     now: list[Sample] = []
-    report = ProblemLog(ServerLifecycle(lambda: MetricSamples(now)).status, 0)
+    report = ProblemLog(lambda: MetricSamples(now), 0)
     for number, moment in enumerate(moments, 1):
         now[:] = moment
         for part in range(10):
@@ -46,6 +46,20 @@ def test_a_slow_disk_is_logged(caplog: pytest.LogCaptureFixture) -> None:
         "the disk is slow: one write of the log has taken 12 s so far",
         "the disk is slow: 2 writes of the log took more than 1 s each",
     ]
+
+
+def test_a_slow_disk_is_a_problem_while_it_lasts() -> None:
+    """03/E-1516: however many quick writes there were before. One slow write is none."""
+    totals = {"count": 0.0, "sum": 0.0}
+    log = ProblemLog(lambda: MetricSamples((f"lh_log_write_seconds_{it}", [], totals[it]) for it in totals), 0)
+    found = []
+    for now, writes, seconds in [(1, 90_000, 50), (2, 1, 0.8), (4, 2, 1.6), (5, 1, 0.8), (9, 0, 0), (30, 500, 4)]:
+        totals["count"] += writes
+        totals["sum"] += seconds
+        log.check(now)
+        found.append(log.problems)
+    slow = ["the disk is slow: a write of the log takes 0.8 s"]
+    assert found == [[], [], [], slow, slow, []]
 
 
 def test_a_full_disk_is_logged(caplog: pytest.LogCaptureFixture) -> None:

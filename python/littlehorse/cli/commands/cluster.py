@@ -30,14 +30,17 @@ from littlehorse.connection.admin.admin_pb2 import (
     TransferShardRequest,
     TransferShardResponse,
 )
-from littlehorse.connection.admin.cluster_advice import advice, size_text, summary
+from littlehorse.connection.admin.cluster_advice import advice, reported_problems, size_text, summary
 from littlehorse.connection.admin.cluster_view import SLOTS, ClusterView, ReplicaMove
 from littlehorse.connection.admin.struct_form import to_struct
 
 # A server that takes longer to report state from its memory counts as unavailable.
 CALL_TIMEOUT = 3.0
-# The first server also asks the others.
-COLLECT_TIMEOUT = 10.0
+# The first server also asks the others, and waits up to four seconds for them. Only the last one to try gets more.
+COLLECT_TIMEOUT = 6.0
+LAST_COLLECT_TIMEOUT = 10.0
+# Statuses after which another server may do better.
+UNANSWERED = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.RESOURCE_EXHAUSTED)
 # Maximum time that a command waits until the requested change is complete.
 CHANGE_TIMEOUT = 60.0
 POLL_SECONDS = 0.2
@@ -90,11 +93,30 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     shards_parser.set_defaults(carry_out=shard_recovery.recover)
 
 
+def _status_at(connection: Connection, address: str, seconds: float, *, with_others: bool) -> ClusterStatusResponse:
+    """Asks the server at this address. Raises grpc.RpcError."""
+    with Connection(replace(connection.settings, address=address, listed=())) as other:
+        called = connection if address == connection.settings.address else other
+        request = ClusterStatusRequest(with_others=with_others)
+        status: ClusterStatusResponse = called.call_admin("ClusterStatus", request, seconds)
+        return status
+
+
+def _collected_status(connection: Connection) -> ClusterStatusResponse:
+    """Asks the listed servers in turn: one may answer probes, and still be unable to collect the status."""
+    *earlier, last = dict.fromkeys([connection.settings.address, *connection.settings.listed])
+    for address in earlier:
+        try:
+            return _status_at(connection, address, COLLECT_TIMEOUT, with_others=True)
+        except grpc.RpcError as error:
+            if error.code() not in UNANSWERED:
+                raise
+    return _status_at(connection, last, LAST_COLLECT_TIMEOUT, with_others=True)
+
+
 def fetch_cluster(connection: Connection) -> ClusterView:
-    """Requests the status of every server. Raises the error of the first call if that server does not respond."""
-    first: ClusterStatusResponse = connection.call_admin(
-        "ClusterStatus", ClusterStatusRequest(with_others=True), COLLECT_TIMEOUT
-    )
+    """Requests the status of every server. Raises grpc.RpcError if none of the listed ones responds."""
+    first = _collected_status(connection)
     cluster = ClusterView(first, first.others)
     # Older releases report only themselves, and a server may be unable to reach others that this command can reach.
     missing = [entry for number in cluster.servers_without_details if (entry := cluster.servers[number]).addresses]
@@ -103,9 +125,7 @@ def fetch_cluster(connection: Connection) -> ClusterView:
 
     def fetch_status(address: str) -> ClusterStatusResponse | None:
         try:
-            with Connection(replace(connection.settings, address=address, listed=())) as other:
-                status: ClusterStatusResponse = other.call_admin("ClusterStatus", ClusterStatusRequest(), CALL_TIMEOUT)
-                return status
+            return _status_at(connection, address, CALL_TIMEOUT, with_others=False)
         except grpc.RpcError:
             return None
 
@@ -236,6 +256,7 @@ def _result(cluster: ClusterView, note: str = "") -> CommandResult:
                 "peerAddress": entry.peer_address, "zone": entry.zone, "leads": leads, "lag": lag,
                 "clockAheadSeconds": None if report is None else report.clock_ahead_seconds, "shards": stored,
                 "dataBytes": sizes[0], "freeBytes": sizes[1], "load": load,
+                "brokenLinks": cluster.broken_links.get(number, []),
             }
         )  # fmt: skip
     shards = Table(["SHARD", "LEADER", "VOTERS", "LEARNERS", "RUNS", "LAST ENTRY", "MOVES"])
@@ -249,12 +270,17 @@ def _result(cluster: ClusterView, note: str = "") -> CommandResult:
         reply["shards"].append(_to_dict(group) | {"leader": leader})
     copies = cluster.copies
     reply["copies"] = copies or None
+    reply["isPartial"] = bool(cluster.servers_without_health)
+    reply["problems"] = [
+        {"server": it, "text": text} for it in sorted(cluster.reports) for text in cluster.problems(it)
+    ]
     message = Struct()
     message.update(reply)
     blocks: list[Block] = [servers, shards] if cluster.servers else [shards]
     sentences = [summary(cluster), *advice(cluster)]
     texts = [note, *(sentence.text for sentence in sentences), f"Copies of each shard: {copies}." if copies else ""]
-    return CommandResult(message, blocks, " ".join(filter(None, texts)))
+    lines = [" ".join(filter(None, texts)), *(problem.text for problem in reported_problems(cluster))]
+    return CommandResult(message, blocks, "\n".join(lines))
 
 
 def _to_dict(message: Message) -> dict[str, Any]:

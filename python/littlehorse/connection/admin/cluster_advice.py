@@ -16,6 +16,7 @@ CLOCK_SECONDS = 1.0
 NAMES_MAX = 5
 # Name of the metadata group among the shards.
 METADATA = "metadata"
+_LATE = "running, but no report in time: check its load, disk and network"
 
 Tone = Literal["bad", "wait", "busy", "good"]
 """How urgent something is: `bad` and `wait` need an operator, `busy` passes by itself."""
@@ -63,6 +64,7 @@ def advice(cluster: ClusterView) -> list[Advice]:
     """Returns what else needs attention, most urgent first."""
     found = [
         *_about_silent_servers(cluster),
+        *_about_links(cluster),
         *_about_stopped_shards(cluster),
         *_about_disks(cluster),
         *_about_zones(cluster),
@@ -72,6 +74,31 @@ def advice(cluster: ClusterView) -> list[Advice]:
         *_about_moving_runs(cluster),
     ]
     return sorted(found, key=lambda one: ("bad", "wait", "busy", "good").index(one.tone))
+
+
+def reported_problems(cluster: ClusterView) -> list[Advice]:
+    """Returns what the servers report about themselves, equal problems once, and whose report is missing."""
+    servers: dict[str, list[int]] = {}
+    for server in sorted(cluster.reports):
+        for problem in cluster.problems(server):
+            servers.setdefault(problem, []).append(server)
+    found = [Advice("wait", f"{_name('server', some, is_first=True)}: {text}.") for text, some in servers.items()]
+    reasons: dict[str, list[int]] = {}
+    for server in cluster.servers_without_health:
+        reasons.setdefault(_missing_reason(cluster, server), []).append(server)
+    if reasons:
+        missing = ", ".join(f"{_name('server', some)} ({reason})" for reason, some in reasons.items())
+        tone: Tone = "wait" if _LATE in reasons else "busy"
+        found.append(Advice(tone, f"This status is partial: it lacks the problems of {missing}."))
+    return found
+
+
+def _missing_reason(cluster: ClusterView, server: int) -> str:
+    if server not in cluster.servers_without_details:
+        return "older release"
+    if cluster.servers[server].state == SERVER_JOINING:
+        return "joining"
+    return "no answer" if cluster.is_silent(server) else _LATE
 
 
 def removal_obstacle(cluster: ClusterView, server: int) -> str | None:
@@ -98,6 +125,10 @@ def server_state(cluster: ClusterView, server: int) -> Advice:
         return Advice("busy", "leaving")
     if cluster.shard_needing_data_copy(server) or cluster.lag(server) > LAG_ENTRIES:
         return Advice("wait", "behind")
+    if server in cluster.broken_links:
+        return Advice("wait", "broken link")
+    if cluster.problems(server):
+        return Advice("wait", "has problems")
     return Advice("wait", "draining") if state == SERVER_DRAINING else Advice("good", "works")
 
 
@@ -157,6 +188,19 @@ def _about_silent_servers(cluster: ClusterView) -> Iterator[Advice]:
                 "bad",
                 f"Server {server} has been silent for a long time: other servers are taking over replicas of its "
                 f"shards. If it is lost, remove it with `lh cluster remove {server}`.",
+            )
+
+
+def _about_links(cluster: ClusterView) -> Iterator[Advice]:
+    """Names each broken link once, with the end that has more of them: that is the probable cause."""
+    named: set[int] = set()
+    for server, others in sorted(cluster.broken_links.items(), key=lambda links: -len(links[1])):
+        named.add(server)
+        if rest := [other for other in others if other not in named]:
+            yield Advice(
+                "wait",
+                f"Server {server} runs, but has no connection to {_name('server', rest)}: check the network between "
+                "them, in both directions.",
             )
 
 
@@ -241,9 +285,7 @@ def _about_replicas(cluster: ClusterView) -> Iterator[Advice]:
                 "busy",
                 f"Server {server} is leaving: it stops when the others have copies of {_name('shard', shards)}.",
             )
-    for server, report in sorted(cluster.reports.items()):
-        for problem in report.replica_problems:
-            yield Advice("wait", f"Server {server}: {problem}.")
+    for _, report in sorted(cluster.reports.items()):
         for delay in report.delays.returned:
             yield Advice(
                 "busy",

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from littlehorse.connection.admin.admin_pb2 import (
+    SERVER_JOINING,
     SERVER_REMOVED,
     ClusterServer,
     ClusterStatusResponse,
@@ -158,10 +159,39 @@ class ClusterView:
         return report.load if report is not None and report.HasField("load") else None
 
     def is_silent(self, server: int) -> bool:
-        """Returns whether neither the caller nor the leader of a shard gets an answer from a server."""
-        return server not in self.reports and not any(
-            server in self._progress[shard] and self._progress[shard][server].is_heard for shard in self.stored(server)
-        )
+        """Returns whether neither the caller nor another server gets an answer from a server."""
+        is_heard = (self._progress[shard].get(server, MemberProgress()).is_heard for shard in self.stored(server))
+        return server not in self.reports and server not in self._reached and not any(is_heard)
+
+    @cached_property
+    def _reached(self) -> set[int]:
+        return {server for report in self.reports.values() for server in report.health.reached}
+
+    @cached_property
+    def broken_links(self) -> dict[int, list[int]]:
+        """By running member: the other running ones to which it has no connection, in one direction or both."""
+        running = {server for server, entry in self.servers.items() if entry.state != SERVER_JOINING}
+        running -= set(self.silent_servers)
+        links: dict[int, set[int]] = {server: set() for server in sorted(running)}
+        for server in running & self.reports.keys():
+            if self.reports[server].HasField("health"):
+                for other in running - {server, *self.reports[server].health.reached}:
+                    links[server].add(other)
+                    links[other].add(server)
+        return {server: sorted(others) for server, others in links.items() if others}
+
+    def problems(self, server: int) -> list[str]:
+        """Returns what a server reports about itself, each in a sentence without its full stop."""
+        report = self.reports.get(server, ClusterStatusResponse())
+        obstacle = [f"it is not ready, because {report.health.obstacle}"] if report.health.obstacle else []
+        # Older releases report only the problems of their replicas.
+        return list(dict.fromkeys([*obstacle, *report.health.problems, *report.replica_problems]))
+
+    @cached_property
+    def servers_without_health(self) -> list[int]:
+        """The servers whose problems and links are unknown, so that this view is partial."""
+        known = {server for server, report in self.reports.items() if report.HasField("health")}
+        return sorted((self.servers.keys() or self.reports.keys()) - known)
 
     @cached_property
     def silent_servers(self) -> list[int]:

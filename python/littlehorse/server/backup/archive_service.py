@@ -29,6 +29,7 @@ from littlehorse.server.engine import Engine
 from littlehorse.server.errors import CopyError, RpcError
 from littlehorse.server.internal.cluster_pb2 import ServerEntry
 from littlehorse.server.job_thread import JobThread
+from littlehorse.server.monitoring.metric_samples import Sample
 from littlehorse.server.storage.stored_state import load_applied, voter_ids
 from littlehorse.shard.store import Store
 
@@ -93,6 +94,11 @@ class ArchiveService:
     def problems(self) -> list[str]:
         """Problems that need attention, for `littlehorse.server.monitoring.server_status`."""
         return self._archiver.problems
+
+    def samples(self) -> list[Sample]:
+        """Returns how far the archive of this server is behind, if it has one."""
+        lag = self._archiver.lag_seconds()
+        return [] if lag is None else [("lh_archive_lag_seconds", [], lag)]
 
     def settings(self) -> ArchiveSettings | None:
         """Returns where the logs are archived; None if they are not."""

@@ -13,6 +13,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from littlehorse.server.backup.bucket import SCHEME
+from littlehorse.server.monitoring.metric_samples import Sample
 
 FILE = "backups.json"
 
@@ -44,9 +45,16 @@ class BackupList:
 
     def existing(self) -> list[BackupEntry]:
         """Returns the backups in buckets and existing directories, the oldest first. Raises OSError and ValueError."""
+        return [entry for entry in self._read() if entry.directory.startswith(SCHEME) or Path(entry.directory).exists()]
+
+    def samples(self, now_ms: int) -> list[Sample]:
+        """Returns the age of the latest backup, also if it was moved. Raises OSError and ValueError."""
+        latest_ms = max((entry.created_ms for entry in self._read()), default=0)
+        return [("lh_backup_age_seconds", [], (now_ms - latest_ms) / 1000)] if latest_ms else []
+
+    def _read(self) -> list[BackupEntry]:
         try:
             content = json.loads(self._file.read_text("utf-8"))
         except FileNotFoundError:
             return []
-        entries = [BackupEntry(**each) for each in content]
-        return [entry for entry in entries if entry.directory.startswith(SCHEME) or Path(entry.directory).exists()]
+        return [BackupEntry(**each) for each in content]

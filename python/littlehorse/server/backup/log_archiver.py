@@ -174,11 +174,24 @@ class LogArchiver:
         self._copying: _RunningCopy | None = None
         self._copier = ThreadPoolExecutor(max_workers=1, thread_name_prefix="archive-stores")
         self._problem = ""
+        # When this process has first found that the log should be archived; None = it should not.
+        self._wanted_since_ms: int | None = None
 
     @property
     def problems(self) -> list[str]:
         """Problems that need attention."""
-        return [f"the log is not archived: {self._problem.rstrip('.')}"] if self._problem else []
+        if self._problem:
+            return [f"the log is not archived: {self._problem.rstrip('.')}"]
+        # A step that hangs raises no error.
+        lag = self.lag_seconds() or 0
+        return [f"the archive of the log is {lag:,.0f} s behind"] if lag * 1000 > LAG_MAX_MS else []
+
+    def lag_seconds(self) -> float | None:
+        """Returns the age of the last archived moment, or of the first attempt; None if the log is not archived."""
+        part, since_ms = self._part, self._wanted_since_ms
+        if since_ms is None:
+            return None
+        return max(self._clock_ms() - ((part and part.written.last_ms) or since_ms), 0) / 1000
 
     @property
     def run_shards(self) -> int:
@@ -209,8 +222,10 @@ class LogArchiver:
         """Archives what is new; returns the seconds to pause, or None if the log is not archived."""
         settings = self._settings()
         if settings is None:
+            self._wanted_since_ms = None
             self._end()
             return None
+        self._wanted_since_ms = self._wanted_since_ms or self._clock_ms()
         try:
             self._archive(settings)
         except (OSError, CopyError, RpcError) as error:

@@ -4,11 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from littlehorse.connection.admin.admin_pb2 import ClusterServer, ClusterStatusResponse, MemberProgress, ShardStatus
+from littlehorse.connection.admin.admin_pb2 import (
+    ClusterServer,
+    ClusterStatusResponse,
+    MemberProgress,
+    ServerHealth,
+    ShardStatus,
+)
 from littlehorse.server.cluster.local_member import Membership
 from littlehorse.server.cluster.membership.group_plan import PlannedReplicas
 from littlehorse.server.cluster.membership.groups import GroupStatus, shard_name
 from littlehorse.server.cluster.placement.placement_registry import NONE
+from littlehorse.server.monitoring.metric_samples import Sample
 
 
 def cluster_status(cluster: Membership, *, with_others: bool) -> ClusterStatusResponse:
@@ -43,6 +50,11 @@ def server_status(cluster: Membership, groups: Iterable[GroupStatus]) -> Cluster
         threads=cluster.threads,
         clock_ahead_seconds=samples.total("lh_clock_ahead_seconds"),
         disk_space=int(samples.total("lh_disk_space")),
+        health=ServerHealth(
+            problems=cluster.all_problems(),
+            obstacle=cluster.readiness.obstacle,
+            reached=sorted(cluster.responding_servers()),
+        ),
     )
     # A former leader of the metadata group still has the state of its last step.
     if leads_metadata := cluster.leads_metadata():
@@ -65,6 +77,25 @@ def server_status(cluster: Membership, groups: Iterable[GroupStatus]) -> Cluster
     if (plan := replicas.latest_plan) and leads_metadata:
         status.delays.CopyFrom(plan.delays())
     return status
+
+
+def replica_samples(cluster: Membership) -> list[Sample]:
+    """Returns how many replicas are missing in each shard that this server leads. Raises RpcError."""
+    if not cluster.has_peers:
+        return []
+    plan, copies = cluster.plan(), cluster.replicas.copies() or 0
+    samples: list[Sample] = []
+    for group in cluster.groups():
+        if group.leader == cluster.this.number:
+            planned = plan.get(group.shard)
+            # The metadata group has no plan, and all other servers as learners.
+            wanted, counted = (
+                (copies or len(planned.voters), group.members) if planned else (len(group.voters), group.voters)
+            )
+            others = [peer for server, peer in group.progress.items() if server in counted]
+            working = 1 + sum(peer.is_active and not peer.needs_data_copy for peer in others)
+            samples.append(("lh_shard_missing_replicas", [("shard", group.name)], max(wanted - working, 0)))
+    return samples
 
 
 def _shard_statuses(

@@ -105,6 +105,8 @@ class Membership:
         """Returns the move of runs between shards that this server executes."""
         self.slot_problems: Callable[[], list[str]] = list
         """Returns what new shards wait for."""
+        self.all_problems: Callable[[], list[str]] = list
+        """Returns the problems of all parts of this server, as its probes report them."""
         self._definitions = definitions
         self._finder = PeerFinder(
             this.cluster, this.number, configured, self._silent_servers, self._has_leader, self._set_peer_address

@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from littlehorse.server.errors import Code, RpcError
+from littlehorse.server.monitoring.metric_samples import Sample
 from littlehorse.server.ports import IdentityProvider, TokenOwner
 
 EXPIRY_NOTICE_SECONDS = 14 * 86_400.0
@@ -30,16 +31,24 @@ class CertificateExpiry:
 
     def problems(self) -> list[str]:
         """Returns a sentence for each of them."""
+        return [
+            f"the certificate {file} {'has expired' if end <= time.time() else 'expires'} on "
+            f"{datetime.fromtimestamp(end, UTC):%Y-%m-%d at %H:%M} UTC: renew it"
+            for file, end in self._present_ends()
+            if end - time.time() < EXPIRY_NOTICE_SECONDS
+        ]
+
+    def samples(self) -> list[Sample]:
+        """Returns the time that is left for each certificate."""
+        ends = self._present_ends()
+        return [("lh_certificate_valid_seconds", [("file", str(file))], end - time.time()) for file, end in ends]
+
+    def _present_ends(self) -> list[tuple[Path, float]]:
         with self._lock:
             if time.monotonic() >= self._next_reading:
                 self._next_reading = time.monotonic() + READ_SECONDS
                 self._read()
-            return [
-                f"the certificate {file} {'has expired' if end <= time.time() else 'expires'} on "
-                f"{datetime.fromtimestamp(end, UTC):%Y-%m-%d at %H:%M} UTC: renew it"
-                for file, end in self._ends.items()
-                if end - time.time() < EXPIRY_NOTICE_SECONDS
-            ]
+            return list(self._ends.items())
 
     def _read(self) -> None:
         for file in self._files:

@@ -51,18 +51,12 @@ class Health:
 
     def _readiness(self) -> HttpResponse:
         status = self._status()
-        if not status.is_ready:
-            reasons = [status.obstacle] if status.obstacle else status.problems
-            text = ": ".join(
-                [
-                    f"The server is {status.state.lower()}, but not ready"
-                    if status.obstacle
-                    else f"The server is {status.state.lower()}",
-                    *reasons[:1],
-                ]
-            )
-            return HTTPStatus.INTERNAL_SERVER_ERROR, TEXT_TYPE, text.encode()
-        return HTTPStatus.OK, TEXT_TYPE, "\n".join(["OK!", *status.problems]).encode()
+        if status.is_ready:
+            return HTTPStatus.OK, TEXT_TYPE, "\n".join(["OK!", *status.problems]).encode()
+        state = f"The server is {status.state.lower()}{', but not ready' if status.obstacle else ''}"
+        reasons = "\n".join(filter(None, [status.obstacle, *status.problems]))
+        text = f"{state}: {reasons}" if reasons else state
+        return HTTPStatus.INTERNAL_SERVER_ERROR, TEXT_TYPE, text.encode()
 
     def _status_response(self) -> HttpResponse:
         status = self._status()

@@ -5,16 +5,20 @@ The names `lh_*` and `grpc_server_*` are those that dashboards and alerts of Lit
 
 from __future__ import annotations
 
+import logging
 import shutil
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from littlehorse.server.errors import RpcError
 from littlehorse.server.monitoring.metric_samples import Sample
 from littlehorse.server.monitoring.server_status import Status
 
 if TYPE_CHECKING:
     from prometheus_client import Metric
+
+logger = logging.getLogger(__name__)
 
 METRICS = {
     "lh_ready": ("gauge", "1 while the server serves its callers, as /readiness says"),
@@ -50,7 +54,12 @@ METRICS = {
     "lh_shard_leads": ("gauge", "1 while this server leads the shard"),
     "lh_shard_term": ("gauge", "Increases with every election of a leader"),
     "lh_shard_unapplied_entries": ("gauge", "Log entries that this server has and has not yet applied"),
+    "lh_shard_stalled_seconds": ("gauge", "Time for which this server has had such entries without applying any"),
+    "lh_shard_missing_replicas": ("gauge", "Replicas that the shard lacks or that do not work; only its leader has it"),
     "lh_shard_busy_seconds": ("counter", "Time for which the shard has occupied its thread"),
+    "lh_backup_age_seconds": ("gauge", "Time since the latest backup that this server has made; absent without one"),
+    "lh_archive_lag_seconds": ("gauge", "Age of the last moment in this server's archive; absent without an archive"),
+    "lh_certificate_valid_seconds": ("gauge", "Time until the certificate in a file expires; below 0 = it has expired"),
     "lh_spans_exported": ("counter", "Spans of traced runs that the collector has accepted"),
     "lh_spans_queued": ("gauge", "Spans that wait for their export"),
     "lh_spans_dropped": ("counter", "Spans that are lost, by reason: queue_full or export_failed"),
@@ -78,11 +87,13 @@ class Exposition:
         queues: Callable[[], list[tuple[str, str, int]]],
         data_dir: Path,
         cluster_id: str,
+        gauges: Sequence[Callable[[], Iterable[Sample]]] = (),
     ) -> None:
         """`queues` returns tenant, TaskDef and length of non-empty task queues; `cluster_id` is a label of all
-        metrics."""
+        metrics; `gauges` return further ones."""
         self._status = status
         self._queues = queues
+        self._gauges = gauges
         self._data_dir = data_dir
         self._cluster = {"lh_cluster_id": cluster_id}
 
@@ -116,6 +127,11 @@ class Exposition:
         yield "lh_ready", [], float(status.is_ready)
         yield "lh_problems", [], float(len(status.problems))
         yield from status.samples
+        for gauge in self._gauges:
+            try:
+                yield from gauge()
+            except (RpcError, RuntimeError, OSError, ValueError) as error:  # a sick server needs the others most
+                logger.warning("some metrics are missing: %s", error)
         if status.is_ready:
             lengths: dict[tuple[str, str], int] = {}
             for tenant, task_def, length in self._queues():

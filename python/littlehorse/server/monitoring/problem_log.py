@@ -6,10 +6,11 @@ A full disk is logged at once, before the calls that are rejected because of it 
 from __future__ import annotations
 
 import logging
+from collections import deque
 from collections.abc import Callable
 
 from littlehorse.server.monitoring.metric_samples import MetricSamples
-from littlehorse.server.monitoring.server_status import SLOW_WRITE_SECONDS, Status, clock_problem, disk_space_problem
+from littlehorse.server.monitoring.server_status import SLOW_WRITE_SECONDS, clock_problem, disk_space_problem
 
 logger = logging.getLogger(__name__)
 
@@ -20,14 +21,24 @@ REFUSALS = ("RESOURCE_EXHAUSTED", "UNAVAILABLE")
 # Number of RPCs that a line names, those with the most rejections first.
 _RPCS_MAX = 5
 _CALLS = "grpc_server_processing_duration_seconds_count"
+# A disk is slow if writes of at least `SLOW_MEAN_SECONDS` each have taken `SLOW_TOTAL_SECONDS` within the last
+# `SLOW_WINDOW_SECONDS`. A leader hands over at about the same point (03/E-1335).
+SLOW_MEAN_SECONDS = 0.5
+SLOW_TOTAL_SECONDS = 3.0
+SLOW_WINDOW_SECONDS = 15.0
 
 
 class ProblemLog:
     """Compares the metrics of a server with those of some seconds before."""
 
-    def __init__(self, status: Callable[[], Status], now: float) -> None:
+    def __init__(self, samples: Callable[[], MetricSamples], now: float) -> None:
         """`now` is in seconds of a monotonic clock."""
-        self._status = status
+        self._samples = samples
+        self.problems: list[str] = []
+        """Problems that only such a comparison reveals, for `littlehorse.server.monitoring.server_status`."""
+        self._writes = self._write_seconds = 0.0
+        # Time of a check, and the number and duration of the slow writes since the one before.
+        self._slow_writes: deque[tuple[float, float, float]] = deque()
         self._next_lines = now + EVERY_SECONDS
         self._next_check = self._next_space_line = now
         self._rejected: dict[str, float] = {}
@@ -41,7 +52,8 @@ class ProblemLog:
         if now < self._next_check:
             return
         self._next_check = now + CHECK_SECONDS
-        samples = self._status().samples
+        samples = self._samples()
+        self._measure_writes(samples, now)
         if now >= self._next_space_line and self._log_disk_space(samples):
             self._next_space_line = now + EVERY_SECONDS
         if now < self._next_lines:
@@ -50,6 +62,19 @@ class ProblemLog:
         self._log_refusals(samples)
         self._log_slow_disk(samples)
         self._log_clock(samples)
+
+    def _measure_writes(self, samples: MetricSamples, now: float) -> None:
+        writes = samples.total("lh_log_write_seconds_count") - self._writes
+        seconds = samples.total("lh_log_write_seconds_sum") - self._write_seconds
+        self._writes += writes
+        self._write_seconds += seconds
+        if writes and seconds / writes >= SLOW_MEAN_SECONDS:
+            self._slow_writes.append((now, writes, seconds))
+        while self._slow_writes and now - self._slow_writes[0][0] > SLOW_WINDOW_SECONDS:
+            self._slow_writes.popleft()
+        writes, seconds = (sum(slow[column] for slow in self._slow_writes) for column in (1, 2))
+        is_slow = seconds >= SLOW_TOTAL_SECONDS
+        self.problems = [f"the disk is slow: a write of the log takes {seconds / writes:.1f} s"] if is_slow else []
 
     def _log_refusals(self, samples: MetricSamples) -> None:
         rejected: dict[str, float] = {}

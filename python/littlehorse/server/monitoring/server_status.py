@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from enum import StrEnum
 
 from littlehorse.connection.admin.admin_pb2 import ArchiveStatus
-from littlehorse.server.monitoring.metric_samples import MetricSamples
+from littlehorse.server.monitoring.metric_samples import MetricSamples, Sample
 
 # Writes that take longer are reported: a server cannot work well with such a disk.
 SLOW_WRITE_SECONDS = 1.0
+# Writes that wait longer for their commit are reported: an election takes less time.
+STALLED_SECONDS = 5.0
 # A larger difference between the clocks of a cluster is reported.
 CLOCK_SECONDS = 1.0
 # By the value of `lh_disk_space`, which is that of the engine's `DiskSpace`.
@@ -71,6 +73,24 @@ def clock_problem(samples: MetricSamples) -> str | None:
     return f"the clock of this server is {abs(ahead):,.0f} s {side} those of the other servers: correct it"
 
 
+def pending_write_problem(samples: MetricSamples) -> str | None:
+    """Returns for how long the present write of the log has been waiting for the disk; None if that is usual."""
+    seconds = samples.total("lh_log_write_pending_seconds")
+    is_slow = seconds >= SLOW_WRITE_SECONDS
+    return f"the disk has been busy with one write of the log for {seconds:.0f} s" if is_slow else None
+
+
+def commit_problem(samples: MetricSamples) -> str | None:
+    """Returns the shard whose writes have been waiting longest for their commit; None if all make progress."""
+    waits = [(seconds, labels["shard"]) for labels, seconds in samples.by_name("lh_shard_stalled_seconds")]
+    stalled = [wait for wait in waits if wait[0] >= STALLED_SECONDS]
+    if not stalled:
+        return None
+    seconds, shard = max(stalled)
+    others = f" and {len(stalled) - 1} more" if stalled[1:] else ""
+    return f"writes to shard {shard}{others} have not been committed on this server for {seconds:.0f} s"
+
+
 class ServerLifecycle:
     """Holds the state of a server for the threads that read and change it."""
 
@@ -89,6 +109,8 @@ class ServerLifecycle:
         self._open_to_all: list[str] = []
         self.sources: list[Callable[[], list[str]]] = []
         """Functions that return the present problems. Other parts of the server append theirs."""
+        self.gauges: list[Callable[[], Iterable[Sample]]] = []
+        """Functions that return further metrics. They are called only when Prometheus asks."""
 
     def set_state(self, state: State, address: str = "") -> None:
         """Changes the state. `FAILED` is final."""
@@ -106,12 +128,7 @@ class ServerLifecycle:
         """Returns the present state."""
         samples = self.samples()
         problems = [problem for source in self.sources for problem in source()]
-        if space := disk_space_problem(samples):
-            problems.append(space)
-        if clock := clock_problem(samples):
-            problems.append(clock)
-        pending_seconds = samples.total("lh_log_write_pending_seconds")
-        if pending_seconds >= SLOW_WRITE_SECONDS:
-            problems.append(f"the disk has been busy with one write of the log for {pending_seconds:.0f} s")
+        checks = disk_space_problem, clock_problem, pending_write_problem, commit_problem
+        problems += filter(None, (check(samples) for check in checks))
         with self._lock:
             return Status(self._state, self._address, samples, problems, self._open_to_all, self.obstacle())

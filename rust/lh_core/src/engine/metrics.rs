@@ -58,6 +58,7 @@ fn append_shard(shard: &ShardMetrics, samples: &mut Vec<Sample>) {
     samples.push(("lh_shard_leads", shard_label(), shard.is_leader.load(Relaxed) as f64));
     samples.push(("lh_shard_term", shard_label(), shard.term.load(Relaxed) as f64));
     samples.push(("lh_shard_unapplied_entries", shard_label(), shard.unapplied_entries.load(Relaxed) as f64));
+    samples.push(("lh_shard_stalled_seconds", shard_label(), shard.stalled_ms.load(Relaxed) as f64 / 1e3));
     samples.push(("lh_shard_busy_seconds_total", shard_label(), seconds(shard.busy_ns.load(Relaxed))));
     if is_metadata {
         let labels = vec![("cache_name", "metadata".to_owned())];

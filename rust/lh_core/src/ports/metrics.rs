@@ -106,6 +106,8 @@ pub struct ShardMetrics {
     pub term: AtomicU64,
     /// Number of entries that this server has but has not applied yet.
     pub unapplied_entries: AtomicU64,
+    /// Time for which it has had such entries without applying any. A paused process counts none.
+    pub stalled_ms: AtomicU64,
     /// Commands of clients, timers and other shards that were executed since the shard was opened.
     pub commands: CommandCounts,
     /// Number of applied commands that erased personal data, also on followers and during recovery.

@@ -252,6 +252,7 @@ impl<C: Consensus> Replica<C> {
             self.watch_disk();
             self.core.flushes.check_log_length = true;
             membership::update_metrics(&self.core);
+            self.count_stalled_time();
             let (shard, leader) = (self.core.parts.shard, self.core.parts.consensus.leader_id());
             self.former_leaders.abandon_silent(shard, leader, self.core.parts.network.as_ref());
             match &mut self.role {
@@ -264,6 +265,14 @@ impl<C: Consensus> Replica<C> {
                 Role::Follower(follower) => follower.retry_held(&mut self.core),
             }
         }
+    }
+
+    /// Adds a tick to the time for which entries have been waiting. Each applied entry resets it.
+    fn count_stalled_time(&self) {
+        let metrics = &self.core.parts.metrics;
+        let is_waiting = metrics.unapplied_entries.load(Relaxed) > 0;
+        let stalled_ms = if is_waiting { metrics.stalled_ms.load(Relaxed) + limits::TICK_MS } else { 0 };
+        metrics.stalled_ms.store(stalled_ms, Relaxed);
     }
 
     /// Hands the leadership over if the disk holds the shard up.
@@ -474,6 +483,7 @@ impl<C: Consensus> Replica<C> {
         self.core.parts.state.set_applied(entry_id.index, entry_id.term);
         let ReplicaParts { metrics, state, .. } = &self.core.parts;
         metrics.applied_index.store(entry_id.index, Relaxed);
+        metrics.stalled_ms.store(0, Relaxed);
         metrics.metadata.store(state.meta().len() as u64, Relaxed);
         self.core.parts.consensus.advance_apply_to(entry_id.index);
         self.core.flushes.mark_dirty();

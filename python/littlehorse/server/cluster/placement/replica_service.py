@@ -185,6 +185,10 @@ class ReplicaService:
             return None
         return f"--copies {flag} is not applied, because {reason}: {remedy}, or run `lh cluster set copies {flag}`"
 
+    def warnings(self) -> list[str]:
+        """Returns `problems` and the latest result of `copies_warning`, without waiting for a shard."""
+        return [*self.problems, *filter(None, [self._logged_warning])]
+
     def _log_copies_warning(self) -> None:
         warning = self.copies_warning()
         if warning and warning != self._logged_warning:

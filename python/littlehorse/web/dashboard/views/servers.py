@@ -5,7 +5,14 @@ from __future__ import annotations
 from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import ClusterStatusRequest
-from littlehorse.connection.admin.cluster_advice import Advice, advice, server_state, size_text, summary
+from littlehorse.connection.admin.cluster_advice import (
+    Advice,
+    advice,
+    reported_problems,
+    server_state,
+    size_text,
+    summary,
+)
 from littlehorse.connection.admin.cluster_view import LAG_ENTRIES, ClusterView, ReplicaMove
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.server_client import ServerClient
@@ -36,7 +43,7 @@ def describe(cluster: ClusterView, address: str, chosen: int | None = None) -> d
     moving = {move.shard for move in cluster.moves}
     return {
         "summary": _sentence(summary(cluster)),
-        "advice": [_sentence(one) for one in advice(cluster)],
+        "advice": [_sentence(one) for one in (*advice(cluster), *reported_problems(cluster))],
         "alone": None if cluster.servers else _alone(cluster, address),
         "servers": sorted(servers, key=lambda server: _URGENCY.index(server["state"]["tone"])),
         "moves": [_move(move) for move in cluster.moves],
