@@ -10,6 +10,7 @@ import pytest
 from littlehorse.server.jobs.reclaimed_space import reclaim_space
 from littlehorse.server.monitoring.metric_samples import MetricSamples
 from littlehorse.shard.store import Store, StoreMemory
+from littlehorse.shard.store_options import is_flush_due
 from tests.support.driver import eventually
 
 
@@ -52,3 +53,10 @@ def test_an_idle_store_frees_what_was_deleted(tmp_path: Path) -> None:
     eventually(lambda: not list(tmp_path.glob("*.sst")), "the tables are deleted")
     store.close()
     reclaim_space(MetricSamples(), [store])
+
+
+def test_a_large_store_is_compacted_less_often() -> None:
+    """03/E-1518: searches that pass many deletions do not wait that long."""
+    for delay_reads, expected in ((False, [False, False, True]), (True, [False, True, True])):
+        due = [is_flush_due(seconds, 5_000, 5_000, 1 << 30, delay_reads=delay_reads) for seconds in (9, 100, 130)]
+        assert due == expected

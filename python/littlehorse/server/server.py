@@ -207,10 +207,8 @@ class Server:
         self.lifecycle.sources.append(lambda: [store.damage for store in self._open_stores if store.damage])
         certificates = [listener.certificate for listener in self._listeners if listener.certificate]
         certificates += self._peers.files[:1] if self._peers.files else []
-        expiry, backups = (
-            CertificateExpiry(certificates, engine.certificate_valid_until),
-            BackupList(self._config.data_dir),
-        )
+        expiry = CertificateExpiry(certificates, engine.certificate_valid_until)
+        backups = BackupList(self._config.data_dir)
         self.lifecycle.sources += [expiry.problems, self._replicas.warnings]
         self.lifecycle.gauges += [expiry.samples, lambda: backups.samples(self._engine.wall_ms())]
         if self.audit is not None:

@@ -75,8 +75,6 @@ WRITTEN_BY_READERS = ("rocksdict-config.json", "LOG")
 WRITE_STALL_SECONDS = 3.0
 # Processor time of one read of a view from which it has probably passed many deletions; a usual one takes a tenth.
 SLOW_READ_SECONDS = 0.002
-# Shortest interval between two flushes of the write buffer for deletions, since small tables cost more compactions.
-EARLY_FLUSH_SECONDS = 10.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,8 +210,8 @@ class Store:
     damage: str | None = None
     # Time (s of `time.monotonic`) until which flushes fail without an attempt, because the disk is full.
     _no_flush_until = -math.inf
-    # Time (s of `time.monotonic`) from which deletions may cause another flush.
-    _next_early_flush = -math.inf
+    # Time (s of `time.monotonic`) of the latest flush for deletions.
+    _early_flush_at = -math.inf
     # Tables outside the store's list, as of the latest `reclaim_space`.
     _unlisted: frozenset[str] = frozenset()
     # The same as of the last compaction of `remove_deleted`, and until when (s of `time.monotonic`) it waits for them.
@@ -485,12 +483,12 @@ class Store:
         tables, and nothing else makes an idle replica flush."""
         with self._maintenance.use() as is_open:
             now = time.monotonic()
-            if not is_open or now < max(self._next_early_flush, self._no_flush_until) or self.views_end < math.inf:
+            if not is_open or now < self._no_flush_until or self.views_end < math.inf:
                 return
             names = "num-deletes-active-mem-table", "estimate-num-keys", "live-sst-files-size"
-            is_due = is_flush_due(*self._numbers(*names), delay_reads=delay_reads)
+            is_due = is_flush_due(now - self._early_flush_at, *self._numbers(*names), delay_reads=delay_reads)
             if is_due and shutil.disk_usage(self.path).free > self._buffer_bytes + SPARE_BYTES:
-                self._next_early_flush = now + EARLY_FLUSH_SECONDS
+                self._early_flush_at = now
                 try:
                     self._rocks.flush(False)
                 except Exception as error:

@@ -29,17 +29,25 @@ DELETIONS_SHARE = 0.5
 # cost more compactions than the space is worth.
 DELETED_BYTES_MIN = 4 << 20
 DELETED_SHARE_MIN = 0.1
+# Shortest interval between two flushes of the write buffer for deletions, since small tables cost more compactions.
+EARLY_FLUSH_SECONDS = 10.0
+# A larger store waits longer, as if each of them rewrote all tables at this rate: the deleted entries may be small.
+REWRITE_BYTES_PER_SECOND = 8 << 20
 # Compaction and flush threads of one shard. Most of the processor time belongs to the shards themselves.
 BACKGROUND_JOBS = 2
 
 
-def is_flush_due(deletions: int, entries: int, table_bytes: int, *, delay_reads: bool) -> bool:
-    """Returns whether so many deletions in a write buffer are worth a flush. `entries` remain, and those that were
-    deleted count as equally large."""
-    if delay_reads and deletions >= DELETIONS_MIN:
-        return True
+def is_flush_due(seconds: float, deletions: int, entries: int, table_bytes: int, *, delay_reads: bool) -> bool:
+    """Returns whether so many deletions in a write buffer are worth a flush, `seconds` after the last such flush.
+
+    `entries` remain, and those that were deleted count as equally large.
+    """
+    if seconds < EARLY_FLUSH_SECONDS:
+        return False
     share = deletions / max(deletions + entries, 1)
-    return share >= DELETED_SHARE_MIN and share * table_bytes >= DELETED_BYTES_MIN
+    frees_space = share >= DELETED_SHARE_MIN and share * table_bytes >= DELETED_BYTES_MIN
+    is_affordable = table_bytes <= seconds * REWRITE_BYTES_PER_SECOND
+    return (frees_space and is_affordable) or (delay_reads and deletions >= DELETIONS_MIN)
 
 
 def store_options(cache: Cache, write_buffer_bytes: int, open_files: int) -> Options:

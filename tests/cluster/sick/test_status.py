@@ -32,7 +32,7 @@ class Scene:
         self.servers, self.links = servers, links
         self.probes = [f"127.0.0.1:{free_port()}" for _ in servers.servers]
         self.channel = grpc.insecure_channel(servers.servers[0].address)
-        self._calls: list[grpc.Future[object]] = []
+        self._calls: list[object] = []
 
     def write(self) -> None:
         """Sends a definition to server 1, which all shards must store, and does not wait for it."""

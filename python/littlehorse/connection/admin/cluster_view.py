@@ -160,8 +160,8 @@ class ClusterView:
 
     def is_silent(self, server: int) -> bool:
         """Returns whether neither the caller nor another server gets an answer from a server."""
-        is_heard = (self._progress[shard].get(server, MemberProgress()).is_heard for shard in self.stored(server))
-        return server not in self.reports and server not in self._reached and not any(is_heard)
+        responses = (self._progress[shard].get(server, MemberProgress()).is_heard for shard in self.stored(server))
+        return server not in self.reports and server not in self._reached and not any(responses)
 
     @cached_property
     def _reached(self) -> set[int]:

@@ -89,9 +89,8 @@ def replica_samples(cluster: Membership) -> list[Sample]:
         if group.leader == cluster.this.number:
             planned = plan.get(group.shard)
             # The metadata group has no plan, and all other servers as learners.
-            wanted, counted = (
-                (copies or len(planned.voters), group.members) if planned else (len(group.voters), group.voters)
-            )
+            wanted = (copies or len(planned.voters)) if planned else len(group.voters)
+            counted = group.members if planned else group.voters
             others = [peer for server, peer in group.progress.items() if server in counted]
             working = 1 + sum(peer.is_active and not peer.needs_data_copy for peer in others)
             samples.append(("lh_shard_missing_replicas", [("shard", group.name)], max(wanted - working, 0)))

@@ -131,4 +131,4 @@ class PeerFinder:
                 f"{at} was started without its data and has started another cluster: start it with an empty directory "
                 "and --join"
             )
-        return f"{at} does not respond: start it, or remove it with `lh cluster remove {server}`"
+        return f"{at} does not respond: start it or check the network; if it is lost, use `lh cluster remove {server}`"
