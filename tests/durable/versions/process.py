@@ -50,7 +50,7 @@ if __name__ == "__main__":
     gc.disable()
     sys.dont_write_bytecode = True
     sys.path.insert(0, str(Path.cwd()))
-    WorkflowDefinition.compile = functools.cache(WorkflowDefinition.compile)  # type: ignore[method-assign,assignment]
+    WorkflowDefinition.compile = functools.cache(WorkflowDefinition.compile)  # type: ignore[method-assign]
     with LHConfig() as settings:
         accepted, reasons = deployed(settings, Path.cwd().name == "new")
         print(json.dumps(reasons), flush=True)
