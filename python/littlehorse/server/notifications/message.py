@@ -9,7 +9,6 @@ from urllib.parse import urlencode
 from zoneinfo import ZoneInfo
 
 from littlehorse.server.notifications.problems import Problem, ProblemText
-from littlehorse.server.rpc.identity import DEFAULT_TENANT
 
 # A message describes so many problems, and counts the others.
 PROBLEMS_MAX = 20
@@ -91,6 +90,6 @@ def _paragraph(text: ProblemText, base: str, tenant: str, time_zone: str) -> Par
     after = f", {text.after}" if text.after else ""
     since = f"Since {began:%Y-%m-%d %H:%M} ({time_zone}){after}."
     url = base + problem.page
-    if problem.page and tenant != DEFAULT_TENANT:
+    if problem.page and tenant != "default":  # the dashboard needs no name for that one
         url += ("&" if "?" in problem.page else "?") + urlencode({"tenant": tenant})
     return Paragraph(tuple(filter(None, (problem.title, problem.text, since))), url, problem)
