@@ -9,9 +9,12 @@ from pathlib import Path
 import grpc
 import pytest
 
+from littlehorse.client import Conflict
 from littlehorse.model import LHStatus, RunWfRequest, SearchWfRunRequest, VariableValue, WfRunId
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from tests.cluster.servers import Cluster, cluster, is_running
+from tests.durable import repaired_programs as programs
+from tests.durable.waiting_server import site_at
 from tests.faults.soak import specs
 from tests.faults.soak.calls import CHANNEL_OPTIONS
 from tests.support.driver import DEADLINE_SECONDS, LH, ServerProcess, eventually
@@ -178,3 +181,30 @@ def test_the_last_server_continues_alone_after_recover(tmp_path: Path) -> None:
         with grpc.insecure_channel(survivor.address) as channel:
             run = LittleHorseStub(channel).GetWfRun(WfRunId(id="before-0"))
             assert run.status == LHStatus.COMPLETED
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(240)
+def test_a_new_leader_rescues_and_refuses_as_the_old_one_would(tmp_path: Path) -> None:
+    """03/E-1200, 03/E-1201, 03/E-1202"""
+    flows = [programs.parent_of_three, programs.compensated, programs.plain]
+    with cluster(tmp_path) as servers:
+        start_cluster(servers)
+        leader, survivor = (servers.servers[(servers.leader() + step) % 3] for step in (0, 1))
+        programs.DOWN.update("xyz")
+        with site_at(survivor, flows) as site:
+            parent, compensated, old = runs = [site.client.start(flow) for flow in flows]
+            search = SearchWfRunRequest(wf_spec_name="child", status="ERROR")
+            eventually(lambda: len(site.config.stub().SearchWfRun(search).results) == 3, "the children have failed")
+            assert [run.wait(DEADLINE_SECONDS) for run in runs] == ["ERROR"] * 3
+            programs.DOWN.clear()
+            old.rerun("do").result(timeout=DEADLINE_SECONDS)
+            leader.kill()
+            write(survivor.address, "after", 5)
+            programs.DONE.clear()
+            for run, reason in ((compensated, "cannot undo"), (old, "has taken over")):
+                with pytest.raises(Conflict, match=reason):
+                    run.rescue()
+            parent.rescue()
+            parent.result(timeout=COPY_SECONDS)
+            assert sorted(programs.DONE) == ["x", "y", "z"]

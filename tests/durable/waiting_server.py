@@ -34,8 +34,19 @@ def _config(address: str) -> LHConfig:
 def site_with(workflows: list[Any], folder: Path, *flags: str) -> Iterator[Site]:
     """Runs a server and the workers of some workflows."""
     server = ServerProcess(folder, "--shards", "2", *flags)
+    try:
+        server.start()
+        with site_at(server, workflows) as site:
+            yield site
+    finally:
+        server.kill()
+
+
+@contextmanager
+def site_at(server: ServerProcess, workflows: list[Any]) -> Iterator[Site]:
+    """Runs the workers of some workflows for a server that has started."""
     deployment, has_ended = Deployment(workflows), threading.Event()
-    config = _config(server.start())
+    config = _config(server.address)
 
     async def work() -> None:
         own = _config(server.address)
@@ -52,4 +63,3 @@ def site_with(workflows: list[Any], folder: Path, *flags: str) -> Iterator[Site]
         has_ended.set()
         thread.join()
         config.close()
-        server.kill()

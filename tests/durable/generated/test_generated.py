@@ -10,6 +10,7 @@ import pytest
 
 from littlehorse.durable.machine import futures, statements, tracking
 from littlehorse.durable.state import instances, shapes
+from littlehorse.runs.story.rescue_target import planned_request
 from tests.durable.generated import snippets
 from tests.durable.generated.comparison import Finding, Verdict, compare
 from tests.durable.generated.programs import Program, generate, only
@@ -48,6 +49,15 @@ def test_a_repaired_run_does_what_cpython_does_without_the_failure() -> None:
     findings = on_new_server([generate(seed, False, is_repaired=True) for seed in range(16)], repairs=True)
     assert not faults(findings)
     assert any(it.verdict is Verdict.EQUAL for it in findings)
+
+
+@pytest.mark.slow
+def test_a_rescue_that_loses_its_step_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(
+        "littlehorse.client.asynchronous.run.planned_request", lambda plan, _: planned_request(plan, True)
+    )
+    monkeypatch.setattr("tests.durable.generated.repairs.TRIES", 1)
+    assert faults(on_new_server([generate(seed, False, is_repaired=True) for seed in range(8)], repairs=True))
 
 
 @pytest.mark.slow
