@@ -43,10 +43,11 @@ def refusal_reason(error: BaseException | None) -> Reason:
 def refused_value(error: BaseException | None) -> ValueMismatch | None:
     """Returns the path and the reason in the server's refusal of a value; None for any other error."""
     code, given = reason_of(error)
-    if code != "INVALID_VALUE":
+    # The message has what the details lack, such as a long parameter.
+    message = getattr(error, "details", str)() or ""
+    path, is_found, allowed = message.partition("Invalid value of ")[2].partition(": it ")
+    if code != "INVALID_VALUE" and (code or not is_found):
         return None
-    # A long parameter is only in the message.
-    path, _, allowed = getattr(error, "details", str)().partition("Invalid value of ")[2].partition(": it ")
     names = json.loads(given["path"]) if "path" in given else path.split(".")
     return ValueMismatch(given.get("allowed", allowed.removesuffix(".")), tuple(names))
 
