@@ -33,7 +33,8 @@ def to_request_value(value: Any, name: str, definition: TypeDefinition = _ANY_TY
 
 def require_valid_model(value: Any, name: str) -> None:
     """Raises InvalidRequest for a model that its own validators refuse, as after an assignment (03/E-1372)."""
-    if is_pydantic_model(type(value)) and has_validators(type(value)):
+    cls: Any = type(value)
+    if is_pydantic_model(cls) and has_validators(cls):
         try:
             value.model_validate_json(value.model_dump_json(round_trip=True), by_alias=True, by_name=True)
         except ValueError as error:

@@ -47,7 +47,13 @@ TEXT_CLASSES = (datetime, *TEXT_WRITERS, bytes)
 
 _SINGLE: dict[Any, Type] = {None: NONE, types.NoneType: NONE, bool: BOOL, int: INT, float: FLOAT, str: STR}
 _SINGLE |= {cls: Type(Kind.TEXT, cls=cls) for cls in TEXT_CLASSES}
-_COLLECTIONS = {list: Kind.LIST, set: Kind.SET, frozenset: Kind.FROZENSET, tuple: Kind.TUPLE, dict: Kind.DICT}
+_COLLECTIONS: dict[Any, Kind] = {
+    list: Kind.LIST,
+    set: Kind.SET,
+    frozenset: Kind.FROZENSET,
+    tuple: Kind.TUPLE,
+    dict: Kind.DICT,
+}
 
 
 def type_of(annotation: Any, enclosing: tuple[type, ...] = ()) -> Type:

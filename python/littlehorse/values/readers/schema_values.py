@@ -133,7 +133,7 @@ def screened(content: Any, schemas: Sequence[Schema], root: Schema, drops_unknow
     kept: dict[Any, Any] = {}
     for name, item in content.items() if kind == "object" else enumerate(content):
         parts = [part for each in containers for part in _parts_at(each, name)]
-        if not parts and drops_unknown and any(_is_misspelled(name, each, content) for each in containers):
+        if not parts and drops_unknown and any(_is_misspelled(str(name), each, content) for each in containers):
             parts = [{}]  # the server refuses it (03/E-1242)
         if not (parts or drops_unknown):
             known = ", ".join(dict.fromkeys(it for each in containers for it in each["properties"])) or "none"
