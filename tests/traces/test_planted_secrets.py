@@ -20,6 +20,7 @@ import pytest
 from littlehorse.cli.main import main
 from littlehorse.client import Client, Run
 from littlehorse.model import GetLatestWfSpecRequest, WfRunId
+from littlehorse.runs.story.run_data import fetch_source
 from littlehorse.testing import Server
 from littlehorse.web.dashboard import ServerTarget
 from littlehorse.web.in_process import serve_with
@@ -105,7 +106,7 @@ def test_a_planted_secret_is_found_nowhere(
         runs = [finish(client, pages, module, each) for each in workflows]
         texts = readable_data(caller_on(channel)) | pages_of(pages, runs, capsys) | {"before": str(before)}
         specs = [caller_on(channel)("GetLatestWfSpec", GetLatestWfSpecRequest(name=it.name)) for it in workflows]
-        texts["sources"] = str([caller_on(channel)("GetWfSpecSource", each.id) for each in specs])
+        texts["sources"] = str([fetch_source(caller_on(channel), each.id) for each in specs])
         eventually(lambda: any(message["problems"] for message in messages), "a failure is reported")
         eventually(lambda: runs[-1].id.encode() in b"".join(collector.bodies), "the last run has a span")
     texts |= {"log": server.log(), "spans": str(collector.bodies), "notifications": str(messages)}
