@@ -397,11 +397,16 @@ async def racing(has_sleep: bool) -> bool:
 class PaymentError(Exception): ...
 
 
-async def wrap(name: str) -> None:
+async def wrap(name: str, cls: type[Exception] = RuntimeError) -> None:
     try:
         await do(name)
     except ConnectionError as error:
-        raise PaymentError(name) from error
+        raise cls(name) from error
+
+
+@workflow
+async def giving_up() -> None:
+    await wrap("x", PaymentError)
 
 
 @workflow

@@ -125,7 +125,7 @@ def test_failed_children_are_rescued_in_any_order_or_at_once(site: Site, is_at_o
 
 
 def test_one_rescue_retries_the_errors_that_have_followed_the_first(site: Site) -> None:
-    """03/E-1412, 03/E-1418"""
+    """03/E-1412"""
     HELD.update("yz")
     DOWN.update("xyz")
     run = site.client.start(programs.one_by_one)
@@ -137,6 +137,15 @@ def test_one_rescue_retries_the_errors_that_have_followed_the_first(site: Site) 
     run.rescue()
     run.result(timeout=SECONDS)
     assert sorted(DONE) == ["x", "y", "z"]
+
+
+def test_a_business_exception_keeps_its_name_whatever_its_cause(site: Site) -> None:
+    """03/E-1418"""
+    DOWN.add("x")
+    run = site.client.start(programs.giving_up)
+    assert run.wait(SECONDS) == "EXCEPTION"
+    with pytest.raises(Conflict):
+        run.rescue()
 
 
 @pytest.mark.parametrize("has_sleep", [False, True])

@@ -25,7 +25,7 @@ from littlehorse.worker.calling.exception_details import fields_of
 _SOURCE = "_lh_failure"
 """Attribute of an exception that an operation has raised: its number, and its failure as JSON text."""
 
-ERROR_NAMES = (
+_ERROR_NAMES = (
     "CHILD_FAILURE", "VAR_SUB_ERROR", "VAR_MUTATION_ERROR", "USER_TASK_CANCELLED", "TIMEOUT", "TASK_FAILURE",
     "VAR_ERROR", "TASK_ERROR", "INTERNAL_ERROR",
 )  # fmt: skip
@@ -80,9 +80,6 @@ def _own_failure(error: BaseException) -> dict[str, Any]:
         ]
         if is_rescuable(failure) and not any(map(is_rescuable, members)):
             failure |= {key: members[0][key] for key in ("name", "message", "content") if key in members[0]}
-    causes = (vars(it)[_SOURCE][1] for it in related(error.__cause__, set()) if _SOURCE in vars(it))
-    if not is_rescuable(failure) and any(is_rescuable(json.loads(it)) for it in causes):  # 03/E-1418
-        failure["name"] = "TASK_FAILURE"
     if UNREADABLE in vars(error):
         return failure | {"name": "VAR_SUB_ERROR"}
     return failure | {"name": "cancelled"} if isinstance(error, CancelledError) else failure
@@ -107,4 +104,4 @@ def failure_data(error: BaseException, masks: Masks | None = None) -> tuple[dict
 
 def is_rescuable(failure: dict[str, Any]) -> bool:
     """Returns whether a failure ends a run in ERROR, rather than as a business exception."""
-    return failure["name"] in ERROR_NAMES
+    return failure["name"] in _ERROR_NAMES

@@ -7,7 +7,7 @@ import inspect
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, WORKFLOW_FRAMES, class_name
-from littlehorse.durable.activation.failures import ERROR_NAMES, failure_data
+from littlehorse.durable.activation.failures import failure_data
 from littlehorse.durable.compiler.names import static_value
 from littlehorse.durable.compiler.shortcuts.conversions import Conversions, Value
 from littlehorse.durable.compiler.shortcuts.terms import Term, Unsupported, all_of, bounded, constant, negated, term
@@ -84,12 +84,4 @@ def linked(failure: dict[str, Any], name: str, earlier: Term) -> dict[str, Any]:
     if earlier.function != "dict":  # otherwise the workflow has raised it, and its origin is complete
         named = term("setitem", origin, "exception", term("get", origin, "exception", first))
         origin = term("if", term("is_none", origin), None, named)
-    if (
-        name == "__cause__"
-        and failure["name"] not in ERROR_NAMES
-        and class_name(LHTaskException) not in failure["classes"]
-    ):
-        is_error = term("contains", list(ERROR_NAMES), field(earlier, "name"))  # 03/E-1418
-        own = term("if", term("is_none", origin), failure["name"], "TASK_FAILURE")
-        failure = failure | {"name": term("if", is_error, own, failure["name"])}
     return failure | {"fields": fields, "origin": origin}
