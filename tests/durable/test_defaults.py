@@ -2,9 +2,7 @@
 
 import asyncio
 
-import pytest
-
-from littlehorse.client import Client, InvalidRequest
+from littlehorse.client import Client
 from littlehorse.durable import workflow
 from littlehorse.testing import Server
 from tests.source.conftest import server
@@ -23,18 +21,17 @@ async def noting() -> str:
     return await noted()
 
 
-def test_an_input_that_accepts_none_but_has_another_default_is_required(server: Server) -> None:
-    """Only in a start by name. An explicit None is never replaced by the default."""
+def test_an_input_that_accepts_none_but_has_another_default_can_be_omitted(server: Server) -> None:
+    """03/E-1404. An explicit None is never replaced by the default."""
 
     def start_runs() -> list[str]:
         with Client() as client:
-            with pytest.raises(InvalidRequest, match="note"):
-                client.start("noted")
             runs = [client.start("noted", inputs={"note": None}), client.start(noted), client.start(noting)]
+            runs.append(client.start("noted"))
             return [run.result(DEADLINE_SECONDS) for run in runs]
 
     async def results() -> list[str]:
         async with server.workers(noting):
             return await asyncio.to_thread(start_runs)
 
-    assert asyncio.run(results()) == ["None x None", "hi x None", "hi x None"]
+    assert asyncio.run(results()) == ["None x None", "hi x None", "hi x None", "hi x None"]

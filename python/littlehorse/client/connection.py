@@ -54,8 +54,8 @@ class Connection:
 
     def __init__(self, config: LHConfig | None) -> None:
         self._closes = config is None
-        self.latest_inputs: dict[Any, Any] = {}
-        """The `LatestInputs` of the decorated workflows that were started."""
+        self.receivers: dict[Any, Any] = {}
+        """The `Receiver` of each decorated workflow that was started, and of each kind of event that was sent."""
         self.config = LHConfig() if config is None else config
         self.waits = ServerWaits(is_possible=not has_own_channels(self.config))
 
@@ -159,8 +159,8 @@ class AsyncConnection:
 
     def __init__(self, config: LHConfig | None) -> None:
         self._closes = config is None
-        self.latest_inputs: dict[Any, Any] = {}
-        """The `LatestInputs` of the decorated workflows that were started."""
+        self.receivers: dict[Any, Any] = {}
+        """The `Receiver` of each decorated workflow that was started, and of each kind of event that was sent."""
         self.config = LHConfig() if config is None else config
         self.waits = ServerWaits(is_possible=not has_own_channels(self.config))
 

@@ -2,24 +2,28 @@
 
 from __future__ import annotations
 
+import dataclasses
 import functools
 import json
 import time
 from collections.abc import Iterator, Mapping
-from typing import Any
+from types import GenericAlias
+from typing import Any, Self
 
 from littlehorse.client.errors import InvalidRequest
+from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.exceptions import SerdeException
-from littlehorse.model import VariableValue, WfSpec
+from littlehorse.model import VariableValue, WfSpec, WfSpecId
 from littlehorse.values.converter.json_schema import Schema
-from littlehorse.values.schemas import parameters_schema, schema_of
+from littlehorse.values.converter.json_values import is_pydantic_model
+from littlehorse.values.schemas import any_schema, parameters_schema, schema_of
 from littlehorse.values.schemas.comparison import Kind, differences
 from littlehorse.values.schemas.renaming import Renaming
 from littlehorse.worker.task_definition import input_name
 
 LATEST_SECONDS = 1
-"""Time for which a client relies on its comparison with the latest version."""
+"""Time for which a client relies on its comparison with a version."""
 
 
 @functools.lru_cache(256)
@@ -32,28 +36,52 @@ def has_records(workflow: Any) -> bool:
     return "$defs" in _own_inputs(workflow)
 
 
-class LatestInputs:
-    """The inputs of a decorated workflow, compared with those of its latest version, which may be unknown."""
+class Receiver:
+    """The schema by which a client writes named values, compared with that of a version, which may be unknown."""
 
-    def __init__(self, workflow: Any, latest: WfSpec | None) -> None:
-        self._latest, self.expires = latest, time.monotonic() + LATEST_SECONDS
-        own, theirs = _own_inputs(workflow), latest and schemas_of(latest).get("inputs")
+    def __init__(self, own: Schema, theirs: Schema | None, version: WfSpecId, advice: str) -> None:
+        self.expires, self._advice = time.monotonic() + LATEST_SECONDS, advice
+        self._version = f"version {version.major_version}.{version.revision} of {version.name}"
         has_other_fields = theirs and any(it.kind in (Kind.DROPPED, Kind.RENAMED) for it in differences(own, theirs))
         self._renaming = Renaming(own, theirs) if theirs and has_other_fields else None
 
-    def adapt(self, variables: Mapping[str, VariableValue]) -> None:
+    @classmethod
+    def of_inputs(cls, workflow: Any, latest: WfSpec) -> Self:
+        """Compares the parameters of a decorated workflow."""
+        return cls(_own_inputs(workflow), schemas_of(latest).get("inputs"), latest.id, "Deploy this program first")
+
+    @classmethod
+    def of_event(cls, name: str, annotation: Any, version: WfSpec) -> Self:
+        """Compares the content of an event (09/E-1406). A class of another name may read a part of it on purpose."""
+        own = any_schema([annotation], "content" if name.startswith(REQUEST_PREFIX) else None)
+        theirs = schemas_of(version).get("events", {}).get(name, {})
+        is_same_class = not own.get("$defs", {}).keys().isdisjoint(theirs.get("$defs", ()))
+        advice = "Migrate the run first, or leave the field at its default"
+        return cls(_named(own, name), _named(theirs, name) if is_same_class else None, version.id, advice)
+
+    def adapt(self, values: Mapping[str, VariableValue]) -> None:
         """Gives fields the version's names. Raises InvalidRequest for a value that the version would drop."""
-        if (renaming := self._renaming) is None or self._latest is None:
+        if (renaming := self._renaming) is None:
             return
-        for name, value in variables.items():
+        for name, value in values.items():
             renaming.dropped.clear()
             renaming.apply(value, *(it["properties"].get(name, {}) for it in (renaming.writer, renaming.reader)))
             if renaming.dropped:
-                id = self._latest.id
                 raise InvalidRequest(
-                    f"Invalid value of {name}: version {id.major_version}.{id.revision} of {id.name} has no field "
-                    f"{min(renaming.dropped)}, and would drop its value. Deploy this program first"
+                    f"Invalid value of {name}: {self._version} has no field {min(renaming.dropped)}, and would drop "
+                    f"its value. {self._advice}"
                 )
+
+
+def _named(schema: Schema, name: str) -> Schema:
+    return {"type": "object", "properties": {name: schema}, "$defs": schema.get("$defs", {})}
+
+
+def record_type(content: Any) -> Any:
+    """Returns the annotation of a dataclass or a model, or of a list of those of one class; None for other values."""
+    if isinstance(content, list) and len(set(map(type, content))) == 1 and (item := record_type(content[0])):
+        return GenericAlias(list, item)
+    return type(content) if dataclasses.is_dataclass(type(content)) or is_pydantic_model(type(content)) else None
 
 
 def _keys(data: Any) -> Iterator[str]:

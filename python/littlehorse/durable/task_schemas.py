@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import logging
+from collections.abc import Mapping
 from typing import Any
 
 import grpc
@@ -14,10 +15,13 @@ from littlehorse.connection.admin.task_schema_pb2 import PutTaskDefWithSchemaReq
 from littlehorse.definitions.spec_extensions import stable_module_name
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.model import TaskDefId
+from littlehorse.values.schemas.comparison import Kind, differences
 from littlehorse.worker.task_registration import put_task_def
 
 _log = logging.getLogger("littlehorse.workflow")
 _UNKNOWN = (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.PERMISSION_DENIED)
+_HAS_EARLIER = "+"
+"""End of an id that no worker has, so that the server hands the schemas to all of them."""
 
 
 def function_path(task: TaskDefinition[..., Any]) -> str:
@@ -30,11 +34,12 @@ def put_with_schemas(task: TaskDefinition[..., Any], config: LHConfig, timeout: 
 
     Returns False, and changes nothing, if a newer release of the program has registered it (02/E-1398).
     """
-    if release is not None and (in_force := _stored_release(task.name, config, timeout)) > release:
+    stored = _stored_schemas(task.name, config, timeout)
+    if release is not None and (in_force := stored.get("release", -1)) > release:
         _log.warning("Task %s: that of release %s stays in force, because %s is older", task.name, in_force, release)
         return False
     known = {"function": function_path(task)} | ({} if release is None else {"release": release})
-    schema = {"json": json.dumps(task.schemas() | known)}
+    schema = {"json": json.dumps(_with_earlier(task.schemas(), stored) | known)}
 
     def call(rpc: str, request: Any) -> Any:
         if rpc == "PutTaskDef":
@@ -50,11 +55,26 @@ def put_with_schemas(task: TaskDefinition[..., Any], config: LHConfig, timeout: 
     return True
 
 
-def _stored_release(name: str, config: LHConfig, timeout: float) -> int:
+def function_id(stored: Mapping[str, Any]) -> str:
+    """Returns the id of the schemas of the function that was deployed last."""
+    return str(stored.get("id", "")).removesuffix(_HAS_EARLIER)
+
+
+def _with_earlier(schemas: dict[str, Any], stored: Mapping[str, Any]) -> dict[str, Any]:
+    """Adds the inputs of earlier deployments that had further fields, which jobs may still bring (04/E-1405)."""
+    earlier = [
+        inputs
+        for inputs in filter(None, (stored.get("inputs"), *stored.get("earlier", ())))
+        if any(it.kind is Kind.DROPPED and it.path[1:] for it in differences(inputs, schemas["inputs"]))
+    ]
+    return schemas | {"earlier": earlier, "id": schemas["id"] + _HAS_EARLIER} if earlier else schemas
+
+
+def _stored_schemas(name: str, config: LHConfig, timeout: float) -> dict[str, Any]:
     try:
         stored = rpc_on(config.channel(), "GetTaskDefSchema")(TaskDefId(name=name), timeout=timeout)
     except grpc.RpcError as error:
         if error.code() not in _UNKNOWN:
             raise
-        return -1
-    return int(json.loads(stored.json or "{}").get("release", -1))
+        return {}
+    return dict(json.loads(stored.json or "{}"))

@@ -29,6 +29,8 @@ class Version:
 
     spec: WfSpec
     open_runs: int = 0
+    failed_runs: int = 0
+    """Those that a rescue can continue. They need their version as open ones do (03/E-1401)."""
     schedules: list[str] = field(default_factory=list)
     parents: list[Version] = field(default_factory=list)
 
@@ -64,6 +66,7 @@ class Version:
     def use(self) -> str:
         """Says what needs it, such as `3 open runs and the schedule nightly`."""
         parts = [counted(self.open_runs, "open run")] if self.open_runs else []
+        parts += [f"{counted(self.failed_runs, 'failed run')} that can be rescued"] if self.failed_runs else []
         parts += [f"the schedule {each}" for each in self.schedules]
         parts += [f"the open runs or schedules of {each.workflow} {each.number}" for each in self.parents[:1]]
         return " and ".join(parts)
@@ -99,7 +102,7 @@ def workers_of(call: Call, queue: str) -> int | None:
 
 
 class VersionsInUse:
-    """The versions that have open runs or schedules, and those that these start. Raises grpc.RpcError.
+    """The versions that have open or failed runs or schedules, and those that these start. Raises grpc.RpcError.
 
     `workflows` limits the runs and schedules that count; an empty name stands for all. `is_replaced` returns whether a
     deployment gives a request for the latest version another one, so that its present answer is not needed any more.
@@ -117,23 +120,21 @@ class VersionsInUse:
         self._latest: dict[bytes, Version | None] = {}
         self.following: list[Schedule] = []
         """The schedules that will start a replacement."""
-        failed = {}
         for workflow in workflows:
             # An exact list flushes the shards, so that the counts have the latest runs.
             for schedule in call("ListSchedules", ListSchedulesRequest(wf_spec=workflow, exact=is_exact)).schedules:
                 self._add_schedule(schedule)
             for count in call("CountWfRuns", CountWfRunsRequest(wf_spec=workflow, all_days=True)).counts:
                 key = count.wf_spec, count.major_version, count.revision
-                failed[key] = count.runs.get("ERROR", 0)
-                if (runs := sum(count.runs.get(each, 0) for each in _OPEN)) and (version := self._version(*key)):
+                runs, failed = sum(count.runs.get(each, 0) for each in _OPEN), count.runs.get("ERROR", 0)
+                if (runs or failed) and (version := self._version(*key)):
                     version.open_runs += runs
+                    version.failed_runs += failed
         pending = list(self._found.values())
         for parent in pending:
             for child in filter(None, map(self._latest_version, parent.children())):
                 pending += [] if child in pending else [child]
                 child.parents += [] if parent in (child, *child.parents) else [parent]
-        self.failed_runs = failed
-        """The numbers of failed runs of all versions, by workflow, major version and revision."""
         self.versions = [version for _, version in sorted(self._found.items())]
 
     def _add_schedule(self, row: Schedule) -> None:

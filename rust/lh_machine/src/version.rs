@@ -422,6 +422,12 @@ impl MachineVersion {
         self.0 >= 13
     }
 
+    /// Returns whether a required input that is omitted gets the default in its schema. Before version 13, the start
+    /// was refused (03/E-1404).
+    pub fn supplies_required_defaults(self) -> bool {
+        self.0 >= 13
+    }
+
     /// Returns whether a worker can decline a task. Before version 12, it could only fail the attempt (04/E-1300).
     pub fn knows_misfits(self) -> bool {
         self.0 >= 12

@@ -13,7 +13,6 @@ from littlehorse.client import AsyncClient, Conflict, InvalidRequest
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.durable import DeploymentError, deploy
-from littlehorse.durable.check.comparison import DeploymentCheck
 from littlehorse.durable.deployment import Deployment
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TaskDefId
@@ -87,12 +86,40 @@ CURRENCY = {"    cents: int\n": '    cents: int\n    currency: str = "EUR"\n'}
 IN_YEN = CURRENCY | {"Price(500)": 'Price(500, "JPY")'}
 ALIAS = {"flagged: bool = False": 'risky: bool = field(default=False, metadata={"formerly": "flagged"})'}
 ALIAS |= {".flagged": ".risky"}
+HIDDEN_DEFAULT = {
+    "(cents: int)": '(cents: int, note: str | None = "a")',
+    "@workflow\nasync def sale": '@workflow(masked=["note"])\nasync def sale',
+}
+TILL = """
+from dataclasses import dataclass
+from datetime import date
+from littlehorse.durable import on_request, receive, task, workflow
+
+@dataclass
+class Price:
+    cents: int
+
+@task
+async def book_N(price: Price) -> str:
+    return str(price)
+
+@workflow
+async def till_N(turn: int) -> str:
+    @on_request("add-N")
+    async def add(price: Price) -> int:
+        return price.cents
+
+    if not turn:
+        await receive("again-N", Price)
+        till_N.continue_as_new(1)
+    return f"{turn}"
+"""
 
 
 class Bank(Shop):
-    def release(self, edits: dict[str, str] | None = None) -> dict[str, Any]:
+    def release(self, edits: dict[str, str] | None = None, text: str = BANK) -> dict[str, Any]:
         """Returns the definitions by their names without the number."""
-        return {each.name.partition("-")[0]: each for each in self.load(edits, BANK)}
+        return {each.name.partition("-")[0]: each for each in self.load(edits, text)}
 
 
 @pytest.fixture
@@ -128,7 +155,7 @@ async def test_the_check_sees_events_live_functions_and_other_programs(
     for edits, expected in (
         ({"(price, percent)": "(percent, price)"}, r"discount: .* old parameters \(price, percent\)"),
         ({"paid-N": "settled-N"}, "event paid-.* sends settled-"),
-        ({"(cents: int)": '(cents: int, note: str | None = "a")'}, "latest version .* note allows None.*yearly: note"),
+        (HIDDEN_DEFAULT, "latest version .* note allows None.*yearly: note"),
     ):
         new = bank.release(edits)
         assert re.search(expected, refusal(config, new["sale"], new["teller"]))
@@ -140,33 +167,79 @@ async def test_the_check_sees_events_live_functions_and_other_programs(
 
 
 @pytest.mark.slow
-async def test_the_check_reads_no_run(
-    bank: Bank, client: AsyncClient, config: LHConfig, monkeypatch: pytest.MonkeyPatch
+async def test_failed_runs_count_as_open(
+    bank: Bank, client: AsyncClient, config: LHConfig, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """03/E-1313: its requests are the same for one run and for many."""
-    calls, call = list[str](), DeploymentCheck._call
-    monkeypatch.setattr(DeploymentCheck, "_call", lambda *given: (calls.append(given[1]), call(*given))[1])
-    deploy(sale := bank.release()["sale"])
-    edited, seen = bank.release(IN_YEN)["sale"], []
-    for count, expected in ((1, "1 open run:"), (49, "50 open runs")):
-        await client.start_many(client.workflow(sale).prepare(-1) for _ in range(count))
-        calls.clear()
-        assert expected in refusal(config, edited)
-        seen.append(list(calls))
-    assert seen[0] == seen[1]
-    assert [each for each in calls if "Run" in each] == ["CountWfRuns"]
-
-
-@pytest.mark.slow
-async def test_a_deployment_warns_of_failed_runs(bank: Bank, client: AsyncClient, config: LHConfig) -> None:
     """03/E-1401"""
     old = bank.release({"return Price(500)": "raise OSError()", "except Exception": "except KeyError"})
     deploy(old["sale"])
     async with Workers([old["sale"]]):
-        await (await client.start(old["sale"], 1)).wait(timeout=DEADLINE_SECONDS)
-    findings = Deployment([bank.release(IN_YEN)["sale"]]).check(config, is_required=True)
-    assert not findings.harms
-    assert re.search("1 failed run, if rescued: .* result.currency", str(findings.notes))
+        await (run := await client.start(old["sale"], 1)).wait(timeout=DEADLINE_SECONDS)
+    with pytest.raises(DeploymentError, match=r"(?s)1 failed run that can be rescued: .* result\.currency.*Cancel"):
+        deploy(bank.release(IN_YEN)["sale"], check=True)
+    assert await asyncio.to_thread(main, ["workflows", "versions"]) == 0
+    assert re.search(rf"{bank.workflow} +0\.0 +0 +1 ", capsys.readouterr().out)
+    command = ["deploy", f"{bank.write(IN_YEN, BANK)}:sale_{bank.number}", "--force", "--migrate"]
+    assert await asyncio.to_thread(main, command) == 1
+    assert f"1 run: {run.id}" in " ".join(capsys.readouterr().out.split())
+    await run.cancel(force=True)
+    assert not refusal(config, bank.release(IN_YEN)["sale"])
+
+
+@pytest.mark.slow
+async def test_an_event_loses_no_field_and_an_omitted_input_gets_the_new_default(
+    bank: Bank, client: AsyncClient
+) -> None:
+    """03/E-1404, 09/E-1406"""
+    deploy(old := bank.release({}, TILL)["till"])
+    run, again, add = await client.start(old, 0), f"again-{bank.number}", f"add-{bank.number}"
+    await client.schedule(old, "0 0 1 1 *", key="till", inputs={"turn": 1})
+    added = 'note: str | None = "hi", day: date | None = date(2030, 1, 2), size: int | str | None = 3'
+    edits = {"turn: int": f"turn: int, {added}, least: Price | None = None", "{turn}": "{note} {day.day} {size!r}"}
+    deploy(new := bank.release(CURRENCY | edits, TILL)["till"], check=True)
+    price = new.function.__globals__["Price"]
+    async with Workers([new]):
+        with pytest.raises(InvalidRequest, match=r"version 0\.0 of till.* has no field currency"):
+            await run.request(add, price(500, "JPY"), timeout=DEADLINE_SECONDS)
+        with pytest.raises(InvalidRequest, match="has no field currency"):
+            await run.send_event(again, price(500, "JPY"))
+        assert await run.request(add, price(500), timeout=DEADLINE_SECONDS) == 500
+        await run.send_event(again, price(500))
+        explicit = await client.start(new.name, inputs={"turn": 1, "note": None})
+        assert await results(run, explicit) == ["hi 2 3", "None 2 3"]
+
+
+@pytest.mark.slow
+async def test_a_job_keeps_its_fields_whatever_was_deployed_last(bank: Bank, client: AsyncClient) -> None:
+    """04/E-1405"""
+    old, new = (bank.release(edits, TILL)["book"] for edits in ({}, CURRENCY))
+    deploy(new)
+    job = await client.run_task(new, new.function.__globals__["Price"](500, "JPY"))
+    deploy(old)
+    deploy(old)
+    async with Workers([old]):
+        assert await results(await client.run_task(old.name, {"cents": 1})) == ["Price(cents=1)"]
+        await until_all_wait([job], "price.currency")
+        async with Workers([new]):
+            assert await results(job) == ["Price(cents=500, currency='JPY')"]
+
+
+@pytest.mark.slow
+async def test_a_run_with_an_open_task_moves_only_if_its_result_stays(bank: Bank, client: AsyncClient) -> None:
+    """03/E-1393"""
+    deploy(old := bank.release()["sale"])
+    functions = Deployment([old]).task_functions()
+    del functions[f"quote-{bank.number}"]
+    async with Workers(functions, registers=False):
+        run = await client.start(old, 1)
+        await until_all_wait([run], "quote")
+        deploy(bank.release(CURRENCY)["sale"])
+        with pytest.raises(Conflict, match=r"It waits for quote.* result\.currency is not sent"):
+            await run.migrate()
+        deploy(new := bank.release({"return str(error)": "return str(error).upper()"})["sale"])
+        assert await run.migrate()
+    async with Workers([new]):
+        assert await results(run) == ["ANN TO BOB"]
 
 
 async def test_a_refused_or_outdated_deployment_changes_nothing(

@@ -11,16 +11,16 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Generic
 
 from littlehorse.client.connection import Connection
-from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotAllowed, NotFound
+from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotFound
 from littlehorse.client.job_call import JobCall
 from littlehorse.client.job_registry import JobRegistry
 from littlehorse.client.keys import Key, new_id
-from littlehorse.client.other_versions import LatestInputs, has_records
+from littlehorse.client.other_versions import Receiver, has_records
 from littlehorse.client.synchronous.run import R, Run
 from littlehorse.client.values import inputs_as_declared, to_request_values
 from littlehorse.client.workflow_call import inputs_of_call
 from littlehorse.durable.definitions import WorkflowDefinition
-from littlehorse.model import GetLatestWfSpecRequest, RunWfRequest, WfRun, WfRunId
+from littlehorse.model import GetLatestWfSpecRequest, RunWfRequest, WfRun, WfRunId, WfSpec
 from littlehorse.runs.fallback.names import is_job_workflow
 
 CORRECTABLE = (NotFound, InvalidRequest)
@@ -113,15 +113,12 @@ class FunctionStart(PreparedStart[R]):
             (self._latest_inputs()).adapt(variables)
         return RunWfRequest(wf_spec_name=self._workflow.name, id=new_id(self.key), variables=variables)
 
-    def _latest_inputs(self) -> LatestInputs:
+    def _latest_inputs(self) -> Receiver:
         connection, request = self._connection, GetLatestWfSpecRequest(name=self._workflow.name)
-        known: LatestInputs | None = connection.latest_inputs.get(self._workflow)
+        known: Receiver | None = connection.receivers.get(self._workflow)
         if known is None or known.expires < time.monotonic():
-            try:
-                latest = connection.read(connection.rpcs.GetLatestWfSpec, request)
-            except NotAllowed:  # starting a run needs no right to read its workflow
-                latest = None
-            known = connection.latest_inputs[self._workflow] = LatestInputs(self._workflow, latest)
+            latest = connection.read(connection.rpcs.GetLatestWfSpec, request)  # a start needs no right to read
+            known = connection.receivers[self._workflow] = Receiver.of_inputs(self._workflow, latest or WfSpec())
         return known
 
     def _corrected(self, request: RunWfRequest, rejection: ClientError) -> RunWfRequest:

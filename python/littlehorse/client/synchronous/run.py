@@ -25,10 +25,12 @@ from littlehorse.client.errors import (
 from littlehorse.client.events import Event, SentEvent, read_reply, require_sent
 from littlehorse.client.failures import failure_of, reasons
 from littlehorse.client.following import Progress, StepChange
-from littlehorse.client.keys import Key, id_of_key, new_id
+from littlehorse.client.keys import Key, new_id
 from littlehorse.client.migration import fetch_migration, version_text
+from littlehorse.client.other_versions import record_type
 from littlehorse.client.synchronous.follower import RunFollower
 from littlehorse.client.synchronous.run_end import read_at_end, read_result
+from littlehorse.client.synchronous.sending import send_to_run
 from littlehorse.client.synchronous.user_task import Forms, UserTask
 from littlehorse.client.values import moment, read, to_request_value
 from littlehorse.client.waiting import (
@@ -60,7 +62,6 @@ from littlehorse.model import (
     LHStatus,
     ListUserTaskRunRequest,
     ListWorkflowEventsRequest,
-    PutExternalEventRequest,
     ResumeWfRunRequest,
     StopWfRunRequest,
     TypeDefinition,
@@ -234,7 +235,8 @@ class Run(Generic[R]):
         """Sends an event to this run. The run takes it now, or when it reaches the step that waits for it.
 
         The result is false if an event with this key has been sent before; the call then has no effect. Its attribute
-        `is_taken` says whether the run has taken the event. A run that has ended never does.
+        `is_taken` says whether the run has taken the event. A run that has ended never does. Raises InvalidRequest for
+        a value in a field that the run's version of the content's class does not have.
 
         Args:
             name: Name of the event, as in `receive(name)`, `@on(name)` or `thread.wait_for_event(name)`.
@@ -242,21 +244,7 @@ class Run(Generic[R]):
             key: A string, integer or UUID that identifies this one event, such as the id of a delivery. It makes
                 repeated calls safe.
         """
-        request = PutExternalEventRequest(
-            wf_run_id=self.wf_run_id,
-            external_event_def_id=ExternalEventDefId(name=name),
-            guid=None if key is None else id_of_key(key),
-            content=to_request_value(content, name),
-        )
-        try:
-            event = self._connection.call(self._connection.rpcs.PutExternalEvent, request)
-        except Conflict:  # PutExternalEvent returns this status for a duplicate key only (05/E-13)
-            id = ExternalEventId(
-                wf_run_id=self.wf_run_id, external_event_def_id=request.external_event_def_id, guid=request.guid
-            )
-            earlier = self._connection.read(self._connection.rpcs.GetExternalEvent, id)
-            return SentEvent.to_run(earlier, is_new=False)
-        return SentEvent.to_run(event, is_new=True)
+        return send_to_run(self._connection, self.wf_run_id, name, content, record_type(content), key)
 
     @overload
     def request(
@@ -287,7 +275,8 @@ class Run(Generic[R]):
         definition = ExternalEventDefId(name=REQUEST_PREFIX + name)
         id = ExternalEventId(wf_run_id=self.wf_run_id, external_event_def_id=definition, guid=REPLY_PREFIX + guid)
         if (run := self._fetch()).status not in ENDS:
-            self.send_event(definition.name, {"id": guid, "content": content}, key=guid)
+            sent = {"id": guid, "content": content}
+            send_to_run(self._connection, self.wf_run_id, definition.name, sent, record_type(content), guid)
         elif run.status == LHStatus.ERROR:
             self._connection.fetch_with(partial(require_sent, reply=id, guid=guid, name=name))
         while True:  # a run that has ended before its reply is looked up gives none later

@@ -132,9 +132,9 @@ def received_events(schemas: Schemas) -> set[str]:
 
 
 def unsent_problems(where: str, given: Collection[str], required: Collection[str]) -> Iterator[Problem]:
-    """Yields the new parameters that have a default, and that the contract requires nevertheless (03/E-1400)."""
+    """Yields the new parameters that have a default, and that a start must give nevertheless (03/E-1400)."""
     for name in sorted(set(required) - set(given)):
-        text = f"{name} allows None but has another default, so every start must give it a value"
+        text = f"{name} allows None and the server does not know its default, so every start must give it a value"
         yield Problem(where, text, "Make None its default, or remove None from its type")
 
 

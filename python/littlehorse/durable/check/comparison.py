@@ -31,7 +31,7 @@ from littlehorse.durable.check.defaults import Path, keeps_default
 from littlehorse.durable.check.findings import RETYPED_INPUT, Findings, Harm, Problem
 from littlehorse.durable.check.names import ProgramNames, has_left_module
 from littlehorse.durable.stored_code import waiting_reason
-from littlehorse.durable.task_schemas import function_path
+from littlehorse.durable.task_schemas import function_id, function_path
 from littlehorse.model import (
     GetLatestWfSpecRequest,
     PutWfSpecRequest,
@@ -39,7 +39,6 @@ from littlehorse.model import (
     TaskDefId,
     TypeDefinition,
     WfSpec,
-    WfSpecId,
 )
 from littlehorse.runs.fallback.names import is_job_workflow
 from littlehorse.runs.versions import Version, VersionsInUse, counted, find
@@ -64,6 +63,12 @@ def _required(spec: WfSpec | PutWfSpecRequest) -> set[tuple[str, int, bool, bool
     }
 
 
+def _without_known_default(request: PutWfSpecRequest, inputs: Mapping[str, Any]) -> set[str]:
+    """Returns the optional parameters that the contract requires, and whose default the server lacks (03/E-1404)."""
+    optional = {it[0] for it in _required(request)} - set(inputs.get("required", ()))
+    return {name for name in optional if "default" not in inputs.get("properties", {}).get(name, {})}
+
+
 def _retyped(latest: WfSpec, new: PutWfSpecRequest) -> Iterator[str]:
     """Yields the variables whose type the server would not let a version change (02/V-6, E-1312)."""
 
@@ -86,10 +91,9 @@ class DeploymentCheck:
         self._requests = deployment.requests
         self._workflows = {name: schemas_of(request) for name, request in self._requests.items()}
         self._unsent = {
-            name: {it[0] for it in _required(self._requests[name])} - set(each.get("inputs", {}).get("required", ()))
+            name: _without_known_default(self._requests[name], each.get("inputs", {}))
             for name, each in self._workflows.items()
         }
-        """The parameters with defaults that the contract requires, by workflow."""
         self._bundles = deployment.bundles
         self._tasks = {name: task.schemas() for name, task in deployment.tasks.items() if not task.is_external}
         self._definitions = {name: deployment.tasks[name] for name in self._tasks}
@@ -118,11 +122,10 @@ class DeploymentCheck:
             for change in _retyped(latest, request) if (latest := self._replaced(name)) else ():
                 self._findings.retyped.append(f"The workflow {name} cannot change {change}. {RETYPED_INPUT}.")
         self._findings.conflicts += self._findings.retyped
-        self._note_failed_runs(in_use)
         for version in in_use.versions:
             for problem in dict.fromkeys(self._problems(version)):
                 self._findings.harms.append(
-                    Harm(version.workflow, version.number, version.open_runs, version.use, problem)
+                    Harm(version.workflow, version.number, version.open_runs, version.use, problem, version.failed_runs)
                 )
         for schedule in (row.schedule for row in in_use.following):
             if new := self._workflows.get((id := schedule.wf_spec_id).name):
@@ -134,21 +137,6 @@ class DeploymentCheck:
                     number = f"{id.major_version}.{id.revision}"
                     self._findings.harms.append(Harm(id.name, number, 0, f"the schedule {schedule.id.id}", problem))
         return self._findings
-
-    def _note_failed_runs(self, in_use: VersionsInUse) -> None:
-        """Warns of what would harm failed runs. They stay for a long time, and most are never rescued (03/E-1401)."""
-        known = {(it.workflow, it.spec.id.major_version, it.spec.id.revision) for it in in_use.versions}
-        for key, count in sorted(in_use.failed_runs.items()):
-            id = WfSpecId(name=key[0], major_version=key[1], revision=key[2])
-            if (
-                count
-                and key not in known
-                and id.name in self._workflows
-                and (spec := find(self._call, "GetWfSpec", id))
-            ):
-                notes, use = list(self._findings.notes), f"{counted(count, 'failed run')}, if rescued"
-                harms = [Harm(id.name, Version(spec).number, 0, use, it) for it in self._problems(Version(spec))]
-                self._findings.notes = [*notes, *dict.fromkeys(map(str, harms))]
 
     def _deployed_schemas(self, name: str) -> Mapping[str, Any]:
         """Returns the schemas of a task of another program; none if they are unknown."""
@@ -247,7 +235,7 @@ class DeploymentCheck:
         expected: Mapping[str, Any] = version.schemas.get("tasks", {})
         own = {name: each for name, each in expected.items() if "external" not in each}
         children = version.schemas.get("children", {})
-        changed = {name: it for name, it in self._tasks.items() if it["id"] != self._stored.get(name, {}).get("id")}
+        changed = {name: it for name, it in self._tasks.items() if it["id"] != function_id(self._stored.get(name, {}))}
         others = sorted(own.keys() - self._tasks.keys()) if own.keys() & self._tasks.keys() else []
         deployed = {name: it for name in others if (it := self._deployed_schemas(name))}
         for name, stored in deployed.items():

@@ -28,6 +28,7 @@ class Harm:
     open_runs: int
     use: str
     problem: Problem
+    failed_runs: int = 0
 
     def __str__(self) -> str:
         subject, text, advice = self.problem
@@ -49,10 +50,12 @@ class Findings:
         """Returns the lines of an error. `override` says how to deploy in spite of the harms."""
         firsts = {each.problem.advice: each for each in reversed(self.harms)}.values()
         lines = (str(it) if it in firsts else str(it).removesuffix(f" {it.problem.advice}.") for it in self.harms)
+        has_failed_runs = any(each.failed_runs for each in self.harms)
         return "\n".join(
             [
                 "This deployment would harm open runs or schedules, so nothing was registered.",
                 *lines,
+                *["Cancel the failed runs that you will not rescue: `lh runs cancel`."] * has_failed_runs,
                 f"You can also wait until these versions are unused (`lh workflows versions`), or {override}. Tasks "
                 "that do not fit the new workers then wait for a worker with the old code.",
             ]

@@ -231,7 +231,7 @@ class Interfaces:
         declared.var_def.type_def.CopyFrom(type_definition(parameter.annotation))
         metadata = getattr(parameter.annotation, "__metadata__", ())
         declared.var_def.type_def.masked = any(getattr(each, "masked", False) for each in metadata)
-        # The server replaces an explicit None by the default, so callers must pass such a parameter themselves.
+        # The server replaces an explicit None by the default, unless the input is required (03/E-1404).
         is_ambiguous = type_of(parameter.annotation).is_optional and parameter.default is not None
         declared.required = parameter.default is parameter.empty or is_ambiguous
         if not declared.required:

@@ -39,6 +39,8 @@ class Caller:
         inputs = differences(expected["inputs"], own["inputs"])
         result = result_differences(own, expected) if self._is_exact else []
         self._unfit = [each for each in inputs if each.kind in (Kind.REFUSED, Kind.DROPPED)]
+        earlier = (each for it in expected.get("earlier", ()) for each in differences(it, own["inputs"]))
+        self._cut_from_jobs = [each for each in earlier if each.kind is Kind.DROPPED]  # 04/E-1405
         # The default of a field that an older function lacks is no answer: `flagged=False` would pass a payment.
         self._misread = [
             each.sentence("result", "the worker", "the run")
@@ -54,7 +56,9 @@ class Caller:
 
     def adapt_inputs(self, task: ScheduledTask) -> None:
         """Gives the inputs of a task the worker's field names. Raises CannotExecute if the worker does not fit it."""
-        unfit = (it for it in self._unfit if self._is_exact or _shows(it, task))
+        is_job = task.source.wf_spec_id.name == f"task-{task.task_def_id.name}"
+        possible = self._unfit + self._cut_from_jobs if is_job else self._unfit
+        unfit = (it for it in possible if self._is_exact or _shows(it, task))
         if problems := [*(each.sentence("", "the run", "the worker") for each in unfit), *self._misread]:
             id = task.source.wf_spec_id
             version = f"version {id.major_version}.{id.revision} of {id.name}" if self._is_exact else "its inputs"

@@ -14,6 +14,7 @@ use crate::{
         scope::{RunScope, masking},
         start,
     },
+    schema::entrances,
     spec::CompiledWfSpec,
     state::Context,
     trace,
@@ -59,13 +60,11 @@ fn checked_inputs(
     let entrypoint = spec.wf_spec.entrypoint_thread_name.as_str();
     let inputs = start::evaluate_inputs(run, thread, (&spec, entrypoint), &node.inputs, context).map_err(invalid)?;
     let shown = shown_inputs(&inputs, &spec, context);
+    let version = context.machine_version;
     let values = match inputs.values {
-        values if run.spec_of(thread).has_python_rules => {
-            crate::schema::entrances::require_bounds(&spec, &values, context.machine_version).map(|()| values)
-        }
-        values => {
-            crate::schema::entrances::inputs(&spec, values, context.definitions, &run.tenant, context.machine_version)
-        }
+        values if run.spec_of(thread).has_python_rules => entrances::require_bounds(&spec, &values, version)
+            .and_then(|()| entrances::with_defaults(&spec, values, context.definitions, &run.tenant, version)),
+        values => entrances::inputs(&spec, values, context.definitions, &run.tenant, version),
     };
     let values = values
         .and_then(|values| start::initial_values(&spec, entrypoint, values, &context.definitions.of(&run.tenant)))

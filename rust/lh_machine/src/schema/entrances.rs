@@ -110,6 +110,36 @@ pub fn inputs(
         };
         values.insert(field.name.clone(), widened(value, &field.rule, version));
     }
+    with_defaults(spec, values, definitions, tenant, version)
+}
+
+/// Adds the omitted inputs that have a default in the schema. The contract requires those that allow `None` and have
+/// another default, because it would put that in place of a null (03/E-1404).
+///
+/// # Errors
+/// As [`inputs`].
+pub fn with_defaults(
+    spec: &CompiledWfSpec,
+    mut values: Values,
+    definitions: &Definitions,
+    tenant: &str,
+    version: MachineVersion,
+) -> Result<Values, Rejection> {
+    let schema = spec.schemas().and_then(|it| it.inputs.as_ref()).filter(|_| version.supplies_required_defaults());
+    let Some((schema, thread)) = schema.zip(spec.thread(&spec.wf_spec.entrypoint_thread_name)) else {
+        return Ok(values);
+    };
+    for field in schema.fields() {
+        let name = &field.name;
+        let Some(default) = field.default.as_deref().filter(|_| !values.contains_key(name)) else { continue };
+        let mut required = thread.variable_defs.iter().filter(|it| it.required).filter_map(|it| it.var_def.as_ref());
+        if let Some(declared) = spec.variable_types.get(name).filter(|_| required.any(|it| it.name == *name)) {
+            let value = wire::value_of(default, None).map_err(|it| refusal(it.inside(name), false))?;
+            let defs = definitions.of(tenant);
+            let value = read_named((schema, &field.rule), name, value, Some((declared, &defs)), false, version)?;
+            values.insert(name.clone(), widened(value, &field.rule, version));
+        }
+    }
     Ok(values)
 }
 

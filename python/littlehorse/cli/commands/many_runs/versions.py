@@ -49,7 +49,7 @@ def versions(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     for id in ids:
         version = found.get(id.SerializeToString()) or Version(WfSpec(id=id))
         needs = {queue: workers(queue) for queue in version.queues}
-        failed = in_use.failed_runs.get((id.name, id.major_version, id.revision), 0)
+        failed = version.failed_runs
         parents = [f"{each.workflow} {each.number}" for each in version.parents]
         users = [*(f"schedule {each}" for each in version.schedules), *parents]
         texts = [queue_title(task) + (" (no worker)" if count == 0 else "") for task, count in needs.items()]
@@ -85,18 +85,19 @@ def migrate_all(connection: Connection, workflows: Sequence[str]) -> tuple[Table
     started: list[tuple[Version, Version, Repair | str]] = []
     for old in VersionsInUse(connection.call, workflows).versions:
         new = Version(connection.call("GetLatestWfSpec", GetLatestWfSpecRequest(name=old.workflow)))
-        if old.open_runs and old.spec.id != new.spec.id:
+        if (old.open_runs or old.failed_runs) and old.spec.id != new.spec.id:
             started.append((old, new, _start(connection, old.spec, new.spec)))
     for old, new, outcome in started:
         row: dict[str, Any] = {"workflow": old.workflow, "from": old.number, "to": new.number}
+        runs = old.open_runs + old.failed_runs
         if isinstance(outcome, str):
-            row |= {"moved": 0, "stayed": old.open_runs, "reasons": [outcome]}
+            row |= {"moved": 0, "stayed": runs, "reasons": [outcome]}
         else:
             repair = _finished(connection, outcome)
             others = [it for it in repair.results if it.result != "good" or it.is_pending]
             reasons = [f"{it.run}: {it.text or 'it moves later'}" for it in others[:_NAMED_MAX]]
             reasons += [f"see lh repairs show {repair.id}"] if others[_NAMED_MAX:] or repair.state != "done" else []
-            stayed = count_left_behind(repair) if repair.state == "done" else max(old.open_runs - repair.good, 1)
+            stayed = count_left_behind(repair) if repair.state == "done" else max(runs - repair.good, 1)
             row |= {"moved": repair.good - repair.pending, "stayed": stayed, "reasons": reasons, "repair": repair.id}
         stayed_text = f"{counted(row['stayed'], 'run')}: {'; '.join(row['reasons'])}" if row["stayed"] else ""
         table.rows.append([old.workflow, old.number, new.number, f"{row['moved']:,}", stayed_text])
