@@ -65,6 +65,11 @@ def test_a_published_dashboard_calls_the_listener_with_tokens(flags: str, port: 
     assert link_url(config) == ("https://flows.example/" if flags else "http://127.0.0.1:8080/")
 
 
+def test_links_do_not_have_port_0() -> None:
+    """A notification channel would be refused for such a link."""
+    assert link_url(resolve_settings(["--dashboard", "127.0.0.1:0"], "lh", {}).config) == "http://127.0.0.1:8080/"
+
+
 @pytest.mark.parametrize(
     ("text", "url"),
     [

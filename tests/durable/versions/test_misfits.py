@@ -77,6 +77,7 @@ async def test_a_task_waits_for_a_worker_that_fits_it(
             await until_all_wait(
                 runs, "pay waits for a worker that fits version 0.1 of checkout: payment.currency is sent"
             )
+            assert "INTERNAL_ERROR" not in repr(await runs[0].story())
             await earlier.resume()
             assert await results(earlier) == ["5000 EUR"]
             with LHConfig() as config:

@@ -226,7 +226,8 @@ def _task(run: TaskRun, workers: Mapping[str, TaskWorkerGroup | None]) -> Task:
 def _problem(attempt: TaskAttempt) -> Problem | None:
     case = attempt.WhichOneof("result")
     if case == "error":
-        return problem(LHErrorType.Name(attempt.error.type), attempt.error.message)
+        is_declined = attempt.status == TaskStatus.TASK_SCHEDULED  # 04/E-1300
+        return problem("declined" if is_declined else LHErrorType.Name(attempt.error.type), attempt.error.message)
     if case == "exception":
         return problem(attempt.exception.name, attempt.exception.message, attempt.exception.content)
     return None

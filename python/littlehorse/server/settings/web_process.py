@@ -66,5 +66,6 @@ def check_web_settings(config: ServerConfig, listeners: Sequence[Listener]) -> N
 def link_url(config: ServerConfig) -> str:
     """Returns the address of the dashboard for links in messages."""
     scheme = "http" if config.dashboard_tls_cert is None else "https"
-    address = DEFAULT_ADDRESS if config.dashboard in (None, OFF) else config.dashboard
+    is_known = config.dashboard and config.dashboard != OFF and not config.dashboard.endswith(":0")
+    address = config.dashboard if is_known else DEFAULT_ADDRESS
     return config.dashboard_url or f"{scheme}://{address}/"
