@@ -8,8 +8,10 @@ import grpc
 import pytest
 
 from littlehorse.model import ExternalEventDefId, PutExternalEventRequest, SearchWfRunRequest, WfRunId
+from littlehorse.server.app import EXIT_CONFIG
 from littlehorse.shard.scrubber import StoreScrubber
-from littlehorse.shard.store import Store, StoreMemory, StoreUnavailable
+from littlehorse.shard.store import Store, StoreMemory
+from littlehorse.shard.store_errors import StoreUnavailable
 from littlehorse.shard.store_options import TABLES_PER_MERGE
 from littlehorse.utils import to_variable_value
 from littlehorse.workflow import WorkflowThread
@@ -32,7 +34,7 @@ def test_a_running_server_detects_damage(data_dirs: DataDirs, tmp_path: Path, ca
         damage = eventually(lambda: stores[0].damage, "the damage is found")
         assert "is damaged" in damage
         assert stores[1].damage is None
-        eventually(lambda: "--salvage" in caplog.text, "the log says what can be done")
+        eventually(lambda: damage in caplog.text, "the log names it")
     finally:
         watch.stop()
         for store in stores:
@@ -53,9 +55,9 @@ def have_tables_merged(path: Path) -> None:
 
 
 def test_undamaged_data_is_salvaged(data_dirs: DataDirs, tmp_path: Path) -> None:
-    """Fault 5: a damaged block stops the server when its table is merged. Only the runs in it are lost and listed.
+    """Fault 5, 03/E-1495: a damaged block stops the server when its table is merged.
 
-    All other runs are there and continue.
+    Only the runs in it are lost and listed. All other runs are there and continue.
     """
     data_dir, saved = tmp_path / "data", tmp_path / "saved"
     shutil.copytree(data_dirs["killed"], data_dir)
@@ -72,7 +74,7 @@ def test_undamaged_data_is_salvaged(data_dirs: DataDirs, tmp_path: Path) -> None
     server = server_on(data_dir)
     with contextlib.suppress(AssertionError):
         server.start()
-    assert server.process.wait(DEADLINE_SECONDS) != 0
+    assert server.process.wait(DEADLINE_SECONDS) == EXIT_CONFIG
     assert "restore the whole data directory from a backup, or save the undamaged data" in server.log()
     outcome = lh("doctor", data_dir, "--salvage", saved)
     assert outcome.returncode == 0, outcome.stdout + outcome.stderr

@@ -423,6 +423,18 @@ def test_only_a_server_on_macos_warns_of_power_cuts(
     assert ("use Linux in production" in capsys.readouterr().err) == (platform == "darwin")
 
 
+@pytest.mark.parametrize(("scrub", "is_started"), [((), True), (("--scrub", "off"), False)])
+@pytest.mark.usefixtures("short_lived")
+def test_the_scrub_can_be_switched_off(
+    scrub: tuple[str, ...], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, is_started: bool
+) -> None:
+    """03/E-1491."""
+    started: list[object] = []
+    monkeypatch.setattr(composition.StoreScrubber, "start", lambda scrubber: started.append(scrubber))
+    assert app.main([*flags(tmp_path), *scrub], "lh server start") == 0
+    assert bool(started) == is_started
+
+
 @pytest.mark.usefixtures("in_process")
 def test_an_expelled_server_ends_at_once(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]

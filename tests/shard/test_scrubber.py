@@ -12,7 +12,8 @@ import pytest
 
 from littlehorse.shard import scrubber
 from littlehorse.shard.scrubber import PAUSE_SECONDS, SLICE_BYTES, StoreScrubber
-from littlehorse.shard.store import Store, StoreMemory, StoreUnavailable
+from littlehorse.shard.store import Store, StoreMemory
+from littlehorse.shard.store_errors import StoreUnavailable
 from tests.support.driver import eventually
 
 

@@ -68,7 +68,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "engine_port ports errors",
     ),
     "server.cluster.": (
-        "stopped_shards",
+        "stopped_shards replacement",
         "resharding bootstrap resync cluster_status unsafe_recovery",
         "local_member",
         "placement",

@@ -23,7 +23,7 @@ from littlehorse.server.monitoring.server_status import ServerLifecycle, State
 from littlehorse.server.server import Server, describe_error, health_handlers
 from littlehorse.server.settings.config import ServerConfig, resolve_settings
 from littlehorse.server.settings.setting_sources import InvalidSetting
-from littlehorse.server.storage import file_permissions
+from littlehorse.server.storage import damage, file_permissions
 from littlehorse.server.web_supervisor import supervising
 
 logger = logging.getLogger(__name__)
@@ -69,11 +69,15 @@ def main(arguments: Sequence[str], program: str = "lh server start") -> int:
     except (EngineFailed, ServerExpelled) as error:
         failure, exit_code = str(error), EXIT_CONFIG if error.is_permanent else 1
     except StartError as error:
+        if damage.is_damage(str(error)):
+            return _on_damage(config, log, program, str(error), is_stopping=False)
         log.write_exit_reason(f"{program}: {error}")
         return EXIT_CONFIG if error.is_permanent else 1
     except Exception:  # a bug; threads of the engine would keep the process alive, which no supervisor could notice
         logger.exception("the server failed during its start and must be restarted")
         os._exit(1)
+    if failure is not None and damage.is_damage(failure):
+        os._exit(_on_damage(config, log, program, failure, is_stopping=resync.is_cancelled))
     if failure is not None:
         _exit_now(log, f"{program}: {failure}", exit_code)
     logger.info("stopped")
@@ -122,6 +126,8 @@ def _serve(server: Server, config: ServerConfig) -> str | None:
         # An orderly stop could wait for replies of the cluster for a minute, and these data are not used again.
         raise ServerExpelled(server.expulsion, is_permanent=True)
     failure = server.stop()
+    if server.damage.is_due:
+        return server.damage.cause
     return None if failure is None else f"The server did not shut down cleanly: {failure}"
 
 
@@ -146,6 +152,29 @@ def _dashboard(server: Server, config: ServerConfig) -> contextlib.AbstractConte
             "present to it"
         )
     return contextlib.nullcontext()
+
+
+def _on_damage(config: ServerConfig, log: Log, program: str, failure: str, *, is_stopping: bool) -> int:
+    """Starts this process again if it can replace its data, because threads of a failed engine may be blocked.
+    Otherwise logs what helps, and returns the exit code."""
+    data_dir, cause = config.data_dir, damage.cause_of(failure)
+    try:
+        if is_member := damage.is_member(data_dir):
+            damage.record(data_dir, cause)
+        can_replace = is_member and damage.replacement_obstacle(data_dir) is None
+    except OSError as error:
+        log.write_exit_reason(f"{program}: {cause}. That cannot be recorded: {describe_error(error)}")
+        return EXIT_CONFIG
+    if not can_replace:
+        log.write_exit_reason(f"{program}: {damage.with_advice(data_dir, failure)}.")
+        return EXIT_CONFIG
+    # An operator has put an older copy there, perhaps to restore all servers, and decides whether it is discarded.
+    if not is_stopping and damage.OLDER_COPY not in cause:
+        logger.error("%s: this server restarts to replace itself", cause)
+        os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
+    advice = "At its next start, this server sets this data aside and gets a new copy from the others."
+    log.write_exit_reason(f"{program}: {cause}. {advice}")
+    return 0 if is_stopping else EXIT_CONFIG
 
 
 def _exit_now(log: Log, sentence: str, exit_code: int) -> NoReturn:

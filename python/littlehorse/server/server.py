@@ -29,6 +29,7 @@ from littlehorse.server.cluster.membership.expulsion import require_no_expulsion
 from littlehorse.server.cluster.membership.member_registry import ServerDescription
 from littlehorse.server.cluster.membership.peer_address import PeerListenConfig
 from littlehorse.server.cluster.placement.replica_service import ReplicaService
+from littlehorse.server.cluster.replacement import DamageWatch, replace_if_damaged
 from littlehorse.server.cluster.resharding import shard_growth
 from littlehorse.server.cluster.resharding.cluster_shards import ClusterShards
 from littlehorse.server.cluster.resharding.shard_opener import ShardOpener
@@ -68,12 +69,11 @@ from littlehorse.server.storage.doctor import COPIED_IN_USE
 from littlehorse.server.storage.shard_stores import ShardStores
 from littlehorse.server.traces.exporter import SpanExporter
 from littlehorse.shard.scrubber import StoreScrubber
-from littlehorse.shard.store import Store, StoreMemory, StoreUnavailable
+from littlehorse.shard.store import Store, StoreMemory
+from littlehorse.shard.store_errors import StoreUnavailable
 from littlehorse.web_settings.process import WebSettings
 
 logger = logging.getLogger(__name__)
-
-# Exit code for supervisors: a restart does not help until the configuration or the environment changes (EX_CONFIG of
 
 # Errors that will recur on the next start: damage, settings that do not match, permissions. An address or directory in
 # use is none of them: the program that uses it may be stopping, and the address of a machine may appear later.
@@ -82,6 +82,9 @@ PERMANENT_ERRORS = (errno.EINVAL, errno.EACCES, errno.EPERM, errno.EROFS)
 QUEUES_TIMEOUT_MS = 5_000
 # How often the waiting threads check whether the server is stopping; a failure itself is reported at once.
 MONITOR_INTERVAL_MS = 200
+# How long a server with a new directory may be a member of another cluster that has lost its disk. The other members
+# find it within seconds if they work, and after a power cut within minutes.
+NEW_SECONDS = 600.0
 
 
 class Server:
@@ -147,6 +150,7 @@ class Server:
             )
             self._copy_provider = CopyProvider(directory, self._engine, stores.keep_shards, self._shards_in_copies)
             self._scrubber = StoreScrubber(stores)
+            self.damage = DamageWatch(config, stores, self.request_stop)
             self.audit = None if config.audit_log is None else AuditLog(config.audit_log, self._engine)
         except OSError as error:
             self._close_stores()
@@ -157,6 +161,7 @@ class Server:
         """Locks the data directory, opens its stores, and adds the shards that are due. Raises OSError."""
         config = self._config
         stored_shards = engine.stored_run_shards(str(config.data_dir))
+        self._is_new = stored_shards is None
         data_copy.log_origin(config.data_dir)
         default_shards = max(1, min(threads, open_files.shards_max()))
         directory = resolve_data_dir(config.data_dir, config.shards, stored_shards, default_shards)
@@ -183,12 +188,13 @@ class Server:
         has_configured_servers = bool(configured_servers(self._config))
         create(self._config.data_dir, joins=has_configured_servers)
         require_no_expulsion(self._config.data_dir)
-        if has_configured_servers:
-            self._peers.listen_address("")
-            try:
+        try:
+            replace_if_damaged(self._config, self._listeners, self.lifecycle.sources)
+            if has_configured_servers:
+                self._peers.listen_address("")
                 find_or_begin_cluster(self._config, self._listeners, self.lifecycle.sources)
-            except OSError as error:
-                raise StartError(describe_error(error), is_permanent=_is_permanent(error)) from error
+        except OSError as error:
+            raise StartError(describe_error(error), is_permanent=_is_permanent(error)) from error
 
     def _identity_provider(self) -> IdentityProvider | None:
         """Returns the provider that identifies bearer tokens; None if none is configured."""
@@ -204,7 +210,7 @@ class Server:
         """Lets probes, metrics and the log report the state of the engine and of everything that it needs."""
         self.lifecycle.samples = lambda: MetricSamples([*self._engine.metrics(), *self._spans.samples()])
         self.lifecycle.queue_lengths = lambda: self._engine.queue_lengths(QUEUES_TIMEOUT_MS)
-        self.lifecycle.sources.append(lambda: [store.damage for store in self._open_stores if store.damage])
+        self.lifecycle.sources.append(self.damage.problems)
         certificates = [listener.certificate for listener in self._listeners if listener.certificate]
         certificates += self._peers.files[:1] if self._peers.files else []
         expiry = CertificateExpiry(certificates, engine.certificate_valid_until)
@@ -254,7 +260,8 @@ class Server:
         entries = self.lifecycle.status().samples.total("lh_shard_recovered_entries")
         took = time.monotonic() - started_at
         logger.info("serving at %s; recovery applied %.0f log entries in %.1f s", addresses[0], entries, took)
-        self._scrubber.start()
+        if self._config.scrub:
+            self._scrubber.start()
         with_cluster = replace(services, cluster=self._cluster)
         webhooks, notifier = WebhookSender(with_cluster), Notifier(with_cluster)
         slot_mover = self._create_slot_mover(services)
@@ -266,6 +273,7 @@ class Server:
         self.lifecycle.sources.append(lambda: erased_data.problems)
         self._jobs = create_jobs(services, webhooks, notifier, slot_mover, erased_data, leads_metadata)
         self._jobs += [self._archive.job, self._create_recovery_job(definitions), *self._create_space_jobs()]
+        self._jobs.append(JobThread("damage", lambda: self.damage.step(self._cluster), lambda: True))
         for job in self._jobs:
             job.start()
         self._listeners = [
@@ -368,6 +376,9 @@ class Server:
             self._threads,
         )
         member.all_problems = lambda: self.lifecycle.status().problems
+        member.is_damaged = lambda: self.damage.cause is not None
+        if self._is_new:
+            member.new_until = time.monotonic() + NEW_SECONDS
         self._replicas.set_cluster(identity.cluster, member)
         self._replicas.calls.offer(ClusterStatusRequest, lambda _request: own_status(member))
         member.start()

@@ -37,6 +37,17 @@ def sync(directory: Path) -> None:
         os.close(descriptor)
 
 
+def write_file(file: Path, text: str) -> None:
+    """Replaces a small file durably: after a crash it has the old or the new text."""
+    unfinished = file.with_suffix(".unfinished")
+    with unfinished.open("w") as output:
+        output.write(text)
+        output.flush()
+        sync_file(output.fileno())
+    unfinished.rename(file)
+    sync(file.parent)
+
+
 def empty_drive_cache(directory: Path) -> None:
     """Makes durable what a library has synced with a plain fsync. Only macOS needs that."""
     if hasattr(fcntl, "F_FULLFSYNC"):

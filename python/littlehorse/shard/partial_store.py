@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from littlehorse.shard.store import Store, StoreMemory, StoreUnavailable
+from littlehorse.shard.store import Store, StoreMemory
+from littlehorse.shard.store_errors import StoreUnavailable
 
 # Extra bytes of precision in the binary search for the first readable key after a damaged block.
 EXTRA_BYTES = 4

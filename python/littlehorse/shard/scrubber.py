@@ -10,7 +10,8 @@ import threading
 import time
 from collections.abc import Iterable
 
-from littlehorse.shard.store import Store, StoreUnavailable
+from littlehorse.shard.store import Store
+from littlehorse.shard.store_errors import StoreUnavailable
 
 logger = logging.getLogger(__name__)
 

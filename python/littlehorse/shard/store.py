@@ -7,7 +7,6 @@ crash only after `persist`. All data of a shard are in one column family, so tha
 from __future__ import annotations
 
 import contextlib
-import errno
 import itertools
 import math
 import shutil
@@ -34,7 +33,9 @@ from rocksdict import (
 
 from littlehorse.shard.close_guard import CloseGuard
 from littlehorse.shard.durable import empty_drive_cache, sync_file
+from littlehorse.shard.store_errors import StoreDamaged, raise_store_error, write_stalled
 from littlehorse.shard.store_options import COMPACTION_BYTES_MAX, TABLES_PER_MERGE, is_flush_due, store_options
+from littlehorse.shard.table_check import verify_table
 
 # Table files that a store keeps open. The maximum is sufficient for a shard; with fewer, RocksDB opens tables again.
 OPEN_FILES_MAX = 512
@@ -63,10 +64,6 @@ READ_AHEAD_MAX = 512
 # Size of the entries after which a scan for the engine ends. Servers that start and `lh doctor` read whole stores in
 # such pieces, and some records have megabytes.
 SCAN_BYTES = 4 << 20
-# Parts of RocksDB's error messages for files that are damaged or missing.
-DAMAGE = ("corruption", "bad table magic", "no such file", "does not exist", "while pread")
-SALVAGE = "save the undamaged data with `lh doctor DIR --salvage TARGET`"
-RESTORE = f"restore the whole data directory from a backup, or {SALVAGE}"
 # Files that rocksdict and RocksDB write even when a store is opened for reading: settings and text log.
 WRITTEN_BY_READERS = ("rocksdict-config.json", "LOG")
 # Delay after a flush that failed for lack of space. RocksDB recovers by itself once there is space, but only while it
@@ -97,12 +94,10 @@ class StoreMemory:
         return max(total_bytes // 2 // (2 * max(stores, 1)), BUFFER_BYTES_MIN)
 
 
+# Raises an error of RocksDB as that of a store.
+RaiseError = Callable[[Exception], NoReturn]
 # Reads the entries of a cursor in a range of keys, ascending or descending.
-Entries = Callable[[Path, Any, bytes, bytes], Iterator[tuple[bytes, bytes]]]
-
-
-class StoreUnavailable(OSError):
-    """A store cannot be opened until an operator intervenes: it is damaged, or another process uses it."""
+Entries = Callable[[RaiseError, Any, bytes, bytes], Iterator[tuple[bytes, bytes]]]
 
 
 class ReadView:
@@ -113,8 +108,8 @@ class ReadView:
     Reads after `until()` (s of `time.monotonic`) raise TimeoutError.
     """
 
-    def __init__(self, path: Path, cursor: Any, until: Callable[[], float]) -> None:
-        self._path = path
+    def __init__(self, raise_error: RaiseError, cursor: Any, until: Callable[[], float]) -> None:
+        self._raise = raise_error
         self._cursor = cursor
         self._until = until
         self.has_slow_read = False
@@ -143,7 +138,7 @@ class ReadView:
         if time.monotonic() > self._until():
             raise TimeoutError
         began = time.thread_time()
-        found = list(itertools.islice((entries or _entries)(self._path, self._cursor, start, end), limit))
+        found = list(itertools.islice((entries or _entries)(self._raise, self._cursor, start, end), limit))
         self.has_slow_read |= time.thread_time() - began > SLOW_READ_SECONDS
         return found
 
@@ -192,7 +187,7 @@ class TableBatch:
 
     def _raise(self, error: Exception) -> NoReturn:
         self.path.unlink(missing_ok=True)
-        _raise_store_error(self._store, error)
+        raise_store_error(self._store, error)
 
 
 class Store:
@@ -200,7 +195,7 @@ class Store:
 
     The directory is created unless `read_only`. Then no file in it is written, except RocksDB's text log if `in_place`.
 
-    Errors: OSError whose message names the directory and the remedy, for a store that is damaged, open in another
+    Errors: OSError whose message names the directory, for a store that is damaged, open in another
     process, or cannot be written; `errno` is ENOSPC if the disk is full, EDQUOT if the quota of its owner is used up.
     """
 
@@ -208,8 +203,9 @@ class Store:
     views_end = math.inf
     # Description of damage that was found; None = none.
     damage: str | None = None
-    # Time (s of `time.monotonic`) until which flushes fail without an attempt, because the disk is full.
+    # Time (s of `time.monotonic`) until which flushes fail without an attempt, and RocksDB's reason.
     _no_flush_until = -math.inf
+    _flush_error = ""
     # Time (s of `time.monotonic`) of the latest flush for deletions.
     _early_flush_at = -math.inf
     # Tables outside the store's list, as of the latest `reclaim_space`.
@@ -241,7 +237,7 @@ class Store:
             self._rocks = Rdict(directory, options, column_families={"default": options}, access_type=access)
         except Exception as error:
             self._unlink()
-            _raise_store_error(path, error)
+            raise_store_error(path, error)
 
     def get_many(self, keys: list[bytes], /) -> list[bytes | None]:
         """Returns the values of these keys, in order."""
@@ -268,7 +264,7 @@ class Store:
         """Yields the entries with start <= key < end, ascending."""
         bounds = ReadOptions()
         bounds.set_iterate_upper_bound(end)
-        return _entries(self.path, self._rocks.iter(bounds), start, end)
+        return _entries(self._raise, self._rocks.iter(bounds), start, end)
 
     def new_batch(self, set_bytes: int = 0, /) -> WriteBatch | TableBatch:
         """Creates an empty batch; its `put(key, value)` and `delete(key)` take bytes.
@@ -279,7 +275,7 @@ class Store:
         if set_bytes <= self._buffer_bytes or shutil.disk_usage(self.path).free < set_bytes + SPARE_BYTES:
             return WriteBatch(raw_mode=True)
         if self._rocks.property_int_value("rocksdb.is-write-stopped"):
-            raise _write_stalled(self.path)
+            raise write_stalled(self.path)
         return TableBatch(self.path, self._options)
 
     def write(self, batch: WriteBatch | TableBatch, /) -> None:
@@ -372,17 +368,17 @@ class Store:
 
     def _flush(self) -> None:
         if time.monotonic() < self._no_flush_until:
-            raise _disk_full(self.path)
+            raise RuntimeError(self._flush_error)
         try:
             self._rocks.flush(True)
-        except Exception:
-            self._no_flush_until = time.monotonic() + WRITE_STALL_SECONDS
+        except Exception as error:
+            self._flush_error, self._no_flush_until = str(error), time.monotonic() + WRITE_STALL_SECONDS
             raise
 
     def verify(self, start: bytes, limit_bytes: int) -> bytes | None:
         """Reads some entries from `start` on and verifies the checksums of their tables; returns where to continue.
 
-        None = the end, or the store is closed. Raises StoreUnavailable for damage, which is recorded in `damage`.
+        None = the end, or the store is closed. Raises StoreDamaged for damage, which is recorded in `damage`.
         """
         with self._maintenance.use() as is_open:
             return self._verify_part(start, limit_bytes) if is_open else None
@@ -401,6 +397,18 @@ class Store:
             return cursor.key() if cursor.valid() else None
         except Exception as error:
             self._raise(error)
+
+    def verify_checkpoint_file(self, path: Path) -> None:
+        """Checks a file of a checkpoint, whose tables are this store's. Raises StoreDamaged for any known damage."""
+        if self.damage is not None:
+            raise StoreDamaged(self.damage)
+        try:
+            verify_table(path)
+        except StoreDamaged as damaged:
+            # The table is missing if only the checkpoint was deleted.
+            if path.exists():
+                self.damage = str(damaged).replace(str(path.parent), str(self.path))
+            raise
 
     def has_unlisted_tables(self) -> bool:
         """Returns whether the directory has tables that are not in the store's list of tables."""
@@ -462,7 +470,7 @@ class Store:
         try:
             Checkpoint(self._rocks).create_checkpoint(str(path))
         except Exception as error:
-            _raise_store_error(self.path, error)
+            raise_store_error(self.path, error)
 
     @contextlib.contextmanager
     def view(self, until: float = math.inf) -> Iterator[ReadView]:
@@ -470,7 +478,7 @@ class Store:
 
         Reads after `until` or `views_end` (s of `time.monotonic`) raise TimeoutError.
         """
-        view = ReadView(self.path, self._rocks.iter(), lambda: min(until, self.views_end))
+        view = ReadView(self._raise, self._rocks.iter(), lambda: min(until, self.views_end))
         try:
             yield view
         finally:
@@ -503,16 +511,16 @@ class Store:
         try:
             self._rocks.close()
         except Exception as error:
-            _raise_store_error(self.path, error)
+            raise_store_error(self.path, error)
         finally:
             self._unlink()
 
     def _raise(self, error: Exception) -> NoReturn:
         """Raises the error as an OSError and records damage."""
         try:
-            _raise_store_error(self.path, error)
-        except StoreUnavailable as unavailable:
-            self.damage = str(unavailable)
+            raise_store_error(self.path, error)
+        except StoreDamaged as damaged:
+            self.damage = str(damaged)
             raise
 
     def _unlink(self) -> None:
@@ -525,7 +533,7 @@ def repair(path: Path, memory: StoreMemory) -> None:
     try:
         Rdict.repair(str(path), store_options(memory.cache, memory.write_buffer_bytes, memory.open_files))
     except Exception as error:
-        _raise_store_error(path, error)
+        raise_store_error(path, error)
 
 
 def _links_to(path: Path) -> TemporaryDirectory[str]:
@@ -542,10 +550,10 @@ def _links_to(path: Path) -> TemporaryDirectory[str]:
 def _check_root(path: Path) -> None:
     """Rejects table files without the file CURRENT: RocksDB would create a new store over them."""
     if not (path / "CURRENT").exists() and any(path.glob("*.sst")):
-        raise StoreUnavailable(f"the store in {path} is damaged (its file CURRENT is missing): {RESTORE}")
+        raise StoreDamaged.at(path, "its file CURRENT is missing")
 
 
-def _entries(path: Path, cursor: Any, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
+def _entries(raise_error: RaiseError, cursor: Any, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
     try:
         cursor.seek(start)
         while cursor.valid() and (key := cursor.key()) < end:
@@ -553,18 +561,10 @@ def _entries(path: Path, cursor: Any, start: bytes, end: bytes) -> Iterator[tupl
             cursor.next()
         cursor.status()
     except Exception as error:
-        _raise_store_error(path, error)
+        raise_error(error)
 
 
-def _disk_full(path: Path) -> OSError:
-    return OSError(errno.ENOSPC, f"the disk under {path} is full: free some space")
-
-
-def _write_stalled(path: Path) -> BlockingIOError:
-    return BlockingIOError(errno.EAGAIN, f"the store in {path} is behind: write again later")
-
-
-def _entries_back(path: Path, cursor: Any, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
+def _entries_back(raise_error: RaiseError, cursor: Any, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
     try:
         cursor.seek_for_prev(end)
         if cursor.valid() and cursor.key() == end:
@@ -574,22 +574,4 @@ def _entries_back(path: Path, cursor: Any, start: bytes, end: bytes) -> Iterator
             cursor.prev()
         cursor.status()
     except Exception as error:
-        _raise_store_error(path, error)
-
-
-def _raise_store_error(path: Path, error: Exception) -> NoReturn:
-    """Raises an OSError with the reason; RocksDB distinguishes kinds of errors by their text only."""
-    text = str(error)
-    lowered = text.lower()
-    if "lock hold by" in lowered or "while lock file" in lowered:
-        text = f"{path} is open in another process: stop that server, or choose another --data-dir"
-        raise StoreUnavailable(text) from error
-    if "write stall" in lowered:
-        raise _write_stalled(path) from error
-    if "no space left" in lowered:
-        raise _disk_full(path) from error
-    if "quota exceeded" in lowered:
-        raise OSError(errno.EDQUOT, f"the disk quota for {path} is used up: free some space or raise it") from error
-    if any(part in lowered for part in DAMAGE):
-        raise StoreUnavailable(f"the store in {path} is damaged ({text}): {RESTORE}") from error
-    raise OSError(f"the store in {path} failed: {text}") from error
+        raise_error(error)

@@ -38,6 +38,7 @@ def test_a_busy_server_is_listed_without_its_status() -> None:
         run_move=lambda: None,
         wanted_shards=lambda: 3,
         leads_metadata=lambda: False,
+        is_damaged=lambda: False,
         slot_problems=lambda: ["new shards wait"],
         threads=2,
         all_problems=lambda: ["the disk is slow"],

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import math
 from types import SimpleNamespace
 
 import pytest
 
 from littlehorse.server.cluster import local_member
 from littlehorse.server.cluster.local_member import Membership
+from littlehorse.server.cluster.membership.member_registry import ServerDescription
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.cluster_pb2 import ServerEntry
 
@@ -32,6 +34,19 @@ def test_a_start_waits_for_a_busy_shard() -> None:
         of_this_cluster=lambda entries: {entry.number: entry for entry in entries}
     )
     assert [entry.number for entry in member._await_known_servers()] == [2]
+
+
+@pytest.mark.parametrize(
+    ("new_until", "peer_address", "is_expelled"), [(math.inf, "", True), (math.inf, "p:1", False), (0, "", False)]
+)
+def test_another_cluster_stops_only_a_new_server(new_until: float, peer_address: str, *, is_expelled: bool) -> None:
+    """03/E-1496: any other one has data of its own, and reports the claim."""
+    member, reasons = object.__new__(Membership), list[str]()
+    member.this, member.new_until = ServerDescription(1, b"c", peer_address=peer_address), new_until
+    member._expel = reasons.append  # type: ignore[assignment]
+    member._claim = 0, ""
+    member.on_expected_by("ff", 3)
+    assert (bool(reasons), "expects its server 3" in member._claim[1]) == (is_expelled, not is_expelled)
 
 
 def test_a_server_replaces_only_its_former_self(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -3,7 +3,7 @@
 Each part imports only from the rows below its own:
 
 ```text
-stopped_shards.py    shards without a majority
+stopped_shards.py    shards without a majority          replacement.py       replaces a damaged member
 resharding/          gives runs more shards             cluster_status.py    describes servers and shards
 bootstrap.py         joins or begins a cluster          resync.py            replaces outdated metadata by a copy
 unsafe_recovery.py   continues without a majority

@@ -54,17 +54,21 @@ def configured_servers(config: ServerConfig) -> list[str]:
 
 
 def find_or_begin_cluster(
-    config: ServerConfig, listeners: Sequence[Listener], sources: list[Callable[[], list[str]]]
+    config: ServerConfig,
+    listeners: Sequence[Listener],
+    sources: list[Callable[[], list[str]]],
+    former: int | None = None,
 ) -> None:
     """Joins a cluster with a server that has no data, or returns if it begins one. Does nothing if it has data.
 
-    `sources` gets a function that returns why the server waits. Raises StartError.
+    `sources` gets a function that returns why the server waits. `former` is the number of a member that it replaces.
+    Raises StartError.
     """
     if not is_new(config.data_dir):
         return
     search = ClusterSearch(configured_servers(config), listeners, may_begin=config.servers is not None)
     source = lambda: search.problems  # noqa: E731
-    numbers: list[int] = []
+    numbers = [former] if former else []
     for attempt in range(1, JOIN_ATTEMPTS + 1):
         sources.append(source)
         member = search.find()
@@ -133,10 +137,10 @@ class ClusterSearch:
                 threading.Event().wait(ASK_SECONDS * random.uniform(0.5, 1.5))
 
     def _member(self, answers: Mapping[str, Answer]) -> str | None:
-        """Returns the first server that has data, unless several clusters answer."""
+        """Returns the first server that has data, a sound one if possible, unless several clusters answer."""
         members = {address: answer for address, answer in answers.items() if isinstance(answer, Member)}
         clusters = {answer.cluster for answer in members.values() if answer.cluster}
-        return next(iter(members), None) if len(clusters) <= 1 else None
+        return min(members, key=lambda it: members[it].is_damaged, default=None) if len(clusters) <= 1 else None
 
     def _is_first(self, answers: Mapping[str, Answer], process: str) -> bool:
         """Returns whether all servers wait, none of them starts a cluster, and this one is the first in the list."""

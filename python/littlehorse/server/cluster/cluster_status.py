@@ -56,6 +56,8 @@ def server_status(cluster: Membership, groups: Iterable[GroupStatus]) -> Cluster
             reached=sorted(cluster.responding_servers()),
         ),
     )
+    if cluster.is_damaged():
+        status.is_damaged = True
     # A former leader of the metadata group still has the state of its last step.
     if leads_metadata := cluster.leads_metadata():
         status.MergeFrom(ClusterStatusResponse(run_move=cluster.run_move(), wanted_shards=cluster.wanted_shards()))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import logging
+import math
 import threading
 import time
 from collections import Counter
@@ -50,6 +51,7 @@ from littlehorse.server.internal.cluster_pb2 import (
 )
 from littlehorse.server.internal.record_pb2 import SlotTable
 from littlehorse.server.monitoring.metric_samples import MetricSamples
+from littlehorse.server.storage import damage
 
 logger = logging.getLogger(__name__)
 
@@ -60,6 +62,8 @@ RECOVERY_TIMEOUT = 600.0
 SILENCE_TIMEOUT = 6.0
 """The connection to a server whose machine has disappeared is considered broken after four seconds."""
 POLL_SECONDS = 0.1
+CLAIM_SECONDS = 30.0
+"""How long the claim of another cluster to this address is reported. Its members repeat it every few seconds."""
 
 
 class Membership:
@@ -107,6 +111,12 @@ class Membership:
         """Returns what new shards wait for."""
         self.all_problems: Callable[[], list[str]] = list
         """Returns the problems of all parts of this server, as its probes report them."""
+        self.is_damaged: Callable[[], bool] = lambda: False
+        """Returns whether this server has found damage in its data."""
+        self.new_until = -math.inf
+        """Time (s of `time.monotonic`) until which this server counts as one that has just begun without data."""
+        self._claim = -math.inf, ""
+        self._stored_members: list[str] | None = None
         self._definitions = definitions
         self._finder = PeerFinder(
             this.cluster, this.number, configured, self._silent_servers, self._has_leader, self._set_peer_address
@@ -124,7 +134,8 @@ class Membership:
         """Problems that need attention, for `littlehorse.server.monitoring.server_status`."""
         if self.controller.is_leaving:
             return ["this server is being removed from the cluster, and stops when the others have all its shards"]
-        return self.controller.problems + self._finder.problems
+        until, claim = self._claim
+        return self.controller.problems + self._finder.problems + ([claim] if time.monotonic() < until else [])
 
     @property
     def has_peers(self) -> bool:
@@ -242,11 +253,19 @@ class Membership:
         return all(group.leader for group in self.groups())
 
     def on_expected_by(self, cluster: str, server: int) -> None:
-        """Stops this server, because a cluster works whose member `server` is expected at this address.
+        """Handles the claim of a working cluster that this address is that of its member `server`.
 
-        `cluster` is its identity in hexadecimal digits.
+        `cluster` is its identity in hexadecimal digits. A server that has just begun without data is that member after
+        the loss of its disk, and stops. Any other one has data of its own, and only reports the claim.
         """
         if cluster == self.this.cluster.hex():
+            return
+        if self.has_peers or time.monotonic() > self.new_until:
+            problem = (
+                f"another cluster expects its server {server} at this address, so its clients get wrong answers: move "
+                f"this server, or use `lh cluster remove {server}` there"
+            )
+            self._claim = time.monotonic() + CLAIM_SECONDS, problem
             return
         reason = (
             f"This address is that of server {server} of another cluster, whose data is not in this directory, so "
@@ -335,11 +354,30 @@ class Membership:
 
     def _resync_if_needed(self, needs_data_copy: bool) -> None:
         self.copy_provider.delete_if_idle()
-        entry = self.known_servers().get(self.this.number)
+        entries = self.known_servers()
+        self._store_members(entries)
+        entry = entries.get(self.this.number)
         self.controller.is_leaving = entry is not None and entry.state in LEAVING_STATES
-        if self.samples().total("lh_removed"):
+        samples = self.samples()
+        if samples.total("lh_removed"):
             self._end_removed()
+        if samples.total("lh_duplicate"):
+            self._end(
+                f"This server is a duplicate: another process runs as server {self.this.number} of the cluster, so one "
+                "data directory is a copy of the other. To add a server, start it with an empty --data-dir and --join."
+            )
         self._start_resync(self, needs_data_copy and not self.controller.is_leaving)
+
+    def _store_members(self, entries: dict[int, ServerEntry]) -> None:
+        """Stores the addresses of the other members, for a start with damaged metadata."""
+        others = (it for number, it in sorted(entries.items()) if number != self.this.number and it.addresses)
+        members = [",".join(entry.addresses) for entry in others if entry.state not in LEAVING_STATES]
+        if members != self._stored_members:
+            try:
+                damage.store_members(self._peers.file.parent, members)
+                self._stored_members = members
+            except OSError as error:  # a full disk, which is reported; the next round tries again
+                logger.debug("the addresses of the members were not stored: %s", error)
 
     def _end_removed(self) -> None:
         others = [

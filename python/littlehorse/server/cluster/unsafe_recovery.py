@@ -16,6 +16,7 @@ from littlehorse.server.cluster.membership.expulsion import require_no_expulsion
 from littlehorse.server.cluster.membership.groups import shard_name
 from littlehorse.server.errors import CopyError, StartError
 from littlehorse.server.storage import atomic_replace
+from littlehorse.server.storage.damage import MARKER, MEMBERS
 from littlehorse.server.storage.data_copy import open_stores, set_owner_like
 from littlehorse.server.storage.data_dir import DataDir
 from littlehorse.server.storage.doctor import Finding, problems
@@ -101,8 +102,9 @@ def recover(data_dir: Path) -> None:
                 f"Nothing was changed, because the result would be damaged: {'; '.join(damage)}. Recover another "
                 "server, or see `lh doctor --salvage`."
             )
-        # Empty: the server has no address for peers.
-        (new / "PEERS").touch()
+        # Empty: the server has no address for peers, and no cluster from which it could replace itself.
+        for name in ("PEERS", MEMBERS, MARKER):
+            (new / name).touch()
         set_owner_like(new, data_dir)
         sync(new)
         atomic_replace.commit(data_dir)

@@ -43,6 +43,7 @@ METRICS = {
     "lh_other_disk_space": ("gauge", "The same for another server of the cluster, as this server last heard"),
     "lh_other_responds": ("gauge", "1 while another server of the cluster responds to this one"),
     "lh_removed": ("gauge", "1 once the cluster has removed this server"),
+    "lh_duplicate": ("gauge", "1 once the others have refused this server as a duplicate of a member"),
     "lh_clock_ahead_seconds": (
         "gauge",
         "How far the clock of this server is ahead of those of most servers of its cluster; below 0 = behind",

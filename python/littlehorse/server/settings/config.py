@@ -82,6 +82,10 @@ SETTINGS: tuple[Setting, ...] = (
         "--copies, enough to give every server a shard.",
     ),
     Setting(
+        "scrub", "on/off", "on", parse_switch, "switch",
+        "Read all tables once a day to find damage early, at 1 MiB per second and at most 1% of a processor.",
+    ),
+    Setting(
         "threads", "N", None, parse_threads, "count",
         "Number of threads that shards and connections are spread over. More threads than shards bring little "
         "benefit. Unset = half of the processors that the process may use, at least 1.",
@@ -155,6 +159,7 @@ class ServerConfig:
     advertise: str | None
     shards: int | None
     split: bool
+    scrub: bool
     threads: int | None
     memory_limit: int | None
     max_connections: int

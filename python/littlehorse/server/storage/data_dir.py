@@ -14,6 +14,10 @@ from littlehorse.server.storage.file_permissions import hide_directory
 RESTORING = "restore.unfinished"
 # Temporary directory for the data copy of a server that joins a cluster.
 JOINING = "join.unfinished"
+# Temporary directory for the damaged data of a server, until it has joined its cluster again.
+SETTING_ASIDE = "set-aside.unfinished"
+# What a server that joins gets; the identity comes last.
+DATA_PARTS = ("log", "meta", "shards", "IDENTITY")
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +77,7 @@ def create(path: Path, *, joins: bool = False) -> None:
     if (path / RESTORING).exists():
         text = f"`lh backups restore` has not finished {path}: wait for it. If it was killed, delete the directory."
         raise StartError(text, is_permanent=True)
-    if (path / JOINING).exists() and not (joins or (path / "IDENTITY").exists()):
+    if (path / JOINING).exists() and not (joins or (path / "IDENTITY").exists() or (path / SETTING_ASIDE).exists()):
         text = f"{path} belongs to a server that has not finished joining a cluster: start it with --join again."
         raise StartError(text, is_permanent=True)
 

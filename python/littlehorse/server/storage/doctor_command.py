@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from littlehorse.server.errors import CopyError
+from littlehorse.server.storage import damage
 from littlehorse.server.storage.doctor import PROBLEM, examine, problems
 from littlehorse.server.storage.salvage import salvage
 
@@ -51,6 +52,8 @@ def main(arguments: Sequence[str], program: str = "lh doctor") -> int:
     for finding in findings:
         print(f"{'ok  ' if finding.is_sound else PROBLEM} {finding.part.ljust(width)}  {finding.text}")
     found = len(problems(findings))
+    if any(map(damage.is_damage, problems(findings))):
+        print(f"To recover, {damage.REJOIN if damage.is_member(chosen.directory) else damage.RESTORE}.")
     print("No problems found." if not found else f"{found} problems found; nothing was changed.")
     return 1 if found else 0
 

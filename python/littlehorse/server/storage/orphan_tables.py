@@ -16,9 +16,11 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from littlehorse.server import engine
+from littlehorse.server.storage.damage import SALVAGE
 from littlehorse.server.storage.data_copy import open_stores
 from littlehorse.server.storage.data_dir import DataDir
-from littlehorse.shard.store import SALVAGE, Store, StoreUnavailable
+from littlehorse.shard.store import Store
+from littlehorse.shard.store_errors import StoreUnavailable
 
 # Digest of the lists and of the names of the tables. Only equality has a meaning: the file may be old or truncated.
 TABLE_LIST_FILE = "TABLES"

@@ -11,7 +11,8 @@ from littlehorse.server.storage import orphan_tables
 from littlehorse.server.storage.data_copy import as_copy_errors, new_data_dir, open_stores
 from littlehorse.server.storage.data_dir import DataDir
 from littlehorse.shard.partial_store import PartialStore
-from littlehorse.shard.store import Store, StoreMemory, StoreUnavailable, repair
+from littlehorse.shard.store import Store, StoreMemory, repair
+from littlehorse.shard.store_errors import StoreUnavailable
 
 # For blocks of both the damaged and the new stores; blocks are seldom read twice.
 MEMORY_BYTES = 64 << 20

@@ -108,6 +108,7 @@ pub fn frontend_samples(call_metrics: &CallMetrics, samples: &mut Vec<Sample>) {
 pub fn peer_samples(peers: &Peers, samples: &mut Vec<Sample>) {
     let statuses = &peers.statuses;
     samples.push(("lh_removed", Vec::new(), f64::from(u8::from(peers.is_removed()))));
+    samples.push(("lh_duplicate", Vec::new(), f64::from(u8::from(peers.is_duplicate()))));
     for (server, responds) in peers.responses() {
         samples.push(("lh_other_responds", vec![("server", server.to_string())], f64::from(u8::from(responds))));
     }

@@ -72,6 +72,7 @@ impl PeerConnection {
             stream_kind,
             is_wanted: is_wanted.subscribe(),
             last_refusal: String::new(),
+            duplicate_refusals: 0,
         };
         let raft_task =
             tokio::spawn(raft_messages::send_messages(connector(StreamKind::Raft), outgoing, queued_bytes.clone()));
@@ -162,6 +163,8 @@ pub struct PeerConnector {
     is_wanted: watch::Receiver<bool>,
     /// Reason of the last refusal. Each reason is logged once, not on every reconnect.
     last_refusal: String,
+    /// Refusals as a duplicate since the stream was last accepted.
+    duplicate_refusals: u32,
 }
 
 impl PeerConnector {
@@ -191,8 +194,14 @@ impl PeerConnector {
             _ => String::new(),
         };
         let cause = result.as_ref().err().and_then(io::Error::get_ref);
-        if cause.and_then(|cause| cause.downcast_ref::<StreamRefusal>()).is_some_and(|refusal| refusal.is_removed) {
-            self.peers.on_removed();
+        match cause.and_then(|cause| cause.downcast_ref::<StreamRefusal>()) {
+            Some(refusal) if refusal.is_removed => self.peers.on_removed(),
+            Some(refusal) if refusal.is_duplicate => self.duplicate_refusals += 1,
+            None if result.is_ok() => self.duplicate_refusals = 0,
+            _ => {}
+        }
+        if self.duplicate_refusals >= limits::DUPLICATE_REFUSALS_MAX {
+            self.peers.on_duplicate();
         }
         if !refusal.is_empty() && refusal != self.last_refusal {
             warn(format_args!("server {} refused this server: {refusal}", self.server));

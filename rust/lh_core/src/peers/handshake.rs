@@ -33,6 +33,27 @@ pub struct StreamRefusal {
     reason: String,
     /// Whether the cluster has removed this server.
     pub is_removed: bool,
+    /// Whether another process is connected under the number of this server.
+    pub is_duplicate: bool,
+}
+
+impl StreamRefusal {
+    fn new(reason: String) -> Self {
+        Self { reason, is_removed: false, is_duplicate: false }
+    }
+
+    /// Creates the refusal of a server that the cluster has removed.
+    pub fn for_removed(server: u64) -> Self {
+        let reason =
+            format!("server {server} was removed from the cluster; its machine can join with an empty data directory");
+        Self { is_removed: true, ..Self::new(reason) }
+    }
+
+    /// Creates the refusal of a server whose number is in use by the one at `address`.
+    pub fn for_duplicate(server: u64, address: &str) -> Self {
+        let reason = format!("it is a duplicate of server {server}, which is connected from {address}");
+        Self { is_duplicate: true, ..Self::new(reason) }
+    }
 }
 
 impl fmt::Display for StreamRefusal {
@@ -75,19 +96,20 @@ pub async fn initiate(
     if reply.refusal_reason.is_empty() {
         return Ok(());
     }
-    let refusal = StreamRefusal { reason: reply.refusal_reason, is_removed: reply.is_removed };
+    let HelloReply { refusal_reason: reason, is_removed, is_duplicate, .. } = reply;
+    let refusal = StreamRefusal { reason, is_removed, is_duplicate };
     Err(io::Error::new(io::ErrorKind::PermissionDenied, refusal))
 }
 
-/// Reads the handshake of another server, and accepts its stream unless the cluster has removed that server: then
-/// `removal` returns the reason of the refusal.
+/// Reads the handshake of another server, and accepts its stream if it belongs to this cluster and `check` has no
+/// refusal.
 ///
 /// # Errors
 /// `PermissionDenied` with the reason that the other side got, `InvalidData` if it is no server.
 pub async fn accept(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     identity: ServerIdentity,
-    removal: impl Fn(&AcceptedPeer) -> Option<String>,
+    check: impl Fn(&AcceptedPeer) -> Option<StreamRefusal>,
 ) -> io::Result<AcceptedPeer> {
     let mut magic = [0; MAGIC.len()];
     tokio::io::AsyncReadExt::read_exact(stream, &mut magic).await?;
@@ -98,28 +120,27 @@ pub async fn accept(
     let hello = Hello::decode(&*hello.body).map_err(|error| invalid_data(error.to_string()))?;
     let (from, to, stream_kind) = (hello.from, hello.to, hello.stream_kind());
     let peer = AcceptedPeer { server: from, address: hello.address, stream_kind };
-    let mut is_removed = false;
-    let refusal_reason = if hello.cluster != identity.cluster {
+    let mismatch = if hello.cluster != identity.cluster {
         Some(format!("server {from} belongs to another cluster"))
     } else if to != identity.server {
         Some(format!("server {from} wants to reach server {to}, but this is server {}", identity.server))
     } else if from == identity.server || from == 0 {
         Some(format!("there is another server {from}: one of the two data directories is a copy of the other"))
     } else {
-        let reason = removal(&peer);
-        is_removed = reason.is_some();
-        reason
+        None
     };
+    let refusal = mismatch.map(StreamRefusal::new).or_else(|| check(&peer));
     let reply = HelloReply {
-        refusal_reason: refusal_reason.clone().unwrap_or_default(),
+        refusal_reason: refusal.as_ref().map(StreamRefusal::to_string).unwrap_or_default(),
         protocol_version: PROTOCOL_VERSION.min(hello.protocol_version),
-        is_removed,
+        is_removed: refusal.as_ref().is_some_and(|refusal| refusal.is_removed),
+        is_duplicate: refusal.as_ref().is_some_and(|refusal| refusal.is_duplicate),
     };
     let mut buffer = Vec::new();
     Frame { body: reply.encode_to_vec(), ..Frame::default() }.append_to(&mut buffer);
     stream.write_all(&buffer).await?;
-    match refusal_reason {
-        Some(reason) => Err(io::Error::new(io::ErrorKind::PermissionDenied, reason)),
+    match refusal {
+        Some(refusal) => Err(io::Error::new(io::ErrorKind::PermissionDenied, refusal)),
         None => Ok(peer),
     }
 }
@@ -137,7 +158,7 @@ mod tests {
     /// Returns the results of both sides of a handshake.
     async fn handshake(from: ServerIdentity, to: u64) -> (io::Result<()>, io::Result<AcceptedPeer>) {
         let (mut client, mut server) = duplex(1 << 10);
-        let removed = |peer: &AcceptedPeer| (peer.server == 9).then(|| "server 9 was removed".to_owned());
+        let removed = |peer: &AcceptedPeer| (peer.server == 9).then(|| StreamRefusal::for_removed(9));
         let initiated = initiate(&mut client, from, "127.0.0.1:9".to_owned(), to, StreamKind::Requests);
         tokio::join!(initiated, accept(&mut server, ONE, removed))
     }
@@ -154,7 +175,11 @@ mod tests {
             (ServerIdentity { cluster: [8; 16], server: 2 }, 1, "server 2 belongs to another cluster"),
             (ServerIdentity { server: 2, ..ONE }, 3, "server 2 wants to reach server 3, but this is server 1"),
             (ONE, 1, "there is another server 1: one of the two data directories is a copy of the other"),
-            (ServerIdentity { server: 9, ..ONE }, 1, "server 9 was removed"),
+            (
+                ServerIdentity { server: 9, ..ONE },
+                1,
+                "server 9 was removed from the cluster; its machine can join with an empty data directory",
+            ),
         ] {
             let (initiated, accepted) = handshake(from, to).await;
             let refusal = initiated.unwrap_err();

@@ -34,6 +34,10 @@ pub const PING_INTERVAL: Duration = Duration::from_millis(1_100);
 /// network of 130 Mbit/s.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 
+/// Refusals as a duplicate after which a server gives up. With [`RECONNECT_DELAY`] they take twice as long as
+/// [`IDLE_TIMEOUT`], after which the streams of a former process have ended.
+pub const DUPLICATE_REFUSALS_MAX: u32 = 80;
+
 /// Minimum interval between log lines about refused connections: a refused server retries ten times a second.
 pub const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(10);
 

@@ -73,14 +73,7 @@ fn is_worth_logging(error: &io::Error) -> bool {
 async fn accept(peers: &Peers, stream: TcpStream) -> io::Result<(AcceptedPeer, Box<dyn PeerStream>)> {
     stream.set_nodelay(true)?;
     let mut stream = peers.security.accept(stream).await?;
-    let refusal = |peer: &AcceptedPeer| {
-        let server = peer.server;
-        let is_removed = peers.lock().directory.is_removed(server);
-        is_removed.then(|| {
-            format!("server {server} was removed from the cluster; its machine can join with an empty data directory")
-        })
-    };
-    let peer = handshake::accept(&mut stream, peers.identity, refusal).await?;
+    let peer = handshake::accept(&mut stream, peers.identity, |peer| peers.refusal_of(peer)).await?;
     Ok((peer, stream))
 }
 

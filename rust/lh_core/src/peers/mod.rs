@@ -53,7 +53,7 @@ use tokio::{
 use self::{
     connection::{ConnectionState, PeerConnection},
     directory::{PeerDirectory, PeerRecord},
-    handshake::{AcceptedPeer, ServerIdentity},
+    handshake::{AcceptedPeer, ServerIdentity, StreamRefusal},
     security::PeerSecurity,
     server_status::ServerStatuses,
 };
@@ -75,6 +75,8 @@ pub struct Peers {
     call_handler: OnceLock<Arc<dyn ServerCallHandler>>,
     /// Whether the cluster has removed this server.
     is_removed: AtomicBool,
+    /// Whether another process is connected to the cluster under the number of this server.
+    is_duplicate: AtomicBool,
     state: Mutex<PeersState>,
 }
 
@@ -85,8 +87,8 @@ struct PeersState {
     address: String,
     listener: Option<AbortHandle>,
     connections: BTreeMap<u64, PeerConnection>,
-    /// Streams that other servers have opened. Dropping an entry ends its stream.
-    accepted_streams: BTreeMap<(u64, i32), oneshot::Sender<Infallible>>,
+    /// Streams that other servers have opened, with the address that each has named. Dropping an entry ends its stream.
+    accepted_streams: BTreeMap<(u64, i32), (String, oneshot::Sender<Infallible>)>,
 }
 
 impl Peers {
@@ -99,6 +101,7 @@ impl Peers {
             inboxes: RwLock::default(),
             call_handler: OnceLock::new(),
             is_removed: AtomicBool::new(false),
+            is_duplicate: AtomicBool::new(false),
             state: Mutex::default(),
         }
     }
@@ -191,12 +194,25 @@ impl Peers {
         }
     }
 
+    /// Returns why a server of this cluster must not connect: it was removed, or its number is in use at another
+    /// address. A server that has moved is accepted once its former streams have ended.
+    fn refusal_of(&self, peer: &AcceptedPeer) -> Option<StreamRefusal> {
+        let state = self.lock();
+        if state.directory.is_removed(peer.server) {
+            return Some(StreamRefusal::for_removed(peer.server));
+        }
+        let streams = state.accepted_streams.range((peer.server, i32::MIN)..=(peer.server, i32::MAX));
+        let mut open = streams.filter(|(_, (_, end))| !end.is_closed()).map(|(_, (address, _))| address);
+        let other = open.find(|address| !address.is_empty() && **address != peer.address)?;
+        Some(StreamRefusal::for_duplicate(peer.server, other))
+    }
+
     /// Records that another server has opened a stream, and its address. An older stream of the same kind is broken,
     /// even if this was not noticed yet. The returned channel closes when the new stream must end.
     fn on_peer_accepted(self: &Arc<Self>, peer: AcceptedPeer) -> oneshot::Receiver<Infallible> {
         let (sender, replaced) = oneshot::channel();
         let mut state = self.lock();
-        state.accepted_streams.insert((peer.server, peer.stream_kind as i32), sender);
+        state.accepted_streams.insert((peer.server, peer.stream_kind as i32), (peer.address.clone(), sender));
         state.directory.set_address(peer.server, peer.address);
         self.connect(&mut state, peer.server);
         replaced
@@ -230,6 +246,16 @@ impl Peers {
     /// Returns whether the cluster has removed this server. It never becomes a member again.
     pub fn is_removed(&self) -> bool {
         self.is_removed.load(Relaxed)
+    }
+
+    /// Records that another server keeps refusing this one as a duplicate.
+    fn on_duplicate(&self) {
+        self.is_duplicate.store(true, Relaxed);
+    }
+
+    /// Returns whether another process is connected to the cluster under the number of this server.
+    pub fn is_duplicate(&self) -> bool {
+        self.is_duplicate.load(Relaxed)
     }
 
     /// Returns the other servers by number, and whether each of them responds now.

@@ -78,7 +78,10 @@ pub enum OpenError {
         shard: u32,
     },
     /// Store and log have the same entry with different terms.
-    #[error("store and log of shard {shard} have different entries {index}: they do not belong together")]
+    #[error(
+        "store and log of shard {shard} have different entries {index}: they do not belong together. Restore the whole \
+         data directory"
+    )]
     TermMismatch {
         /// Number of the shard.
         shard: u32,

@@ -289,14 +289,14 @@ impl<C: Consensus> Replica<C> {
     fn handle_event(&mut self, event: ShardEvent) {
         match event {
             ShardEvent::Persisted(ready) => self.core.on_persist_ready(ready),
-            ShardEvent::RaftMessage(message) => {
-                if let Err(error) = self.core.parts.consensus.step(&message) {
-                    warn(format_args!(
-                        "shard {}: refused a message from another server: {error}",
-                        self.core.parts.shard
-                    ));
+            ShardEvent::RaftMessage(message) => match self.core.parts.consensus.step(&message) {
+                Ok(()) => {}
+                Err(error) if error.is_fatal() => self.core.fail(&error.0),
+                Err(error) => {
+                    let shard = self.core.parts.shard;
+                    warn(format_args!("shard {shard}: refused a message from another server: {error}"));
                 }
-            }
+            },
             ShardEvent::PeerDisconnected(peer) => self.core.parts.consensus.report_disconnected(peer),
             ShardEvent::ForwardedRequest(message) => self.handle_forwarded(message),
             ShardEvent::RequestReturned(message) => match &mut self.role {

@@ -46,7 +46,7 @@ def test_silent_members_are_problems() -> None:
     servers.finder.find(0)
     servers.finder.find(PROBLEM_AFTER_SECONDS)
     two, three = servers.finder.problems
-    assert "server 2 (two:1) was started without its data and has started another cluster" in two
+    assert "a server of another cluster answers in place of server 2 (two:1)" in two
     assert "server 3 (three:1) does not respond" in three
     assert servers.found == {}
 

@@ -55,10 +55,32 @@ def test_a_copy_reports_its_progress(tmp_path: Path, monkeypatch: pytest.MonkeyP
     keeper, pauses = ReplicaKeeper(1, nothing, engine, dict), list[float]()
     monkeypatch.setattr(replica_keeper, "time", SimpleNamespace(monotonic=lambda: 0.0))
     monkeypatch.setattr(keeper._stopping, "wait", pauses.append)
+    monkeypatch.setattr(replica_keeper, "verify_table", lambda _path: None)
     assert keeper._fetch_round(progress, tmp_path) == 4000
     assert pauses == [1000 / replica_keeper.COPY_BYTES_PER_SECOND] * 4
     assert seen == [(0, 4000), (1000, 4000), (2000, 4000), (3000, 4000)]
     assert progress.copied_bytes == 4000
+
+
+@pytest.mark.parametrize("is_refused", [False, True])
+def test_a_damaged_leader_is_not_asked_again(tmp_path: Path, *, is_refused: bool) -> None:
+    """03/E-1490: an earlier release sends its damage, and this one refuses."""
+
+    def call_server(_server: int, rpc: str, *_: object) -> bytes:
+        if rpc == "PrepareReplicaRequest":
+            return PrepareReplicaResponse(files={"1.sst": 1000}).SerializeToString()
+        if is_refused:
+            raise RpcError(Code.FAILED_PRECONDITION, "This server has damaged data: ask another one.")
+        return ReadReplicaResponse(chunk=zstandard.ZstdCompressor().compress(bytes(1000))).SerializeToString()
+
+    engine: Any = SimpleNamespace(call_server=call_server, leader=lambda _shard: 2)
+    keeper, planned = ReplicaKeeper(1, engine, engine, dict), frozenset({1, 2, 3})
+    assert keeper._choose_source(5, planned) == 2
+    with pytest.raises(RpcError, match="Server 2 has a damaged replica of shard 5"):
+        keeper._fetch_round(CopyProgress(5, source=2), tmp_path)
+    assert (keeper._choose_source(5, planned), keeper._choose_source(6, planned)) == (3, 2)
+    with pytest.raises(OSError, match="damaged on all servers"):
+        keeper._choose_source(5, frozenset({1, 2}))
 
 
 def test_a_replica_is_deleted_as_soon_as_the_leader_confirms_its_departure(monkeypatch: pytest.MonkeyPatch) -> None:

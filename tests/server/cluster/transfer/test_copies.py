@@ -43,6 +43,9 @@ class OneTable:
         path.mkdir()
         (path / "1.sst").write_bytes(b"table")
 
+    def verify_checkpoint_file(self, path: Path) -> None:
+        """The file is sound."""
+
     def has_copied_erased_data(self) -> bool:
         return False
 

@@ -33,6 +33,8 @@ class Member:
     """Its number in the cluster."""
     peer_address: str = ""
     """HOST:PORT where it listens for other servers now."""
+    is_damaged: bool = False
+    """Whether it has found damage in its data."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +69,7 @@ def ask(address: str, request: ClusterStatusRequest | None = None, timeout: floa
         except grpc.RpcError as error:
             return _answer_of(error)
     own = (entry.peer_address for entry in status.servers if entry.number == status.server)
-    return Member(status.cluster, status.server, next(own, ""))
+    return Member(status.cluster, status.server, next(own, ""), status.is_damaged)
 
 
 def ask_all(addresses: Sequence[str], timeout: float = ANSWER_TIMEOUT) -> dict[str, Answer]:

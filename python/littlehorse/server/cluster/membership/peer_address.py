@@ -10,7 +10,7 @@ from littlehorse.connection.loopback import is_loopback
 from littlehorse.server.errors import StartError
 from littlehorse.server.internal.engine_settings_pb2 import EngineSettings
 from littlehorse.server.settings.config import ServerConfig
-from littlehorse.shard.durable import sync, sync_file
+from littlehorse.shard.durable import write_file
 
 WILDCARDS = ("0.0.0.0", "[::]")
 
@@ -60,13 +60,7 @@ class PeerListenConfig:
     def store_address(self, address: str) -> None:
         """Stores the address for other servers durably."""
         if address != self.stored_address():
-            unfinished = self.file.with_suffix(".unfinished")
-            with unfinished.open("w") as file:
-                file.write(address + "\n")
-                file.flush()
-                sync_file(file.fileno())
-            unfinished.rename(self.file)
-            sync(self.file.parent)
+            write_file(self.file, address + "\n")
 
     def listen_address(self, before: str) -> str:
         """Returns HOST:PORT to listen on. If the port is free to choose, `before` is kept. Raises StartError."""

@@ -84,8 +84,8 @@ class PeerFinder:
     def find(self, now: float) -> None:
         """Asks for silent members; `now` is in seconds of a monotonic clock.
 
-        A server of another cluster at the address of a member is informed that it is expected here. It then stops: it
-        was started without its data, and clients of this cluster would get wrong answers from it.
+        A server of another cluster at the address of a member is informed that it is expected here. It stops if it
+        has just begun without data, because clients of this cluster would get wrong answers from it.
         """
         silent = self._silent()
         self._silent_since = {server: self._silent_since.get(server, now) for server in silent}
@@ -128,7 +128,7 @@ class PeerFinder:
         at = f"server {server} ({next(iter(entry.addresses), 'without an address')})"
         if has_other_cluster:
             return (
-                f"{at} was started without its data and has started another cluster: start it with an empty directory "
-                "and --join"
+                f"a server of another cluster answers in place of {at}: if that is the member after the loss of its "
+                "data, start it with an empty directory and --join; otherwise give it another address"
             )
         return f"{at} does not respond: start it or check the network; if it is lost, use `lh cluster remove {server}`"

@@ -42,6 +42,8 @@ from littlehorse.server.ports import Store
 from littlehorse.server.storage.data_copy import FREE_SPACE_MIN_BYTES
 from littlehorse.server.storage.shard_stores import ShardStores
 from littlehorse.shard.durable import sync, sync_file
+from littlehorse.shard.store_errors import StoreDamaged
+from littlehorse.shard.table_check import verify_table
 
 logger = logging.getLogger(__name__)
 
@@ -59,6 +61,8 @@ LAST_ROUND_BYTES = 16 << 20
 """A round that copied no more than this is the last one: the leader still has all later log entries."""
 REFUSALS_MAX = 30
 """Refusals in a row after which the reason is reported."""
+DAMAGED_SOURCE_SECONDS = 600.0
+"""How long a server that has sent a damaged table is not asked for that shard: this disk may have been the cause."""
 CONCURRENT_DELETIONS = 8
 """A deletion waits for the readers of its store, and must not delay that of another replica."""
 OUTDATED_ROUNDS = 10
@@ -105,6 +109,7 @@ class ReplicaKeeper:
         self._plan = plan
         self._outdated: dict[int, int] = {}
         self._refusals: Counter[int] = Counter()
+        self._damaged: dict[tuple[int, int], float] = {}  # shard and server -> until when it is no source
         self._failures = 0
         self._stopping = threading.Event()
         self._threads = [
@@ -260,15 +265,23 @@ class ReplicaKeeper:
         shutil.rmtree(self._stores.directory.stores[shard], ignore_errors=True)
         logger.info("shard %d: this server has deleted its replica", shard)
 
+    def _choose_source(self, shard: int, planned: frozenset[int]) -> int | None:
+        """Returns the leader, unless it has just sent damage or there is none: that may last until this server has its
+        replica again."""
+        now = time.monotonic()
+        unfit = {self._this} | {server for (it, server), until in self._damaged.items() if it == shard and now < until}
+        leader, others = self._engine.leader(shard), sorted(planned - unfit)
+        if leader is not None and leader not in unfit:
+            return leader
+        if not others and len(unfit) > 1:
+            raise OSError(f"shard {shard} is damaged on all servers that could send it")
+        return random.choice(others) if others else None
+
     def _fetch(self, shard: int, planned: frozenset[int]) -> None:
         """Gets a replica of a shard from its leader. An outdated one keeps voting until the copy is complete."""
-        # A group may have no leader until this server has its replica again.
-        others = sorted(planned - {self._this})
-        source = self._engine.leader(shard)
-        if source is None or source == self._this:
-            if not others:
-                return
-            source = random.choice(others)
+        source = self._choose_source(shard, planned)
+        if source is None:
+            return
         directory = self._stores.directory
         copy = directory.stores[shard].with_name(f"{shard}.copy")
         # Tables of another source may have the same names.
@@ -347,7 +360,14 @@ class ReplicaKeeper:
             planned = self._plan().get(shard)
             if planned and self._this not in planned.servers and self._stores.get(shard) is None:
                 raise RpcError(Code.UNAVAILABLE, f"Shard {shard} is no longer planned for this server.")
-            self._fetch_file(progress, copy, name, size)
+            try:
+                self._fetch_file(progress, copy, name, size)
+            except (RpcError, StoreDamaged) as error:
+                if isinstance(error, RpcError) and error.code != Code.FAILED_PRECONDITION:
+                    raise
+                self._damaged[shard, leader] = time.monotonic() + DAMAGED_SOURCE_SECONDS
+                logger.warning("shard %d: the copy of server %d is damaged, and was not used", shard, leader)
+                raise RpcError(Code.UNAVAILABLE, f"Server {leader} has a damaged replica of shard {shard}.") from error
         sync(copy)
         return needed
 
@@ -370,3 +390,4 @@ class ReplicaKeeper:
                 progress.copied_bytes += len(chunk)
                 self._stopping.wait(began + len(chunk) / COPY_BYTES_PER_SECOND - time.monotonic())
             sync_file(file.fileno())
+        verify_table(copy / Path(name).name)

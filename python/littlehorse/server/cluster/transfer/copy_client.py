@@ -18,21 +18,24 @@ from littlehorse.connection.admin.client import AdminClient
 from littlehorse.server.errors import StartError
 from littlehorse.server.storage.data_copy import FREE_SPACE_MIN_BYTES
 from littlehorse.shard.durable import sync, sync_file
+from littlehorse.shard.store_errors import StoreDamaged
+from littlehorse.shard.table_check import verify_table
 
 RESPONSE_TIMEOUT = 120.0
 """Copying a long log takes some seconds, and a new server first has to become a member of the group."""
 
 
 class CopyInterrupted(StartError):
-    """The server that sends a copy has stopped, or its cluster has no leader at the moment."""
+    """The server that sends a copy has stopped or is damaged, or its cluster has no leader at the moment."""
 
 
 class CopySource:
     """The server from which data are copied. Use it as a context manager; raises StartError."""
 
-    def __init__(self, address: str, *, is_awaited: bool = True) -> None:
-        """`is_awaited`: wait while the server sends a copy to another one."""
+    def __init__(self, address: str, *, is_awaited: bool = True, timeout: float = RESPONSE_TIMEOUT) -> None:
+        """`is_awaited`: wait while the server sends a copy to another one. `timeout`: seconds for each call."""
         self.address = address
+        self._timeout = timeout
         # Connects with the certificates and tokens of the LHC_ settings, like every client.
         config = LHConfig()
         config.load({GRPC_RESOURCE_EXHAUSTED_RETRY: str(is_awaited)})
@@ -50,7 +53,7 @@ class CopySource:
     def call(self, rpc: str, request: Message) -> Any:
         """Calls an administrative RPC; returns its response."""
         try:
-            return self._admin.call(rpc, request, RESPONSE_TIMEOUT)
+            return self._admin.call(rpc, request, self._timeout)
         except grpc.RpcError as error:
             raise self._as_start_error(error) from error
 
@@ -133,3 +136,7 @@ def _fetch_file(
                 raise StartError(f"{source.address} sent less of {name} than it announced: fetch it again.")
             file.write(chunk)
         sync_file(file.fileno())
+    try:
+        verify_table(path)
+    except StoreDamaged as error:
+        raise CopyInterrupted(f"{source.address} sent a damaged {name}, which was not used.") from error

@@ -17,6 +17,7 @@ import threading
 import time
 from collections.abc import Callable, Collection, Sequence
 from contextlib import AbstractContextManager
+from pathlib import Path
 
 from littlehorse.server.cluster.membership.groups import parse_groups
 from littlehorse.server.cluster.transfer.file_chunks import read_chunk
@@ -56,6 +57,7 @@ class CopyProvider:
         self._copies_dir = directory.path / "copies"
         self._prepare_lock = threading.Lock()
         self._stopping = threading.Event()
+        self._originals: dict[Path, Store | None] = {}  # by directory in the latest copy
         self._served = 0
         self._last_request = -math.inf  # last request of `_served` in s of `time.monotonic`; inf = one is in progress
         self._served_lock = threading.Lock()
@@ -98,19 +100,21 @@ class CopyProvider:
             log_target = copy.path if with_log else None
             shards = self._run_shards()
             stores = [*(store if shard in shards else None for shard, store in enumerate(own[:-1])), own[-1]]
+            self._originals = dict(zip(copy.stores, stores, strict=True))
             checkpoint_stores(self._engine, stores, copy, log_target=log_target, for_member=True)
         files = (path for path in copy.path.rglob("*") if path.is_file())
         return {path.relative_to(copy.path).as_posix(): path.stat().st_size for path in files}
 
     def read_chunk(self, server: int, name: str, offset: int) -> bytes:
-        """Returns a chunk of a file from this offset on, as a zstandard frame with a checksum. Raises CopyError."""
+        """Returns a chunk of a file from this offset on, as a zstandard frame with a checksum. Raises CopyError,
+        RpcError."""
         if server == self._served:
             self._last_request = time.monotonic()
         copy = self._copies_dir / str(server)
         path = copy / name
         if not path.resolve().is_relative_to(copy.resolve()) or not path.is_file():
             raise CopyError(f"There is no file {name!r} in the copy for server {server}: start the copy again.")
-        return read_chunk(path, offset)
+        return read_chunk(path, offset, self._originals.get(path.parent))
 
     def delete(self, server: int) -> None:
         """Deletes the copy for a server, if there is one, so that the next server can be served."""

@@ -14,7 +14,7 @@ from littlehorse.connection.admin.admin_pb2 import CopyForMemberRequest, JoinReq
 from littlehorse.server import engine
 from littlehorse.server.cluster.transfer.copy_client import CopySource, fetch
 from littlehorse.server.errors import StartError
-from littlehorse.server.storage.data_dir import JOINING
+from littlehorse.server.storage.data_dir import DATA_PARTS, JOINING, SETTING_ASIDE
 from littlehorse.server.storage.file_permissions import LOST_AND_FOUND
 from littlehorse.shard.durable import sync
 
@@ -34,7 +34,7 @@ def is_new(data_dir: Path) -> bool:
             (data_dir / JOINING).rmdir()
         return False
     parts = [path.name for path in data_dir.iterdir() if path.name not in KEPT_FILES]
-    if parts and not (data_dir / JOINING).exists():
+    if parts and not {JOINING, SETTING_ASIDE} & set(parts):
         raise StartError(
             f"{data_dir} already contains other data ({', '.join(sorted(parts)[:3])}): a server needs a new "
             "directory to join.",
@@ -123,6 +123,5 @@ def _staging_directory(data_dir: Path) -> Iterator[Path]:
 
 
 def _clear(data_dir: Path) -> None:
-    for path in data_dir.iterdir():
-        if path.name not in KEPT_FILES:
-            shutil.rmtree(path) if path.is_dir() else path.unlink()
+    for path in (data_dir / part for part in (*reversed(DATA_PARTS), JOINING)):
+        shutil.rmtree(path) if path.is_dir() else path.unlink(missing_ok=True)

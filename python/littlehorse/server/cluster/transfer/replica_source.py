@@ -82,7 +82,7 @@ class ReplicaSource:
         if path.parent != copy or not path.is_file():
             raise RpcError(Code.NOT_FOUND, f"There is no file {request.name!r} in this copy: start it again.")
         self._last_requests[copy] = time.monotonic()
-        return ReadReplicaResponse(chunk=read_chunk(path, request.offset))
+        return ReadReplicaResponse(chunk=read_chunk(path, request.offset, self._stores.get(request.shard)))
 
     def finish(self, request: FinishReplicaRequest) -> FinishReplicaResponse:
         """Deletes a copy."""

@@ -24,6 +24,16 @@ pub struct EntryId {
 #[error("{0}")]
 pub struct ConsensusError(pub String);
 
+/// End of the error of a peer that has lost entries. `server/storage/damage.py` recognises it, too.
+pub const OLDER_COPY: &str = "its data directory is an older copy or has lost files";
+
+impl ConsensusError {
+    /// Returns whether this peer has lost entries that it had confirmed, so that it must never vote again.
+    pub fn is_fatal(&self) -> bool {
+        self.0.ends_with(OLDER_COPY)
+    }
+}
+
 /// Result of a read-index request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadIndexOutcome {

@@ -21,7 +21,7 @@ use crate::shard::{
     log::{ClusterId, HardState, LogEntry},
     replication::{
         consensus::{
-            CommittedEntry, Consensus, ConsensusError, EntryId, EntryPayload, MemberChange, RaftMessage,
+            CommittedEntry, Consensus, ConsensusError, EntryId, EntryPayload, MemberChange, OLDER_COPY, RaftMessage,
             ReadIndexOutcome, Ready,
         },
         peer_id::{new_peer, server_of},
@@ -274,16 +274,15 @@ impl Consensus for Raft {
         if self.has_priority_over(&message) {
             return self.campaign();
         }
-        // A heartbeat never commits more than this peer has confirmed. The library would panic here, too, without a
-        // reason.
+        // A heartbeat never commits more than this peer has confirmed. The library would panic here.
         let last = self.node.raft.raft_log.last_index();
         let is_heartbeat = message.msg_type == MessageType::MsgHeartbeat as i32 && message.term >= self.term();
-        assert!(
-            !is_heartbeat || message.commit <= last,
-            "the log ends at entry {last}, but this server has confirmed entry {} to the others: its data directory \
-             is an older copy or has lost files. Remove this server from the cluster, and let a new one join",
-            message.commit
-        );
+        if is_heartbeat && message.commit > last {
+            return Err(ConsensusError(format!(
+                "the log ends at entry {last}, but this server has confirmed entry {} to the others: {OLDER_COPY}",
+                message.commit
+            )));
+        }
         let (is_read, queued) = (message.msg_type == MessageType::MsgReadIndex as i32, self.node.raft.msgs.len());
         let result = self.node.step(message);
         if is_read {

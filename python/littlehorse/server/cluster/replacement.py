@@ -1,0 +1,252 @@
+"""Replaces a member whose data is damaged or outdated by a new member on the same machine (decision 061).
+
+```text
+damage is found ──► drain, send no copies ──► a sound majority ──► stop ─┐     `DamageWatch`
+the engine fails, or cannot start ───────────────────────────────────────┴──► write DAMAGED ──► new process (app.py)
+a sound majority ──► move the data to set-aside.unfinished ──► remove the old number, join ──► rename to set-aside
+```
+
+The new member has a new number, so nothing that the old one has promised or forgotten concerns it.
+"""
+
+from __future__ import annotations
+
+import logging
+import random
+import time
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from littlehorse.connection.admin.admin_pb2 import (
+    SERVER_LEAVING,
+    ClusterStatusRequest,
+    ClusterStatusResponse,
+    CopyForMemberRequest,
+)
+from littlehorse.connection.admin.cluster_view import ClusterView
+from littlehorse.server import engine
+from littlehorse.server.cluster.bootstrap import configured_servers, find_or_begin_cluster
+from littlehorse.server.cluster.local_member import Membership
+from littlehorse.server.cluster.transfer.copy_client import CopySource
+from littlehorse.server.cluster.transfer.join import is_new
+from littlehorse.server.errors import StartError
+from littlehorse.server.internal.cluster_pb2 import SERVER_MEMBER
+from littlehorse.server.settings.config import ServerConfig
+from littlehorse.server.settings.listeners import Listener
+from littlehorse.server.storage import atomic_replace, damage
+from littlehorse.server.storage.data_dir import DATA_PARTS, SETTING_ASIDE
+from littlehorse.shard.durable import sync
+from littlehorse.shard.store import Store
+
+logger = logging.getLogger(__name__)
+
+CHECK_SECONDS = 1.0
+ANSWER_TIMEOUT = 5.0
+ASKED_MAX = 4
+"""Addresses that are tried in one round."""
+WAIT_SECONDS = 20.0
+"""How long a start waits for a sound majority. The others may need this server's log for theirs, so it then starts with
+what it has, unless it has lost entries."""
+STATE_PARTS = (damage.MARKER, "PEERS", "SHARDS", "TABLES", "archive.json", "recovery", atomic_replace.READY)
+"""What belongs to the data of a member, beside `DATA_PARTS`. Other files, such as an operator's, stay in place."""
+
+
+def majority_obstacle(cluster: ClusterView, this: int) -> str | None:
+    """Returns why the cluster may need the data of server `this`; None if all shards have a sound majority without."""
+    sound = {server for server, report in cluster.reports.items() if report.shards and not report.is_damaged} - {this}
+    stored = set(cluster.stored(this))
+    for shard in cluster.shards:
+        leader, voters = cluster.leaders[shard], cluster.voters[shard]
+        if not leader:
+            return f"shard {shard} has no leader"
+        if shard not in stored:
+            continue
+        up_to_date = sum(cluster.is_up_to_date(shard, server) for server in voters & sound)
+        if leader not in sound or cluster.groups[shard].is_changing or 2 * up_to_date <= len(voters):
+            return f"shard {shard} lacks a leader and a majority that are sound and up to date without this server"
+    return None
+
+
+class ClusterSurvey:
+    """Asks the other members about the cluster, as a client and like a server that joins."""
+
+    def __init__(self, config: ServerConfig, cluster: bytes, this: int) -> None:
+        self._config = config
+        self._cluster = cluster.hex()
+        self._this = this
+
+    def ask(self) -> tuple[str, ClusterView]:
+        """Returns the address of a sound member, and the status that it has collected. Raises StartError."""
+        known = [address for line in damage.stored_members(self._config.data_dir) for address in line.split(",")]
+        addresses = list({*known, *configured_servers(self._config)})
+        reason = "no other server is known"
+        for address in random.sample(addresses, min(len(addresses), ASKED_MAX)):
+            try:
+                return address, self._ask_at(address)
+            except (StartError, OSError, ValueError) as error:  # the last two come from invalid LHC_ settings
+                reason = str(error).removesuffix(".")
+        raise StartError(f"no sound server answers ({reason})")
+
+    def _ask_at(self, address: str) -> ClusterView:
+        with CopySource(address, is_awaited=False, timeout=ANSWER_TIMEOUT) as member:
+            status: ClusterStatusResponse = member.call("ClusterStatus", ClusterStatusRequest(with_others=True))
+            if status.cluster != self._cluster or status.server == self._this or status.is_damaged:
+                raise StartError(f"{address} is not another sound server of this cluster")
+            # Has no effect, but needs the rights of a join.
+            member.call("CopyForMember", CopyForMemberRequest(server=self._this, is_done=True))
+        return ClusterView(status, status.others)
+
+    def obstacle(self, *, is_stopped: bool) -> str | None:
+        """Returns why this server must keep its data for now; None if it need not. Raises StartError if it has stopped
+        and was removed."""
+        try:
+            _, cluster = self.ask()
+        except StartError as error:
+            return str(error)
+        entry = cluster.servers.get(self._this)
+        if entry is None or entry.state == SERVER_LEAVING:
+            if is_stopped:
+                text = "This server was removed from the cluster. Its machine can join again with an empty --data-dir."
+                raise StartError(text, is_permanent=True)
+            return "it is being removed from the cluster"
+        if is_stopped and not cluster.is_silent(self._this):
+            return f"server {self._this} still answers: if that lasts, this directory is a duplicate of that server's"
+        return majority_obstacle(cluster, self._this)
+
+
+class DamageWatch:
+    """Reports the damage of a running server, and stops a member as soon as its cluster can do without it."""
+
+    def __init__(self, config: ServerConfig, stores: Iterable[Store], stop_server: Callable[[], None]) -> None:
+        self._config = config
+        self._stores = stores
+        self._stop_server = stop_server
+        self._recorded = damage.recorded(config.data_dir)
+        self._problem: str | None = None
+        self.is_due = False
+        """Whether the server was stopped to be replaced."""
+
+    @property
+    def cause(self) -> str | None:
+        """The damage that this server knows of; None = none."""
+        return next((store.damage for store in self._stores if store.damage), self._recorded)
+
+    def problems(self) -> list[str]:
+        """Returns the damage with what happens next, and reminds of data that was set aside."""
+        if cause := self.cause:
+            return [self._problem or cause]
+        aside = self._config.data_dir / damage.SET_ASIDE
+        return [f"this server has replaced its damaged data: check its disk, then delete {aside}"] * aside.exists()
+
+    def step(self, member: Membership) -> float | None:
+        """Advances the replacement; returns the seconds to pause. Raises RpcError, OSError."""
+        data_dir, cause = self._config.data_dir, self.cause
+        if cause is None or self.is_due:
+            return CHECK_SECONDS if member.has_peers else None
+        if damage.is_member(data_dir):
+            self._withdraw(member, cause)
+        if not damage.is_member(data_dir) or damage.replacement_obstacle(data_dir):
+            self._report(damage.with_advice(data_dir, cause), logging.ERROR)
+            return None
+        survey = ClusterSurvey(self._config, member.this.cluster, member.this.number)
+        if obstacle := survey.obstacle(is_stopped=False):
+            self._report(_waiting(cause, obstacle), logging.WARNING)
+        else:
+            self.is_due = True
+            self._stop_server()
+        return CHECK_SECONDS
+
+    def _withdraw(self, member: Membership, cause: str) -> None:
+        """Records the damage, and has the others lead the shards."""
+        if self._recorded is None:
+            damage.record(self._config.data_dir, cause)
+            self._recorded = cause
+        entry = member.known_servers().get(member.this.number)
+        if entry is not None and entry.state == SERVER_MEMBER:
+            member.drain(entry.number, ends=False)
+
+    def _report(self, problem: str, level: int) -> None:
+        if problem != self._problem:
+            logger.log(level, "%s", problem)
+        self._problem = problem
+
+
+def _waiting(cause: str, obstacle: str) -> str:
+    return f"{cause}: this server will replace itself, but {obstacle}"
+
+
+def replace_if_damaged(
+    config: ServerConfig, listeners: Sequence[Listener], sources: list[Callable[[], list[str]]]
+) -> None:
+    """Replaces the data of a stopped server that has recorded damage, or continues that after a crash.
+
+    If the cluster may still need the data, it returns without a change; for a server that has lost entries it waits
+    instead. `sources` gets a function that returns why it waits. Raises StartError, OSError.
+    """
+    data_dir = config.data_dir
+    aside = data_dir / SETTING_ASIDE
+    if not aside.exists() and not _await_majority(config, sources):
+        return
+    if not (aside / "IDENTITY").exists():
+        _set_aside(data_dir, aside)
+    if is_new(data_dir):
+        former = engine.stored_identity(str(aside))
+        assert former is not None, "it was moved there"
+        # The settings of a cluster's first server name no other one, or would let it begin a new cluster.
+        address = _await_member(ClusterSurvey(config, former.cluster, former.server))
+        find_or_begin_cluster(replace(config, join=address, servers=None), listeners, sources, former.server)
+    aside.rename(data_dir / damage.SET_ASIDE)
+    sync(data_dir)
+    logger.warning("this server has replaced itself; its former data is in %s", data_dir / damage.SET_ASIDE)
+
+
+def _await_majority(config: ServerConfig, sources: list[Callable[[], list[str]]]) -> bool:
+    """Returns whether the server has recorded damage and can be replaced. Raises StartError if it cannot start."""
+    cause = damage.recorded(config.data_dir)
+    if cause is None:
+        return False
+    has_lost_entries = damage.OLDER_COPY in cause
+    if damage.replacement_obstacle(config.data_dir):
+        if has_lost_entries:
+            raise StartError(cause, is_permanent=True)
+        return False
+    identity = engine.stored_identity(str(config.data_dir))
+    assert identity is not None, "that would be an obstacle"
+    survey, problems = ClusterSurvey(config, identity.cluster, identity.server), list[str]()
+    deadline = time.monotonic() + WAIT_SECONDS
+    sources.append(source := lambda: problems)
+    while (obstacle := survey.obstacle(is_stopped=True)) and (has_lost_entries or time.monotonic() < deadline):
+        if (problem := _waiting(cause, obstacle)) not in problems:
+            logger.warning("%s", problem)
+        problems[:] = [problem]
+        time.sleep(CHECK_SECONDS)
+    sources.remove(source)
+    return obstacle is None
+
+
+def _set_aside(data_dir: Path, aside: Path) -> None:
+    lock = engine.lock(str(data_dir))
+    try:
+        aside.mkdir(exist_ok=True)
+        sync(data_dir)
+        # The identity is the last of them, and shows that all have moved.
+        for part in (*STATE_PARTS, *DATA_PARTS):
+            if (data_dir / part).exists():
+                (data_dir / part).rename(aside / part)
+                sync(aside)
+                sync(data_dir)
+    finally:
+        lock.release()
+
+
+def _await_member(survey: ClusterSurvey) -> str:
+    logged = ""
+    while True:
+        try:
+            return survey.ask()[0]
+        except StartError as error:
+            if str(error) != logged:
+                logger.warning("this server has set its data aside and waits, because %s", error)
+            logged = str(error)
+            time.sleep(CHECK_SECONDS)

@@ -1,0 +1,104 @@
+"""Recognises damage in the failure of a server, records it, and says what helps (decision 061)."""
+
+from __future__ import annotations
+
+import re
+import shutil
+from pathlib import Path
+
+from littlehorse.server import engine
+from littlehorse.server.storage.data_copy import FREE_SPACE_MIN_BYTES, size_of
+from littlehorse.server.storage.data_dir import DATA_PARTS
+from littlehorse.shard.durable import write_file
+
+MARKER = "DAMAGED"
+"""File with the damage that a member of a cluster has found; empty = none."""
+MEMBERS = "MEMBERS"
+"""File with a line of addresses for each other member, because the metadata may be what is damaged."""
+SET_ASIDE = "set-aside"
+"""Directory with the damaged data of a server that has replaced itself."""
+OTHERS_MIN = 2
+"""Fewer other servers are no majority."""
+OLDER_COPY = "its data directory is an older copy or has lost files"
+"""End of the engine's message for a replica that has lost entries which it had confirmed."""
+
+SALVAGE = "save the undamaged data with `lh doctor DIR --salvage TARGET`"
+RESTORE = f"restore the whole data directory from a backup, or {SALVAGE}"
+REJOIN = (
+    "if the other servers work, start this one with an empty --data-dir and --join, and keep this directory until it "
+    "is ready; otherwise see `lh cluster recover --help`"
+)
+
+# Failures reach Python as text. Those of stores name the damage, and those of the log advise a restore.
+_STORE_DAMAGE = " is damaged ("
+_RESTORE_ADVICE = re.compile(r"[.:] [Rr]estore (?:it|the) ")
+_PREAMBLE = re.compile(r"The server (?:failed|did not)[^:]{0,80}: ")
+
+
+def is_damage(failure: str) -> bool:
+    """Returns whether a server has failed because its files are damaged, missing or outdated."""
+    return _STORE_DAMAGE in failure or OLDER_COPY in failure or bool(_RESTORE_ADVICE.search(failure))
+
+
+def cause_of(failure: str) -> str:
+    """Returns the damage that such a failure names, without advice and full stop."""
+    preamble = _PREAMBLE.match(failure)
+    cause = _RESTORE_ADVICE.split(failure[preamble.end() if preamble else 0 :])[0]
+    return cause.removesuffix(". Nothing was changed").removesuffix(".")
+
+
+def with_advice(data_dir: Path, failure: str) -> str:
+    """Returns such a failure of a server that cannot replace itself, and what its operator can do."""
+    if is_member(data_dir):
+        obstacle = replacement_obstacle(data_dir)
+        reason = f", and this server cannot replace itself, because {obstacle}" if obstacle else ""
+        return f"{cause_of(failure)}{reason}: {REJOIN}"
+    return failure.removesuffix(".") if _RESTORE_ADVICE.search(failure) else f"{cause_of(failure)}: {RESTORE}"
+
+
+def record(data_dir: Path, cause: str) -> None:
+    """Stores the damage of a member durably. Raises OSError."""
+    write_file(data_dir / MARKER, cause + "\n")
+
+
+def recorded(data_dir: Path) -> str | None:
+    """Returns the stored damage; None if there is none."""
+    return _read(data_dir / MARKER).strip() or None
+
+
+def store_members(data_dir: Path, members: list[str]) -> None:
+    """Stores the addresses of the other members, those of each separated by commas. Raises OSError."""
+    if members != stored_members(data_dir) or not (data_dir / MEMBERS).exists():
+        write_file(data_dir / MEMBERS, "".join(f"{addresses}\n" for addresses in members))
+
+
+def stored_members(data_dir: Path) -> list[str]:
+    """Reverses `store_members`."""
+    return _read(data_dir / MEMBERS).split()
+
+
+def is_member(data_dir: Path) -> bool:
+    """Returns whether other servers may have the data of this directory. Earlier releases store no members."""
+    has_no_others = (data_dir / MEMBERS).exists() and not stored_members(data_dir)
+    return bool(_read(data_dir / "PEERS").strip()) and not has_no_others
+
+
+def replacement_obstacle(data_dir: Path) -> str | None:
+    """Returns why a member cannot replace itself, whatever the state of the others; None if it can."""
+    if len(stored_members(data_dir)) < OTHERS_MIN:
+        return "it knows fewer than two other servers"
+    if (data_dir / SET_ASIDE).exists():
+        return f"it has done so before (check its disk, then delete {data_dir / SET_ASIDE})"
+    try:
+        if engine.stored_identity(str(data_dir)) is None:
+            return "it has lost its identity"
+    except OSError:
+        return "its identity cannot be read"
+    needed = sum(size_of(data_dir / part) for part in DATA_PARTS) + FREE_SPACE_MIN_BYTES
+    if shutil.disk_usage(data_dir).free < needed:
+        return f"its disk lacks {needed >> 20} MiB for a second copy of its data"
+    return None
+
+
+def _read(file: Path) -> str:
+    return file.read_text(errors="replace") if file.exists() else ""

@@ -1,0 +1,46 @@
+"""Converts the errors of RocksDB, which distinguishes their kinds by text only."""
+
+from __future__ import annotations
+
+import errno
+from pathlib import Path
+from typing import NoReturn
+
+# Parts of RocksDB's error messages for files that are damaged or missing.
+DAMAGE = ("corruption", "bad table magic", "no such file", "does not exist", "while pread")
+
+
+class StoreUnavailable(OSError):
+    """A store cannot be used: it is damaged, or another process uses it."""
+
+
+class StoreDamaged(StoreUnavailable):
+    """Files of a store are damaged or missing. The message has no remedy, which depends on the other replicas."""
+
+    @classmethod
+    def at(cls, path: Path, detail: str) -> StoreDamaged:
+        """Returns the error for the store in this directory."""
+        return cls(f"the store in {path} is damaged ({detail})")
+
+
+def write_stalled(path: Path) -> BlockingIOError:
+    """Returns the error for a store that has to write to the disk before it accepts more."""
+    return BlockingIOError(errno.EAGAIN, f"the store in {path} is behind: write again later")
+
+
+def raise_store_error(path: Path, error: Exception) -> NoReturn:
+    """Raises an OSError with the reason."""
+    text = str(error)
+    lowered = text.lower()
+    if "lock hold by" in lowered or "while lock file" in lowered:
+        text = f"{path} is open in another process: stop that server, or choose another --data-dir"
+        raise StoreUnavailable(text) from error
+    if "write stall" in lowered:
+        raise write_stalled(path) from error
+    if "no space left" in lowered:
+        raise OSError(errno.ENOSPC, f"the disk under {path} is full: free some space") from error
+    if "quota exceeded" in lowered:
+        raise OSError(errno.EDQUOT, f"the disk quota for {path} is used up: free some space or raise it") from error
+    if any(part in lowered for part in DAMAGE):
+        raise StoreDamaged.at(path, text) from error
+    raise OSError(f"the store in {path} failed: {text}") from error
