@@ -218,7 +218,7 @@ fn correlate(
     first_new: usize,
     effects: &mut Effects,
 ) -> Option<pb::CorrelatedEvent> {
-    let tenant = record.tenant.clone();
+    let (tenant, version) = (record.tenant.clone(), MachineVersion::from_stamp(stamp));
     let correlation = record.kind.correlation_mut()?;
     let id = correlation.event.as_ref()?.id.clone()?;
     let Some(definition) = state.definitions.external_event_def(&tenant, definition_of(&id)) else {
@@ -231,16 +231,8 @@ fn correlate(
     for ((waiting, received), index) in series::take_waiters(correlation).into_iter().zip(indexes) {
         let next = index.and_then(|index| {
             let event = series::event_mut(correlation, index)?;
-            let checked = || {
-                check_content(
-                    state,
-                    &tenant,
-                    &definition,
-                    event.content.clone().unwrap_or_default(),
-                    MachineVersion::from_stamp(stamp),
-                )
-                .ok()
-            };
+            let sent = || event.content.clone().unwrap_or_default();
+            let checked = || check_content(state, &tenant, &definition, sent(), version).ok();
             let content = contents.entry(index).or_insert_with(checked).clone()?;
             Some((event, content))
         });
@@ -265,7 +257,7 @@ fn correlate(
             claimed: false,
         };
         let mut message = internal::DeliverCorrelatedEvent { event: Some(made), ..Default::default() };
-        if MachineVersion::from_stamp(stamp).has_event_series() || !received.is_empty() {
+        if version.has_event_series() || !received.is_empty() {
             message.key.clone_from(&id.key);
             let follows = received.into_iter().next().unwrap_or_default();
             message.follows = Some(follows).filter(|_| !config.delete_after_first_correlation);
