@@ -19,6 +19,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import PYTHON_RULES
+from littlehorse.model.object_id_pb2 import TaskDefId
 from littlehorse.model.service_pb2 import PutWfSpecRequest
 from littlehorse.model.wf_spec_pb2 import WfSpec
 
@@ -32,6 +33,13 @@ def set_schemas(request: PutWfSpecRequest, schemas: dict[str, Any]) -> None:
         named |= {name: indexes.setdefault(json.dumps(each), len(indexes)) for name, each in named.items()}
     text = json.dumps(stored | {"definitions": [json.loads(each) for each in indexes]}, separators=(",", ":"))
     request.thread_specs[PYTHON_RULES].nodes[_EXIT].exit.return_content.literal_value.str = text
+
+
+def task_of_jobs(wf_spec: WfSpec) -> TaskDefId | None:
+    """Returns the task whose jobs are the runs of a workflow, if any. Its TaskDef has their schemas (03/E-1249)."""
+    names = {each.var_def.name for thread in wf_spec.thread_specs.values() for each in thread.variable_defs}
+    is_job = wf_spec.id.name.startswith("task-") and "delay-seconds" in names
+    return TaskDefId(name=wf_spec.id.name.removeprefix("task-")) if is_job else None
 
 
 def schemas_of(spec: WfSpec | PutWfSpecRequest) -> dict[str, Any]:

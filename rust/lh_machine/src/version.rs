@@ -412,12 +412,12 @@ impl MachineVersion {
     }
 
     /// Returns whether an INT for a `float` input becomes a DOUBLE, and a job returns a list as JSON. Before version 13,
-    /// both kept their form (03/E-1374, E-1375).
+    /// both kept their form (03/E-1374, E-1375, E-1385).
     pub fn unifies_value_forms(self) -> bool {
         self.0 >= 13
     }
 
-    /// Returns whether schemas are read by 03/E-1378 to E-1382, and not as before version 13.
+    /// Returns whether schemas are read by 03/E-1378 to E-1382 and E-1386, and not as before version 13.
     pub fn reads_schemas_closely(self) -> bool {
         self.0 >= 13
     }

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from datetime import date, time, timedelta
 from decimal import Decimal
 from typing import Any
@@ -51,6 +52,29 @@ def answer(browser: Browser, task: UserTask, texts: dict[str, Any], rpc: str = "
     run, guid = task.id.split("/")
     request = {"userTaskRunId": {"wfRunId": {"id": run}, "userTaskGuid": guid}, "userId": "ada"}
     return submit(browser, rpc, request, texts=texts)
+
+
+def test_switching_between_json_and_fields_keeps_the_input(browser: Browser, client: Client) -> None:
+    """03/E-1388: also over the values of an earlier run. What the other view cannot show is refused."""
+
+    def switch(texts: dict[str, Any], like: str = "") -> Response:
+        return submit(
+            browser, "switch", {"name": "ship", "version": "0.0", "like": like, "field": "order"}, texts=texts
+        )
+
+    order = {path: text for path, text in TEXTS.items() if path != "mode"} | {"order/discount/": None}
+    other = {"order/lines/": "0,4,5", "order/lines/5/item": "x", "order/lines/5/price": "1", "order/discount": "9"}
+    labels = {"order/labels/": "0", "order/labels/0/0": "a", "order/labels/0/1": "2", "order/lines/0/quantity": "7"}
+    like = start(browser, TEXTS | other | labels).json["id"]["id"]
+    as_json = switch(order).json
+    assert list(as_json) == ["order"]
+    expected = repr((replace(ORDER, discount=None), "live", Speed.NORMAL, 7, None, 2.5))
+    for texts, earlier in ((as_json, ""), (switch(as_json).json, ""), (switch(as_json, like).json, like)):
+        assert result_of(client, start(browser, texts | {"mode": "live"}, like=earlier)) == expected
+    assert '"quantity": 7' in switch({}, like).json["order"]
+    assert list(switch({"order/day": "soon"}).json["fields"]) == ["order/day"]
+    for text in ("{", "[]", '{"payment": {"kind": "cash"}}', '{"lines": [{"quantity": null}]}'):
+        assert list(switch({"order": text}).json["fields"]) == ["order"]
 
 
 def test_a_run_gets_what_was_entered(browser: Browser, client: Client) -> None:

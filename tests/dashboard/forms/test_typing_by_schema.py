@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable
 from decimal import Decimal
 from typing import Any
@@ -12,7 +13,7 @@ from littlehorse.client import Client
 from tests.dashboard.forms import workflows
 from tests.dashboard.forms.conftest import open_task
 from tests.dashboard.forms.workflows import Line, Review
-from tests.support.driver import DEADLINE_SECONDS
+from tests.support.driver import DEADLINE_SECONDS, eventually
 
 
 def test_a_clerk_corrects_a_form_with_the_keyboard(open_page: Callable[..., Any], client: Client) -> None:
@@ -39,6 +40,29 @@ def test_a_clerk_corrects_a_form_with_the_keyboard(open_page: Callable[..., Any]
     done.press("Enter")
     expected = Review(decision="approve", amount=Decimal("1.125"), lines=[Line("cocoa", Decimal("1.500"), 10)])
     assert run.result(timeout=DEADLINE_SECONDS) == repr(expected)
+
+
+@pytest.mark.slow
+def test_json_and_fields_show_the_same_input(open_page: Callable[..., Any], client: Client) -> None:
+    """03/E-1388"""
+    run = client.start(workflows.amend)
+    eventually(lambda: run.waits_for("amended"), "the wait")
+    page = open_page(f"run?id={run.id}", locale="de-DE")
+    page.get_by_role("button", name="Send the event").click()
+    page.get_by_role("button", name="Add to Content").click()
+    page.get_by_label("Price").fill("1,500")
+    page.get_by_role("button", name="Use JSON").click()
+    page.get_by_role("button", name="Use fields").wait_for()
+    box = page.get_by_label("Content of amended")
+    assert json.loads(box.input_value()) == [{"price": "1.500"}]
+    box.fill('[{"item": "tea", "prise": 9.90}]')
+    page.get_by_role("button", name="Use fields").click()
+    page.get_by_text("There is no field 'prise'").wait_for()
+    box.fill(box.input_value().replace("prise", "price"))
+    page.get_by_role("button", name="Use fields").click()
+    assert page.get_by_label("Price").input_value() == "9,90"
+    page.get_by_role("button", name="Send it").click()
+    assert run.result(timeout=DEADLINE_SECONDS) == repr([Line("tea", Decimal("9.90"))])
 
 
 def test_a_double_click_completes_one_task(open_page: Callable[..., Any], client: Client) -> None:

@@ -237,6 +237,11 @@ class Car:
     make_name: str
 
 
+@workflow
+async def priced(prices: Annotated[set[Decimal], Field(min_length=2)]) -> int:
+    return len(prices)
+
+
 @task
 async def book(entry: Charge | Credit, prices: list[Decimal]) -> str:
     return f"{entry} {sum(prices)}"
@@ -277,4 +282,4 @@ async def enrol() -> None:
 
 
 WORKFLOWS = [total, decide, decide_by_number, review, tolerant, costly, same_day, next_day, measured]
-WORKFLOWS += [paired, assorted, by_number, booked, unread, fleet, with_locals, enrol]
+WORKFLOWS += [paired, assorted, by_number, booked, unread, fleet, with_locals, enrol, priced]

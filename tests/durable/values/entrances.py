@@ -23,6 +23,7 @@ from littlehorse.model import (
     ReportTaskRun,
     RunWfRequest,
     ScheduleWfRequest,
+    SearchWfRunRequest,
     TaskStatus,
     UserTaskRunId,
     VariableValue,
@@ -49,7 +50,8 @@ def wire_value(text: str) -> VariableValue:
 class Sender:
     """The contract's RPCs with values as JSON text. Each raises grpc.RpcError for a refusal."""
 
-    def __init__(self, config: LHConfig, client: Client) -> None:
+    def __init__(self, config: LHConfig, client: Client, server: Server) -> None:
+        self._server = server
         self.config, self.stub, self.client = config, config.stub(), client
         self._admin: Callable[[str], Any] = lambda name: rpc_on(config.channel(), name)
 
@@ -62,11 +64,20 @@ class Sender:
     def new_id(self) -> str:
         return f"sent-{next(_numbers)}"
 
-    def schedule(self, workflow: str, **inputs: str) -> None:
-        """Creates a schedule, and deletes it."""
+    def schedule(self, workflow: str, starts: bool = False, **inputs: str) -> str | None:
+        """Creates a schedule, and deletes it. If it `starts` a run before that, returns its id."""
+
+        def runs() -> set[str]:
+            return {id.id for id in self.stub.SearchWfRun(SearchWfRunRequest(wf_spec_name=workflow)).results}
+
+        earlier, cron = runs(), "* * * * *" if starts else "0 0 1 1 *"
         variables = {name: wire_value(text) for name, text in inputs.items()}
-        request = ScheduleWfRequest(wf_spec_name=workflow, variables=variables, cron_expression="0 0 1 1 *")
-        self.stub.DeleteScheduledWfRun(DeleteScheduledWfRunRequest(id=self.stub.ScheduleWf(request).id))
+        request = ScheduleWfRequest(wf_spec_name=workflow, variables=variables, cron_expression=cron)
+        id = self.stub.ScheduleWf(request).id
+        if starts:
+            self._server.skip(minutes=1)
+        self.stub.DeleteScheduledWfRun(DeleteScheduledWfRunRequest(id=id))
+        return min(runs() - earlier) if starts else None
 
     def post(self, run: str, name: str, text: str) -> None:
         event = {"wf_run_id": WfRunId(id=run), "external_event_def_id": {"name": name}}
@@ -137,4 +148,4 @@ def sending(
                 create_task_def(each.implementation, each.name, config)
 
     with served(server, *definitions, prepare=register) as client, contextlib.closing(LHConfig()) as config:
-        yield Sender(config, client)
+        yield Sender(config, client, server)

@@ -40,8 +40,11 @@ content = "/value"
 class FrontEnds:
     """Each method raises InvalidRequest for a refusal."""
 
-    def __init__(self, web: httpx.Client, call_tool: Any, folder: Path) -> None:
-        self._web, self._call_tool, self._folder = web, call_tool, folder
+    def __init__(self, web: httpx.Client, call_tool: Any, list_tools: Any, folder: Path) -> None:
+        self._web, self._call_tool, self._list_tools, self._folder = web, call_tool, list_tools, folder
+
+    def get(self, path: str) -> Any:
+        return self._web.get(f"v1/{path}").raise_for_status().json()
 
     def post(self, path: str, body: str, headers: dict[str, str] | None = None) -> Any:
         response = self._web.post(
@@ -61,6 +64,9 @@ class FrontEnds:
             return self._call_tool(name, arguments).structured_content
         except ToolError as error:
             raise InvalidRequest(str(error)) from error
+
+    def tool_schema(self, name: str) -> Any:
+        return next(each.input_schema for each in self._list_tools() if each.name == name)
 
     def lh(self, *arguments: str) -> Any:
         with contextlib.redirect_stdout(io.StringIO()) as out, contextlib.redirect_stderr(io.StringIO()) as err:
@@ -85,4 +91,4 @@ def front_ends(sender: Sender, numbers: list[int], folder: Path) -> Iterator[Fro
         start_blocking_portal() as portal,
     ):
         tools = portal.call(partial(WorkflowServer, sender.config, wait_seconds=0))
-        yield FrontEnds(http, partial(portal.call, tools.call_tool), folder)
+        yield FrontEnds(http, partial(portal.call, tools.call_tool), partial(portal.call, tools.list_tools), folder)

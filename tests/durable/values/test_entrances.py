@@ -76,7 +76,7 @@ def contract_ways(sender: Sender, n: int, text: str, valid: str | None) -> Ways:
     fetching, correcting = partial(fetched, sender, n), partial(corrected, sender, n, valid)
     return {
         "start": lambda: sender.start(given, value=text),
-        "schedule": lambda: sender.schedule(given, value=text),
+        "schedule": lambda: sender.schedule(given, starts=True, value=text),
         "event": fetching("event", lambda run: sender.post(run, f"event-{n}", text)),
         "early event": early_event,
         "keyed event": fetching("key", lambda run: sender.post_to_key(run, f"keyed-{n}", text)),
@@ -164,10 +164,9 @@ def corrected(
     return enter if valid else None
 
 
-def outcome(sender: Sender, send: Callable[[], str | None]) -> str | None:
+def outcome(sender: Sender, send: Callable[[], str | None]) -> str:
     try:
-        run = send()
-        return None if run is None else str(sender.result(run))
+        return str(sender.result(str(send())))
     except grpc.RpcError as error:
         is_refusal = error.code() is grpc.StatusCode.INVALID_ARGUMENT and error.details().startswith("Invalid value of")
         return REFUSED if is_refusal else str(error.details())
@@ -199,7 +198,7 @@ def differences_of(sender: Sender, ends: FrontEnds, module: Any, n: int, form: F
         ways = contract_ways(sender, n, sample.sent, valid) | program_ways(sender, ends, n, sample)
         for name, send in (ways | strict_ways(sender, ends, n, sample, valid)).items():
             got = outcome(sender, send) if send else expected
-            if got != expected and (got is not None or expected == REFUSED):
+            if got != expected:
                 yield f"seed {n}, {form.annotation}, {name}, {sample.sent}: {got}, not {expected}"
 
 

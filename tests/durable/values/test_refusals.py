@@ -132,6 +132,32 @@ def test_a_job_returns_json_unless_that_would_change_its_result(sender: Sender) 
     assert [each.WhichOneof("value") for each in outputs] == ["json_obj", "map"]
 
 
+def test_a_builder_returns_the_output_of_a_task_as_json_unless_it_has_given_it_a_type(sender: Sender) -> None:
+    """03/E-1385"""
+
+    def kept(thread: Any) -> None:
+        sizes = thread.declare_map("sizes", str, int)
+        sizes.assign(thread.execute("sizes", ["tea"]))
+        thread.complete(sizes)
+
+    create_workflow_spec(Workflow("passed-on", lambda it: it.complete(it.execute("sizes", ["tea"]))), sender.config)
+    create_workflow_spec(Workflow("kept", kept), sender.config)
+    runs = [sender.start("passed-on"), sender.start("kept")]
+    assert [sender.result(run) for run in runs] == [{"tea": 3}] * 2
+    outputs = [sender.stub.GetWfRun(WfRunId(id=run)).thread_runs[0].output for run in runs]
+    assert [each.WhichOneof("value") for each in outputs] == ["json_obj", "map"]
+
+
+def test_a_refusal_speaks_of_what_was_sent(sender: Sender) -> None:
+    """03/E-1386: all tags, the alias, and the items that remain in a set."""
+    assert 'order.kind: it must be one of "pay", "refund"' in refusal(sender.start, "assorted", order='{"kind": "x"}')
+    assert "score.riskScore: it must be a whole number" in refusal(
+        sender.start, "booked", entry='{"amount": 5}', score='{"riskScore": "x"}'
+    )
+    assert "at least 2 items" in refusal(sender.start, "priced", prices='["1.0", "1.00", 1]')
+    assert sender.result(sender.start("priced", prices='["1.0", "1.00", 10, "-1"]')) == 3
+
+
 def test_our_client_calls_the_validators_that_it_has(sender: Sender) -> None:
     """03/E-1372"""
     client, changed = sender.client, programs.Pair(n=2)

@@ -14,6 +14,8 @@ from tests.durable.background_workers import served
 
 AMOUNTS = ["9.9", "9.90", "9.900", "9.91", "99", "100", "1E+2", "100.00", "0", "0.00", "-9.90", "1E-7"]
 NAMES = ["O'Brien", "o\u2019brien", "O'BRIEN", "OBrien", "O'Brien Ltd", "Özil", "özil", "ab1", "AB1", "1.1", "1.10", ""]
+AMOUNTS += ["-0.0", "1", "2", "3", "4"]
+NAMES += ["Studio 54", "Strauß", "İpek", "Mu\u0308ller", "MÜLLER"]
 
 
 @workflow(searchable=["amount", "name"])
@@ -50,7 +52,8 @@ def test_equal_decimals_are_found(config: LHConfig, workflow: str) -> None:
 
 @pytest.mark.parametrize("workflow", ["indexed", "scanned"])
 def test_only_lists_find_other_spellings_of_a_name(config: LHConfig, workflow: str) -> None:
-    for text, numbers in {"o'brien": [0, 1, 2], "ÖZIL": [5, 6], "ab1": [7], "1.1": [9], "o": [], "": [11]}.items():
+    found = {"o'brien": [0, 1, 2], "ÖZIL": [5, 6], "ab1": [7], "1.1": [9], "o": [], "": [11], "studio 54": [12]}
+    for text, numbers in (found | {"STRAUSS": [13], "ipek": [14], "müller": [15, 16], "muller": []}).items():
         exact = config.stub().SearchWfRun(search_for(workflow, "name", text)).results
         assert len(exact) == NAMES.count(text)
         rows = rpc_on(config.channel(), "ListWfRuns")(search_for(workflow, "name", text)).rows

@@ -34,7 +34,7 @@ from littlehorse.model import (
 )
 from littlehorse.runs.display.spelling import status_word
 from littlehorse.runs.fallback.refusals import refusal_reason
-from littlehorse.runs.story.event_schema import fetch_event_schema
+from littlehorse.runs.story.event_schema import fetch_common_event_schema, fetch_event_schema
 from littlehorse.text.run_ids import run_name
 from littlehorse.text.typed_text import quoted
 
@@ -160,9 +160,11 @@ def _content(connection: Connection, arguments: argparse.Namespace) -> VariableV
 
 
 def _by_schema(connection: Connection, arguments: argparse.Namespace) -> VariableValue | None:
-    """Returns VALUE as the run expects it; None if there is no run whose version says that."""
+    """Returns VALUE as the run expects it; None if no version says that."""
     run = getattr(arguments, "wf_run", None)
     schema = run and fetch_event_schema(connection.call, parse_wf_run_id(run), arguments.event)
+    if run is None and arguments.value != "null":
+        schema = fetch_common_event_schema(connection.call, arguments.event)
     if not schema:
         return None
     from littlehorse.values.readers.schema_values import sent_value, typed_content  # slow to import

@@ -15,6 +15,7 @@ from littlehorse.cli.input.values import parse_value
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import TypeDefinition, VariableType, VariableValue, WfSpec
 from littlehorse.runs.fallback.names import is_python
+from littlehorse.runs.story.event_schema import fetch_task_schemas
 from littlehorse.runs.story.run_data import fetch_source
 from littlehorse.text.typed_text import quoted
 
@@ -27,14 +28,15 @@ _JSON_TYPES = (VariableType.JSON_OBJ, VariableType.JSON_ARR)
 class Parameters:
     """The parameters of a version. The server checks their values, except for a version of an earlier release."""
 
-    def __init__(self, connection: Connection, wf_spec: WfSpec, signature: str = "") -> None:
-        self._connection, self._wf_spec, self._signature = connection, wf_spec, signature
-        self.schema: dict[str, Any] = self._workflow().schema if signature else schemas_of(wf_spec)["inputs"]
+    def __init__(self, connection: Connection, wf_spec: WfSpec, signature: str = "", task_schemas: str = "") -> None:
+        self._connection, self._wf_spec = connection, wf_spec
+        self._signature, self._task_schemas = signature, task_schemas
+        self.schema: dict[str, Any] = schemas_of(wf_spec).get("inputs") or self._workflow().schema
 
     def _workflow(self) -> Workflow:
         from littlehorse.client.catalog.workflow import Workflow  # slow to import
 
-        return Workflow(self._wf_spec, signature=self._signature)
+        return Workflow(self._wf_spec, signature=self._signature, task_schemas=self._task_schemas)
 
     def check_names(self, names: Iterable[str]) -> None:
         """Raises CliError for a name that is not a parameter."""
@@ -44,7 +46,12 @@ class Parameters:
                 raise CliError(f"Workflow {self._wf_spec.id.name} has no input {name!r}; it has: {known}.")
 
     def is_described(self, name: str) -> bool:
-        """Returns whether the schema knows the type. It does not for `Any`."""
+        """Returns whether the schema knows the type. It does not for `Any`, or for the Structs of a job."""
+        if self._task_schemas:
+            from littlehorse.client.catalog.schemas import struct_ids  # slow to import
+
+            if struct_ids(self._type(name)):
+                return False
         return bool(self.schema["properties"][name].keys() - {"default"})
 
     def read_text(self, name: str, text: str) -> VariableValue:
@@ -89,8 +96,10 @@ class Parameters:
 
 
 def fetch_parameters(connection: Connection, wf_spec: WfSpec) -> Parameters | None:
-    """Returns None for the builder, and for a version of an earlier release without a readable signature."""
+    """Returns None for the builder, for jobs without a schema, and for an earlier release without a signature."""
     if schemas_of(wf_spec):
         return Parameters(connection, wf_spec)
+    if task_schemas := fetch_task_schemas(connection.call, wf_spec):
+        return Parameters(connection, wf_spec, task_schemas=task_schemas)
     source = fetch_source(connection.call, wf_spec.id) if is_python(wf_spec) else None
     return Parameters(connection, wf_spec, source.signature) if source and source.signature else None

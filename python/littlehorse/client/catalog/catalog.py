@@ -6,11 +6,14 @@ import ast
 import asyncio
 from collections.abc import Iterable
 
+import grpc
+
 from littlehorse.client.catalog.schemas import StructDefs, struct_ids
 from littlehorse.client.catalog.workflow import Workflow, is_function, needs_source
 from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
-from littlehorse.client.errors import NotAllowed, NotFound
+from littlehorse.client.errors import ClientError, NotAllowed, NotFound
 from littlehorse.connection.admin.admin_pb2 import GetWfSpecSourceRequest, WfSpecSource
+from littlehorse.definitions.spec_schemas import task_of_jobs
 from littlehorse.model import (
     GetLatestWfSpecRequest,
     SearchWfSpecRequest,
@@ -19,6 +22,7 @@ from littlehorse.model import (
     WfSpec,
     WfSpecId,
 )
+from littlehorse.runs.story.event_schema import ABSENT_CODES
 
 CALLS_AT_ONCE = 16
 """Maximum number of definitions that are fetched at the same time."""
@@ -88,7 +92,19 @@ class Catalog:
         """Returns a version with everything that describes its inputs."""
         types = [declared.var_def.type_def for declared in self._kind(wf_spec).variables.values()]
         signature = (await self.source_of(wf_spec.id)).signature if needs_source(wf_spec) else ""
-        return self._kind(wf_spec, await self.struct_defs_of(types), signature)
+        return self._kind(wf_spec, await self.struct_defs_of(types), signature, await self._task_schemas(wf_spec))
+
+    async def _task_schemas(self, wf_spec: WfSpec) -> str:
+        """Returns the schemas of the task of jobs; empty if there are none, or if the caller may not read them."""
+        if (task := task_of_jobs(wf_spec)) is None:
+            return ""
+        try:
+            async with self._slots:
+                return str((await self._connection.call_admin("GetTaskDefSchema", task, CALL_SECONDS, "default")).json)
+        except ClientError as error:
+            if isinstance(error.__cause__, grpc.RpcError) and error.__cause__.code() in ABSENT_CODES:
+                return ""
+            raise
 
     async def struct_defs_of(self, types: Iterable[TypeDefinition]) -> StructDefs:
         """Fetches the StructDefs of these types, and those that these mention, as far as the caller may read them."""

@@ -21,6 +21,7 @@ from littlehorse.client.catalog.schemas import (
     to_json,
 )
 from littlehorse.client.errors import InvalidRequest
+from littlehorse.client.job_workflow import DELAY, OPTIONS
 from littlehorse.definitions.spec_extensions import PYTHON_RULES
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import (
@@ -99,15 +100,31 @@ def changed_variables(wf_spec: WfSpec) -> set[str]:
 
 @dataclass(frozen=True)
 class Workflow:
-    """A version of a workflow, with the StructDefs that its inputs use, and the signature if it `needs_source`."""
+    """A version of a workflow, with the StructDefs that its inputs use, and the signature if it `needs_source`.
+
+    The workflow of jobs has the schemas of their TaskDef instead, if there are any.
+    """
 
     wf_spec: WfSpec
     struct_defs: StructDefs = field(default_factory=dict)
     signature: str = ""
+    task_schemas: str = ""
 
     @cached_property
     def _described(self) -> dict[str, Any]:
-        return schemas_of(self.wf_spec) or _schemas_in(self.signature)
+        return self._of_jobs() if self.task_schemas else schemas_of(self.wf_spec) or _schemas_in(self.signature)
+
+    def _of_jobs(self) -> dict[str, Any]:
+        """Returns the inputs of the task, and the options. Released programs may send further fields in a record."""
+        inputs = json.loads(self.task_schemas)["inputs"]
+        if not self.variables.keys() <= {*inputs["properties"], DELAY, OPTIONS}:
+            return {}
+        properties = {name: inputs["properties"].get(name) or self.derived_schema(name) for name in self.variables}
+        definitions = {
+            name: {"additionalProperties": {}} | each if "properties" in each else each
+            for name, each in inputs.get("$defs", {}).items()
+        }
+        return {"inputs": inputs | {"properties": properties, "$defs": definitions}}
 
     @cached_property
     def is_checked(self) -> bool:
@@ -179,6 +196,7 @@ class Workflow:
         properties = {
             self.keys[name]: each if self.keys[name] == name else {**each, "title": name}
             for name, each in schema["properties"].items()
+            if name != OPTIONS or not self.task_schemas
         }
         return record_schema(properties, (self.keys[name] for name in schema["required"]))
 

@@ -1,4 +1,4 @@
-"""Finds the schema that a run has for the content of an event, or for a variable."""
+"""Finds the schema for the content of an event, for a variable of a run, or for the inputs of a job."""
 
 from __future__ import annotations
 
@@ -7,14 +7,36 @@ from typing import Any
 
 import grpc
 
-from littlehorse.definitions.spec_schemas import schemas_of
-from littlehorse.model import WfRunId
+from littlehorse.definitions.spec_schemas import schemas_of, task_of_jobs
+from littlehorse.model import GetLatestWfSpecRequest, SearchWfSpecRequest, WfRunId, WfSpec
+
+ABSENT_CODES = grpc.StatusCode.NOT_FOUND, grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNIMPLEMENTED
+"""The statuses with which a caller does without a schema."""
+
+_VERSIONS_MAX = 1000
+"""Number of versions of workflows among which the receivers of an event are sought."""
 
 
 def fetch_event_schema(call: Callable[[str, Any], Any], run: WfRunId, event: str) -> dict[str, Any] | None:
     """Returns None if the run's version stores no such schema, or if the caller cannot read the run or the version."""
     schema: dict[str, Any] | None = _fetch_schemas(call, run).get("events", {}).get(event)
     return schema
+
+
+def fetch_common_event_schema(call: Callable[[str, Any], Any], event: str) -> dict[str, Any] | None:
+    """Returns the schema of an event without a run, if the latest versions of the workflows that have one agree."""
+    page = _find(call, "SearchWfSpec", SearchWfSpecRequest(limit=_VERSIONS_MAX))
+    names = {id.name for id in page.results} if page and not page.bookmark else set()
+    latest = (_find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=name)) for name in names)
+    found = [it for each in latest if each and (it := schemas_of(each).get("events", {}).get(event))]
+    return found[0] if found and all(each == found[0] for each in found) else None
+
+
+def fetch_task_schemas(call: Callable[[str, Any], Any], wf_spec: WfSpec) -> str:
+    """Returns the schemas of the task whose jobs are the runs of a workflow; empty if the caller can read none."""
+    task = task_of_jobs(wf_spec)
+    stored = task and _find(call, "GetTaskDefSchema", task)
+    return str(stored.json) if stored else ""
 
 
 def fetch_variable_schema(call: Callable[[str, Any], Any], run: WfRunId, name: str) -> dict[str, Any] | None:
@@ -26,10 +48,15 @@ def fetch_variable_schema(call: Callable[[str, Any], Any], run: WfRunId, name: s
 
 
 def _fetch_schemas(call: Callable[[str, Any], Any], run: WfRunId) -> dict[str, Any]:
+    found = _find(call, "GetWfRun", run)
+    wf_spec = found and _find(call, "GetWfSpec", found.wf_spec_id)
+    return schemas_of(wf_spec) if wf_spec else {}
+
+
+def _find(call: Callable[[str, Any], Any], rpc: str, request: Any) -> Any:
     try:
-        wf_spec = call("GetWfSpec", call("GetWfRun", run).wf_spec_id)
+        return call(rpc, request)
     except grpc.RpcError as error:
-        if error.code() not in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.PERMISSION_DENIED):
+        if error.code() not in ABSENT_CODES:
             raise
-        return {}
-    return schemas_of(wf_spec)
+        return None

@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from decimal import Decimal
+from unicodedata import normalize
 
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import VariableValue, WfSpec
@@ -17,45 +18,46 @@ from littlehorse.text.folding import APOSTROPHES, folded
 
 _NUMBER = re.compile(r"[+-]?(?:\d{1,60}(?:\.\d{0,60})?|\.\d{1,60})(?:[eE][+-]?\d{1,2})?", re.ASCII)
 _NAME_LENGTH_MAX = 100
-"""Length of a name in characters. Each takes up to three seeks in each shard."""
+"""Length of a name in characters. Each takes a few seeks in each shard."""
 _ZEROS_MAX = 28
 """Number of zeros that a decimal may have after its last digit, which is the precision of Python's arithmetic."""
 _TEXT = "str:"
+_IRREGULAR = APOSTROPHES + "\u00df\u1e9e\u0130\u0131\u03c2\u00b5"
+"""The sharp s, the Turkish i, the final sigma and the micro sign, which are not the capital of their folded form."""
 
 
 class Spellings:
     """The texts that match one value of one variable, besides its `equal_scalars`."""
 
     def __init__(self, wf_spec: WfSpec, variable: str, value: VariableValue, *, with_names: bool = False) -> None:
-        """`with_names` also matches a text without digits in any case and with any apostrophe."""
+        """`with_names` also matches a name in any spelling. One word with a digit may be an id, and is none."""
         self._components = wf_spec.id.name, variable
         text = next((it.str for it in equal_scalars(value) if it.HasField("str")), "")
         is_decimal = _NUMBER.fullmatch(text) and _is_decimal(wf_spec, variable)
         self._decimals = _spellings_of(Decimal(text)) if is_decimal else set()
         is_name = with_names and len(text) <= _NAME_LENGTH_MAX and text.isprintable()
-        self._name = text if is_name and not any(map(str.isdigit, text)) else ""
+        self._name = folded(text) if is_name and (" " in text or not any(map(str.isdigit, text))) else ""
 
     def has(self, value: VariableValue) -> bool:
         """Returns whether a value is one of the spellings."""
         if value.str in self._decimals:
             return True
-        is_similar = bool(self._name) and len(value.str) == len(self._name)
-        return is_similar and all(one in _variants(other) for one, other in zip(value.str, self._name, strict=True))
+        return bool(self._name) and folded(value.str) == self._name
 
     def index_texts(self, index: RunIndex, shard: int) -> list[str]:
         """Returns those that a shard has, as texts of the index of Variables."""
         keys = _Keys(index, shard, index.prefix(Index.VARIABLE, *self._components) + _TEXT.encode())
         found = [text for text in sorted(self._decimals) if keys.has_prefix(text.encode() + TEXT_END)]
-        return [_TEXT + text for text in (*found, *(self._names(keys, "") if self._name else ()))]
+        return [_TEXT + text for text in (*found, *sorted(self._names(keys, "", self._name) if self._name else ()))]
 
-    def _names(self, keys: _Keys, start: str) -> Iterator[str]:
-        """Yields the spellings of the name that begin with `start` and are in the index, in its order."""
-        if len(start) == len(self._name):
+    def _names(self, keys: _Keys, start: str, rest: str) -> Iterator[str]:
+        """Yields the spellings of the name in the index that begin with `start`, after which `rest` is to come."""
+        if not rest:
             yield from [start] if keys.has_prefix(start.encode() + TEXT_END) else []
             return
-        for letter in sorted(_variants(self._name[len(start)])):
+        for letter in sorted(_variants(rest)):
             if keys.has_prefix((start + letter).encode()):
-                yield from self._names(keys, start + letter)
+                yield from self._names(keys, start + letter, rest[len(folded(letter)) :])
 
 
 class _Keys:
@@ -72,10 +74,11 @@ class _Keys:
         return self._found.startswith(start)
 
 
-def _variants(letter: str) -> set[str]:
-    if letter in APOSTROPHES:
-        return set(APOSTROPHES)
-    return {it for it in (letter, letter.lower(), letter.upper(), folded(letter)) if len(it) == 1}
+def _variants(name: str) -> set[str]:
+    """Returns the ways to write the first letter of a folded name."""
+    cases = name[0], name[0].upper()
+    letters = {*cases, *(normalize("NFD", each) for each in cases), *_IRREGULAR}
+    return {each for each in letters if name.startswith(folded(each))}
 
 
 def _spellings_of(number: Decimal) -> set[str]:
@@ -85,7 +88,8 @@ def _spellings_of(number: Decimal) -> set[str]:
     kept = written.rstrip("0")
     last = int(exponent) + len(written) - len(kept) if kept else 0
     counts = range(max(last, 0) + _ZEROS_MAX + 1)
-    numbers = [Decimal(f"{'-' * sign}{kept or 0}{'0' * zeros}E{last - zeros}") for zeros in counts]
+    signs = ["-" * sign] if kept else ["", "-"]
+    numbers = [Decimal(f"{it}{kept or 0}{'0' * zeros}E{last - zeros}") for zeros in counts for it in signs]
     return {text for each in numbers for text in (str(each), f"{each:f}")}
 
 

@@ -91,6 +91,8 @@ class WorkflowInterface:
         if type(data) is not dict:
             raise ValueMismatch("must be an object")
         values, schemas = {}, self.input_schema["properties"]
+        if self._workflow.task_schemas:  # released programs send the stored form of a union
+            data = {name: self._workflow.unwrapped(name, content) for name, content in data.items()}
         for name, content in screened(data, [self.input_schema], self.input_schema, drops_unknown).items():
             try:
                 values[name] = sent_value(content, schemas.get(name, {}), self.input_schema)

@@ -11,7 +11,7 @@ from starlette.responses import Response
 
 from littlehorse.client.catalog.catalog import Catalog
 from littlehorse.client.errors import NotAllowed
-from littlehorse.values.converter.json_schema import Schema, text_schema
+from littlehorse.values.converter.json_schema import ALIASES, BOUNDS, FORMAT_BOUNDS, Schema, text_schema
 from littlehorse.web.api import response_schemas as schemas
 from littlehorse.web.api.interfaces import WorkflowInterface
 from littlehorse.web.api.operation import (
@@ -51,6 +51,7 @@ _RESULT_TEXTS: dict[str, Schema] = {
     "decimal": {"type": "string", "format": "decimal"},
 }
 """A result may be a time without a zone, or NaN."""
+_SPECIAL, _ESCAPED = re.compile(r"[][\\^$.*+?(){}|]"), r"\\\g<0>"  # `re.escape` also escapes what JavaScript must not
 _NAME_IN_PATH = {**schemas.NAME, "pattern": "^[A-Za-z0-9-]+$"}
 _HEADERS = {
     TENANT_HEADER: {"type": "string", "pattern": f"^{TENANT_PATTERN}$"},
@@ -141,14 +142,16 @@ class _Document:
     def _hoisted(self, schema: Schema, prefix: str) -> Schema:
         """Moves the `$defs` of a schema to the components, where generators of clients expect them."""
         hoisted: Schema = {}
-        if prefix.endswith(".result") and schema.get("format") in _RESULT_TEXTS:
+        if not prefix.endswith(".result"):
+            schema = _with_own_keywords(schema)
+        elif schema.get("format") in _RESULT_TEXTS:
             schema = _RESULT_TEXTS[schema["format"]]
         for keyword, value in schema.items():
             if keyword == "$defs":
                 self._schemas |= {f"{prefix}.{name}": self._hoisted(each, prefix) for name, each in value.items()}
             elif keyword == "$ref":
                 hoisted[keyword] = value.replace("#/$defs/", f"#/components/schemas/{prefix}.")
-            elif keyword == "properties":
+            elif keyword in ("properties", "patternProperties"):
                 hoisted[keyword] = {name: self._hoisted(each, prefix) for name, each in value.items()}
             elif keyword in ("anyOf", "prefixItems"):
                 hoisted[keyword] = [self._hoisted(each, prefix) for each in value]
@@ -158,6 +161,30 @@ class _Document:
             elif keyword != "title" and not keyword.startswith("x-"):
                 hoisted[keyword] = value
         return hoisted
+
+
+def _with_own_keywords(schema: Schema) -> Schema:
+    """Says in standard terms what our keywords add. Aliases are patterns, so that generated classes have one name."""
+    if bounds := schema.get(BOUNDS) or schema.get(FORMAT_BOUNDS):  # JSON Schema has none for text
+        notes = (schema.get("description"), *(f"{keyword} {bound}" for keyword, bound in bounds.items()))
+        return schema | {"description": ", ".join(filter(None, notes))}
+    aliased = {name: each for name, each in schema.get("properties", {}).items() if each.get(ALIASES)}
+    if not aliased:
+        return schema
+    required = schema.get("required", ())
+    conditions = [
+        {"if": {"anyOf": [{"required": path[:1]} for path in each[ALIASES]]}, "else": {"required": [name]}}
+        for name, each in aliased.items()
+        if name in required
+    ]
+    patterns = {
+        f"^{_SPECIAL.sub(_ESCAPED, path[0])}$": {} if path[1:] else each
+        for each in aliased.values()
+        for path in each[ALIASES]
+        if path[0] not in schema["properties"]
+    }
+    standard = {"patternProperties": patterns, "required": [name for name in required if name not in aliased]}
+    return schema | standard | ({"allOf": conditions} if conditions else {})
 
 
 def parameters_of(operation: Operation, path: str) -> list[dict[str, Any]]:

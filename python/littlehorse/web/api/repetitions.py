@@ -40,11 +40,12 @@ def differs(sent: VariableValue, stored: VariableValue) -> bool:
 def differs_by_schema(sent: VariableValue, stored: VariableValue, schema: Schema) -> bool:
     """Does the same for a value that the server has converted by a schema: its names, spellings and defaults."""
     read = reader_of(schema, drops_unknown=True)
-    contents = (unwrapped(to_json(each)) if schema.get(WRAPPED) else to_json(each) for each in (sent, stored))
+    contents = [unwrapped(to_json(each)) if schema.get(WRAPPED) else to_json(each) for each in (sent, stored)]
     try:
         ours, theirs = map(read, contents)
-    except ValueMismatch:  # only the server can read it
-        return False
+    except ValueMismatch:  # only the server can read it, but that makes a container of no other kind of value
+        kinds = {type(each) if isinstance(each, dict | list) else None for each in contents if each is not None}
+        return stored != _MASK and len(kinds) > 1
     is_time = stored.HasField("utc_timestamp")
     return stored != _MASK and (
         datetime.fromisoformat(ours) != datetime.fromisoformat(theirs) if is_time else ours != theirs

@@ -28,7 +28,7 @@ from littlehorse.connection.admin.struct_form import InvalidStruct, from_struct,
 from littlehorse.model import GetLatestWfSpecRequest, RescueThreadRunRequest, WfSpec, service_pb2
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.story.rescue_target import planned_request, refusal_of_request, rescue_further, rescue_plan
-from littlehorse.web.dashboard.forms import FORMS, FormInput, changed_values
+from littlehorse.web.dashboard.forms import FORMS, FormInput, changed_values, switch_view
 from littlehorse.web.dashboard.graph import inputs_of
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.response import RequestError, as_json
@@ -117,16 +117,21 @@ def _rescue(client: ServerClient, request: RescueThreadRunRequest) -> Any:
 
 
 def submit(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:
-    """Submits a form: `request` in protobuf's JSON format, with the fields of `FormInput`. Raises like `write`."""
-    if rpc not in FORMS:
+    """Submits a form: `request` in protobuf's JSON format, with the fields of `FormInput`. Raises like `write`.
+
+    `switch` changes nothing. Its `request` has the parameters of `switch_view`.
+    """
+    if rpc not in FORMS and rpc != "switch":
         raise RequestError(404, "not found", f"There is no form for {rpc[:50]!r}.")
     try:
         content = json.loads(body)
         form = FormInput.from_json(content)
-        request = ADMIN_FORMS[rpc]() if rpc in ADMIN_FORMS else _message(rpc)
+        request = Struct() if rpc == "switch" else ADMIN_FORMS[rpc]() if rpc in ADMIN_FORMS else _message(rpc)
         json_format.ParseDict(content["request"], request)
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError, json_format.ParseError) as error:
         raise RequestError(400, "bad request", f"This is not a form for {rpc}: {error}") from error
+    if rpc == "switch":
+        return as_json(switch_view(client, Query({name: [str(it)] for name, it in request.items()}), form))
     logger.info("%s asks for %s of %s", user, rpc, _object_of(request))
     return as_json(MessageToDict(FORMS[rpc](client, rpc, request, form)))
 

@@ -36,7 +36,9 @@ pub(super) fn progress(run: &mut Run, node_ref: NodeRunRef, context: &Context<'_
                     state.has_masked_output = output.is_masked && context.machine_version.masks_all_by_source();
                 }
                 let output = match output.value {
-                    value if node_ref.thread == 0 => crate::schema::entrances::run_result(run, &spec, value, context),
+                    value if node_ref.thread == 0 => {
+                        crate::schema::entrances::run_result(run, &spec, (content, value), context)
+                    }
                     value => value,
                 };
                 NodeProgress::Finished { output: Some(output), end_ms: context.now_ms }

@@ -36,6 +36,12 @@ impl ExactNumber {
         (digits, if digits.is_empty() { 0 } else { self.exponent + (self.digits.len() - digits.len()) as i64 })
     }
 
+    /// Returns a text that is the same for all equal numbers.
+    pub fn identity(&self) -> String {
+        let (digits, exponent) = self.significant();
+        format!("{}{digits}e{exponent}", if self.is_negative && !digits.is_empty() { "-" } else { "" })
+    }
+
     /// Returns the numbers of digits before and after the point, without zeros that have no effect.
     pub fn places(&self) -> (u64, u64) {
         let (digits, exponent) = self.significant();

@@ -339,15 +339,33 @@ pub fn task_result(
 }
 
 /// Returns the result of a run in the form of its type, whether a worker or a shortcut has computed it.
-pub fn run_result(run: &Run, spec: &CompiledWfSpec, output: VariableValue, context: &Context<'_>) -> VariableValue {
-    let of_job = || {
+pub fn run_result(
+    run: &Run,
+    spec: &CompiledWfSpec,
+    (content, output): (&pb::VariableAssignment, VariableValue),
+    context: &Context<'_>,
+) -> VariableValue {
+    let of_task = || {
         // A parent may assign the result to a variable of the TaskDef's type.
-        let task = task_of_jobs(spec)
-            .filter(|_| context.machine_version.unifies_value_forms() && run.id().parent_wf_run_id.is_none())?;
+        if !context.machine_version.unifies_value_forms() || run.id().parent_wf_run_id.is_some() {
+            return None;
+        }
+        let has_schema = |task: &&str| context.definitions.task_schemas(&run.tenant, task).is_some();
+        let task = task_of_jobs(spec).or_else(|| returned_task(spec, content).filter(has_schema))?;
         let task_def = context.definitions.task_def(&run.tenant, task)?;
         task_def.return_type.as_ref()?.return_type.as_ref().filter(|it| wire::is_json(it))?;
         wire::container_as_json(&output)
     };
     let schema = spec.schemas().and_then(|it| it.result.as_ref());
-    schema.map_or_else(of_job, |it| wire::result_of(&it.root, &output)).unwrap_or(output)
+    schema.map_or_else(of_task, |it| wire::result_of(&it.root, &output)).unwrap_or(output)
+}
+
+/// Returns the task whose output the first thread returns without giving it a type (03/E-1385).
+fn returned_task<'a>(spec: &'a CompiledWfSpec, content: &pb::VariableAssignment) -> Option<&'a str> {
+    use pb::{node::Node, task_node::TaskToExecute, variable_assignment::Source};
+    let (Some(Source::NodeOutput(output)), None) = (&content.source, &content.target_type) else { return None };
+    match spec.node(&spec.wf_spec.entrypoint_thread_name, &output.node_name)?.node.as_ref()? {
+        Node::Task(pb::TaskNode { task_to_execute: Some(TaskToExecute::TaskDefId(id)), .. }) => Some(&id.name),
+        _ => None,
+    }
 }

@@ -9,6 +9,7 @@ that the page shortened or formatted is never written back.
 | `fields.py` | the fields for a schema |
 | `display.py` | these fields and their values for the page |
 | `reading.py` | values from the texts of the page, or the problem of each field |
+| `switching.py` | the same input as JSON, or in fields |
 """
 
 from __future__ import annotations
@@ -48,19 +49,28 @@ from littlehorse.web.dashboard.forms.sources import (
     start_form,
     variables_form,
 )
+from littlehorse.web.dashboard.forms.switching import switched
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.response import RequestError
 from littlehorse.web.dashboard.run_inputs import RunInputs, inputs_of_run
 from littlehorse.web.dashboard.run_pages import version_named
 from littlehorse.web.dashboard.server_client import ServerClient
 
-__all__ = ["FORMS", "FormField", "FormInput", "changed_values", "require_all", "view_event_form", "view_start_form"]
+__all__ = [
+    "FORMS",
+    "FormField",
+    "FormInput",
+    "changed_values",
+    "require_all",
+    "switch_view",
+    "view_event_form",
+    "view_start_form",
+]
 
 
 def view_start_form(client: ServerClient, query: Query) -> dict[str, Any]:
     """Returns the fields for the inputs of the workflow `name` in `version`, with the values of the run `like`."""
-    wf_spec = client.call("GetWfSpec", version_named(query.required_text("name"), query.required_text("version")))
-    form, earlier = start_form(fetch_workflow(client, wf_spec)), _earlier_inputs(client, query.text("like"))
+    form, earlier = _start_form(client, query), _earlier_inputs(client, query.text("like"))
     return {
         "fields": describe_fields(form, earlier.values),
         "uncopied": [name for name in form.fields if name in earlier.unknown],
@@ -71,6 +81,19 @@ def view_event_form(client: ServerClient, query: Query) -> dict[str, Any]:
     """Returns the field for the content of the event `name`, in the type that the run `run` expects."""
     form = event_form(client, query.required_text("name"), _run_id(query.text("run")))
     return {"field": describe_fields(form, {})[0]}
+
+
+def switch_view(client: ServerClient, query: Query, given: FormInput) -> dict[str, str | None]:
+    """Returns the texts of the container `field` in its other view. The other parameters are those of its form."""
+    is_start = bool(query.text("version"))
+    name, run = query.required_text("name"), _run_id(query.text("run"))
+    form = _start_form(client, query) if is_start else event_form(client, name, run)
+    return switched(form, query.required_text("field"), given, _earlier_inputs(client, query.text("like")).values)
+
+
+def _start_form(client: ServerClient, query: Query) -> Form:
+    wf_spec = client.call("GetWfSpec", version_named(query.required_text("name"), query.required_text("version")))
+    return start_form(fetch_workflow(client, wf_spec))
 
 
 def require_all(fields: Mapping[str, FormField], given: Iterable[str]) -> None:

@@ -13,7 +13,7 @@ from littlehorse.web.dashboard.forms.fields import ABSENT, FormField
 from littlehorse.web.dashboard.forms.sources import Form
 from littlehorse.web.dashboard.json_view import value_text
 
-_ITEMS_MAX = 100
+ITEMS_MAX = 100
 """A value with a longer list is edited as JSON, because its fields would make the page slow."""
 
 _DRAWN_AS = {"ROW": "RECORD", "MAP": "LIST", "LOCAL_TIME": "LINE"}
@@ -35,10 +35,10 @@ def describe_fields(form: Form, values: Mapping[str, VariableValue]) -> list[dic
 def _describe_with(field: FormField, content: Any) -> dict[str, Any]:
     described = _describe(field)
     try:
-        return described | {"value": _shown(field, content, with_json=True)}
+        return described | {"value": _shown(field, content)}
     except _Misfit:
         plain = {key: it for key, it in described.items() if key not in ("parts", "default")}
-        text = content if isinstance(content, str) else _json_text(content)
+        text = content if isinstance(content, str) else json_text(content)
         return plain | {"type": "JSON", "value": {"type": "JSON", "text": text}}
 
 
@@ -53,7 +53,7 @@ def _describe(field: FormField) -> dict[str, Any]:
     if field.default not in (ABSENT, None):
         described["offersNull"] = field.is_nullable and not field.type.startswith("JSON")
         try:
-            described["default"] = _shown(field, field.default, with_json=True)
+            described["default"] = _shown(field, field.default)
         except _Misfit:
             described |= {"type": "JSON", "default": {"type": "JSON", "text": write_json(field.default)}}
             return described
@@ -64,24 +64,25 @@ def _describe(field: FormField) -> dict[str, Any]:
     return described
 
 
-def _shown(field: FormField, content: Any, with_json: bool = False) -> dict[str, Any] | None:
+def _shown(field: FormField, content: Any) -> dict[str, Any] | None:
     """Returns a value with its text, or with its parts. Raises _Misfit."""
     if content is ABSENT:
         return None
     if content is None:
         return {"type": "null", "text": ""}
     if field.parts is None:
-        return {"type": field.type, "text": _text(field, content)}
+        return {"type": field.type, "text": text_of(field, content)}
     contents = field.split(content)
-    if contents is None or len(contents) > _ITEMS_MAX + len(field.parts):
+    if contents is None or len(contents) > ITEMS_MAX + len(field.parts):
         raise _Misfit
     parts = {name: _shown(part, it) for name, it in contents.items() if (part := field.part(name))}
-    return {"type": field.type, "text": _json_text(content) if with_json else "", "parts": parts}
+    return {"type": field.type, "text": "", "parts": parts}
 
 
-def _text(field: FormField, content: Any) -> str:
+def text_of(field: FormField, content: Any) -> str:
+    """Returns a value as the text of a field without parts."""
     if field.type.startswith("JSON"):
-        return _json_text(content)
+        return json_text(content)
     if field.choices and (text := field.text_of_choice(content)) is not None:
         return text
     if field.type == "DURATION" and isinstance(content, str):
@@ -98,5 +99,6 @@ def _duration_text(text: str) -> str:
     return text if span.days < 0 or span.microseconds else words
 
 
-def _json_text(content: Any) -> str:
+def json_text(content: Any) -> str:
+    """Returns JSON as the page shows it."""
     return value_text(VariableValue(json_arr=write_json(content)))

@@ -78,6 +78,8 @@ class Reading:
         self._problems: dict[str, tuple[str, str]] = {}
         self._places: dict[Place, tuple[str, str]] = {}
         self.values: dict[str, VariableValue] = {}
+        self.contents: dict[str, Any] = {}
+        """The JSON from which the values were made."""
         for path in given.texts:
             if path not in form.fields and path.partition("/")[0] not in form.fields:
                 raise RequestError(409, "no field", f"There is no field “{path[:100]}” any more: reload the page.")
@@ -105,6 +107,7 @@ class Reading:
         content = self._read(field, name, (name,), before)
         if content is ABSENT or len(self._problems) > count:
             return
+        self.contents[name] = content
         try:
             kept = None if name in self._changed else saved
             # JSON for a type of the contract may have times as people write them.

@@ -21,7 +21,7 @@ from littlehorse.model import (
     WfRunId,
     WfSpec,
 )
-from littlehorse.runs.story.event_schema import fetch_event_schema, fetch_variable_schema
+from littlehorse.runs.story.event_schema import fetch_event_schema, fetch_task_schemas, fetch_variable_schema
 from littlehorse.runs.story.run_data import fetch_source
 from littlehorse.values.converter.json_schema import record_schema
 from littlehorse.values.readers.schema_values import has_several_types, screened, sent_value, typed_union
@@ -46,7 +46,8 @@ def fetch_workflow(client: ServerClient, wf_spec: WfSpec) -> Workflow:
     """Returns a version with everything that describes its inputs."""
     source = fetch_source(client.call, wf_spec.id) if needs_source(wf_spec) else None
     types = [declared_type(each.var_def) for each in Workflow(wf_spec).inputs.values()]
-    return Workflow(wf_spec, _struct_defs(client, types), source.signature if source else "")
+    signature = source.signature if source else ""
+    return Workflow(wf_spec, _struct_defs(client, types), signature, fetch_task_schemas(client.call, wf_spec))
 
 
 def start_form(workflow: Workflow) -> Form:

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use super::{
     data::{Content, Data, quoted},
+    decimal::ExactNumber,
     rule::{LengthBounds, ListRule, MapRule, Rule, RuleKind, Schema},
 };
 use crate::MachineVersion;
@@ -243,6 +244,7 @@ impl Reader<'_> {
             }
         }
         let allowed = reasons.join(", or ").replace(", or must be ", ", or ");
+        let inner = inner.map(|it| self.with_all_tags(members, data, it));
         Err(inner.unwrap_or(Mismatch { path: Vec::new(), allowed, is_unreadable: true, is_out_of_bounds }))
     }
 
@@ -301,7 +303,7 @@ impl Reader<'_> {
             self.separate();
             let start = self.reading.text.len();
             self.read(list.first.get(index).unwrap_or(&list.other), item, strictness).map_err(|it| it.inside(index))?;
-            if list.is_set && !seen.insert(self.reading.text[start..].to_owned()) {
+            if list.is_set && !seen.insert(self.identity(&list.other, &self.reading.text[start..])) {
                 self.reading.text.truncate(before);
                 self.reading.is_changed = true;
             } else {
@@ -310,6 +312,15 @@ impl Reader<'_> {
         }
         self.write("]");
         check_length(count, list.length, "item")
+    }
+
+    /// Returns a text that is the same for the items that a set takes as one, such as 1.0 and 1.00.
+    fn identity(&self, rule: &Rule, stored: &str) -> String {
+        let is_number = |it: &Rule| matches!(it.kind, RuleKind::Decimal(_) | RuleKind::Double(_)) && !it.is_unchecked;
+        let by_value =
+            self.version.reads_schemas_closely() && !rule.is_unchecked && rule.present_members().all(is_number);
+        let number = by_value.then(|| ExactNumber::parse(stored.trim_matches('"'))).flatten();
+        number.map_or_else(|| stored.to_owned(), |it| it.identity())
     }
 
     fn read_map(

@@ -7,7 +7,7 @@ use std::{
 
 use serde_json::Value as Json;
 
-use super::{Mismatch, Reader, Strictness};
+use super::{Mismatch, MismatchStep, Reader, Strictness};
 use crate::schema::{
     data::{Content, Data, quoted},
     rule::{FieldRule, RecordRule, Rule, RuleKind},
@@ -60,6 +60,27 @@ impl Reader<'_> {
         Ok(distance)
     }
 
+    /// Makes the refusal of a tag that no member of a union has name the tags of all.
+    pub(super) fn with_all_tags(&mut self, members: &[Rule], data: &Data<'_>, mismatch: Mismatch) -> Mismatch {
+        let [MismatchStep::Name(name)] = mismatch.path.as_slice() else { return mismatch };
+        let Some(tag) = data.member(name).filter(|_| self.version.reads_schemas_closely()) else { return mismatch };
+        let mut tags = Vec::new();
+        for member in members {
+            let RuleKind::Record(record) = &self.schema.resolve(member).kind else { continue };
+            let field = record.fields.iter().find(|it| it.name == *name || has_alias(it, name));
+            let Some(RuleKind::Choice(choices)) = field.map(|it| &it.rule.kind) else { return mismatch };
+            let others: Vec<Json> = choices.iter().filter(|it| !tags.contains(*it)).cloned().collect();
+            tags.extend(others);
+        }
+        if tags.is_empty() {
+            return mismatch;
+        }
+        match self.read_apart(&Rule { kind: RuleKind::Choice(tags), ..Rule::default() }, tag, Strictness::Strict) {
+            Ok(_) => mismatch,
+            Err(all) => Mismatch { allowed: all.allowed, ..mismatch },
+        }
+    }
+
     fn index<'a>(&mut self, record: &RecordRule, members: &'a Members<'a>) -> Result<ByName<'a>, Mismatch> {
         self.spend(record.fields.len() + members.len())?;
         Ok(members.iter().map(|(name, member)| (name.as_ref(), member)).collect())
@@ -84,7 +105,9 @@ impl Reader<'_> {
                 // Pydantic would prefer any alias that remained.
                 used.extend(field.aliases.iter().filter_map(|path| path.first()?.as_str()));
                 self.reading.is_changed |= key != field.name;
-                self.read(&field.rule, found, strictness).map_err(|it| it.inside(&field.name))?;
+                let name =
+                    if self.version.reads_schemas_closely() && has_alias(field, key) { key } else { &field.name };
+                self.read(&field.rule, found, strictness).map_err(|it| it.inside(name))?;
                 continue;
             }
             omitted.push(field);
@@ -120,6 +143,11 @@ impl Reader<'_> {
         // Python checks no default. One that does not fit its own type is left to the worker.
         Ok(Data::parse(text).is_some_and(|default| self.read(&field.rule, &default, strictness).is_ok()))
     }
+}
+
+/// Returns whether a name alone is another place of a field.
+fn has_alias(field: &FieldRule, name: &str) -> bool {
+    field.aliases.iter().any(|path| matches!(path.as_slice(), [only] if only == name))
 }
 
 /// Returns the value of a field, and the member of the object that has it.

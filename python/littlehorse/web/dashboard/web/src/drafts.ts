@@ -16,6 +16,8 @@ export interface Draft {
   enter(name: string, text: string | null | undefined): void;
   /** Deletes the changes of a field and of its parts. */
   reset(path: string): void;
+  /** Replaces the changes of a field and of its parts by their conversion, unless the user has made more meanwhile. */
+  convert(path: string, conversion: (texts: Texts) => Promise<Texts>): Promise<void>;
   /** Returns the result of a request that has the input. If it is refused, the fields show why, and the first one gets the focus. */
   check<T>(request: Promise<T>): Promise<T>;
   /** Deletes the input, or only the part that has been sent and not been changed since. */
@@ -163,6 +165,11 @@ export function useDraftAt(key: string, hidden: string[] = []): Draft {
     reset(path) {
       set(without(load(key), (changed) => isWithin(changed, path)));
       setProblems((all) => without(all, (refused) => isWithin(path, refused) || isWithin(refused, path)));
+    },
+    async convert(path, conversion) {
+      const before = load(key);
+      const converted = await conversion(without(before, (changed) => !isWithin(changed, path)));
+      if (load(key) === before) set({ ...without(before, (changed) => isWithin(changed, path)), ...converted });
     },
     check(request) {
       setProblems({});

@@ -3,6 +3,7 @@
 import { useId, useRef } from "preact/hooks";
 import type { Draft } from "./drafts";
 import { Container, isContainer } from "./forms/containers";
+import type { QueryFields } from "./server";
 import type { Value } from "./shapes";
 import { decimalMark, inputTime, zone, zoneName } from "./text";
 
@@ -52,13 +53,13 @@ export function answerText({ type }: FieldSpec, text: string): string {
   return text || "“”";
 }
 
-/** The fields of a form, with their saved values and the changes of the user. With `offersJson`, a container may be pasted. */
-export function Fields({ fields, draft, isLocked = false, offersJson = false }: { fields: FieldSpec[]; draft: Draft; isLocked?: boolean; offersJson?: boolean }) {
-  return <>{fields.map((field) => <Field key={field.name} field={field} path={field.name} draft={draft} isLocked={isLocked} offersJson={offersJson} />)}</>;
+/** The fields of a form, with their saved values and the changes of the user. With the parameters of the `form`, a container may be JSON. */
+export function Fields({ fields, draft, isLocked = false, form }: { fields: FieldSpec[]; draft: Draft; isLocked?: boolean; form?: QueryFields }) {
+  return <>{fields.map((field) => <Field key={field.name} field={field} path={field.name} draft={draft} isLocked={isLocked} form={form} />)}</>;
 }
 
 /** A field with its place in the draft. The text at `path/` says which parts it has, and is null if its value is null. */
-export interface Placed { field: FieldSpec; path: string; draft: Draft; isLocked: boolean; offersJson?: boolean }
+export interface Placed { field: FieldSpec; path: string; draft: Draft; isLocked: boolean; form?: QueryFields }
 
 export function Field(placed: Placed) {
   zone.use();

@@ -260,6 +260,11 @@ export async function submit<T = Record<string, unknown>>(rpc: string, request: 
   return change<T>(`form/${rpc}`, { request, texts, zone: zoneName(), mark: decimalMark(), like });
 }
 
+/** Returns the texts of a container as JSON, or those of its JSON as fields. `form` has the parameters of the form's view. */
+export function switchView(form: QueryFields, field: string, texts: Texts): Promise<Texts> {
+  return post(apiAddress("form/switch"), { request: { ...form, field }, texts, zone: zoneName(), mark: decimalMark() });
+}
+
 async function change<T>(address: string, content: object): Promise<T> {
   try {
     return await post<T>(apiAddress(address), content);

@@ -2,6 +2,7 @@
 
 import { useId, useLayoutEffect, useRef } from "preact/hooks";
 import { answerText, Entry, Field, type FieldSpec, type FieldValue, type Placed, Problem, textOf, Title } from "../fields";
+import { type ApiError, switchView } from "../server";
 
 // The parts of a record that has a value. Those of a list are its positions, and that of a union its member.
 const PRESENT = "all";
@@ -23,7 +24,7 @@ export function leafTexts(field: FieldSpec, value: FieldValue | null | undefined
 interface Opened extends Placed { start: FieldValue | null | undefined; shape: string | null; reshape: (shape: string | null) => void }
 
 export function Container(placed: Placed) {
-  const { field, path, draft, isLocked, offersJson } = placed;
+  const { field, path, draft, isLocked, form } = placed;
   const id = useId();
   const box = useRef<HTMLFieldSetElement>(null);
   const start = field.value ?? field.default;
@@ -43,15 +44,14 @@ export function Container(placed: Placed) {
     if (field.type !== "UNION") focus.current = hasGrown ? ".parts > :is(.item:last-child, .field)" : ".actions";
     draft.enter(`${path}/`, next);
   };
-  const switchTo = (text: string | undefined) => {
-    draft.reset(path);
-    draft.enter(path, text);
-  };
+  // If the other view cannot show the input, this one stays and says why.
+  const refuse = ({ fields = {}, message }: ApiError) => Promise.reject({ fields: Object.keys(fields).length ? fields : { [path]: message } });
+  const switchOver = () => void draft.check(draft.convert(path, (texts) => switchView(form!, path, texts)).catch(refuse)).catch(() => {});
   const isInvalid = path in draft.problems;
   if (typeof json === "string") {
     return (
       <Entry field={{ ...field, type: "JSON", default: null }} value={json} otherwise="" enter={(text) => draft.enter(path, text)} isInvalid={isInvalid} problem={<Problem draft={draft} path={path} />}>
-        <button type="button" class="quiet corner" onClick={() => switchTo(undefined)}>Use fields</button>
+        <button type="button" class="quiet corner" onClick={switchOver}>Use fields</button>
       </Entry>
     );
   }
@@ -61,7 +61,7 @@ export function Container(placed: Placed) {
       <legend><Title field={field} /></legend>
       {(field.help || isInvalid) && <p class="soft below" id={id}><Problem draft={draft} path={path} /><bdi>{field.help}</bdi></p>}
       {field.type === "LIST" ? <Items {...opened} /> : field.type === "UNION" ? <Member {...opened} /> : <RecordParts {...opened} />}
-      {offersJson && <button type="button" class="quiet corner" onClick={() => switchTo(hasValue ? start?.text ?? "" : "")}>Use JSON</button>}
+      {form && <button type="button" class="quiet corner" onClick={switchOver}>Use JSON</button>}
     </fieldset>
   );
 }

@@ -18,7 +18,8 @@ interface StartForm { fields: FieldSpec[]; uncopied: string[] }
 
 /** A field for each input that the workflow declares. Those of the run `like` are filled in. */
 export function Start({ workflow, isLatest, like }: { workflow: Workflow; isLatest: boolean; like: string }) {
-  const { data, error } = useView<StartForm>(workflow.parent ? "" : "start-form", { name: workflow.name, version: workflow.version, like }, 60);
+  const form = { name: workflow.name, version: workflow.version, like };
+  const { data, error } = useView<StartForm>(workflow.parent ? "" : "start-form", form, 60);
   const hidden = workflow.threads[0]!.variables.filter(({ isMasked }) => isMasked).map(({ name }) => name);
   const inputs = useDraft(`start ${workflow.name} ${like}`, hidden);
   const options = useDraft(`start-options ${workflow.name}`);
@@ -43,10 +44,10 @@ export function Start({ workflow, isLatest, like }: { workflow: Workflow; isLate
     <form class="start" onSubmit={(event) => event.preventDefault()}>
       <h2>Start a run</h2>
       {uncopied.length > 0 && <p class="gaps" role="note">These inputs are masked or no longer known, so they were not copied: <bdi>{uncopied.join(", ")}</bdi>.</p>}
-      <Fields fields={fields.filter(({ isRequired }) => isRequired)} draft={inputs} offersJson />
+      <Fields fields={fields.filter(({ isRequired }) => isRequired)} draft={inputs} form={form} />
       <details open={hasMore}>
         <summary>More: {others.length > 0 && `${count(others.length, "value")}, `}a schedule, an id of your own</summary>
-        <Fields fields={others} draft={inputs} offersJson />
+        <Fields fields={others} draft={inputs} form={form} />
         <Fields draft={options} fields={[SCHEDULE, {
           name: "run-id", title: cron ? "Id of the schedule" : "Id of the run", help: "A second start with the same id has no effect.", type: "ID", isRequired: false,
         }]} />
