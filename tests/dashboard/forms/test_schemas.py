@@ -77,6 +77,13 @@ def test_switching_between_json_and_fields_keeps_the_input(browser: Browser, cli
         assert list(switch({"order": text}).json["fields"]) == ["order"]
 
 
+def test_a_correction_has_no_mistyped_field(browser: Browser, client: Client) -> None:
+    """03/E-1552"""
+    request = {"wfRunId": {"id": start(browser, TEXTS).json["id"]["id"]}, "name": "order"}
+    refused = submit(browser, "SetVariable", request, texts={"order": '{"discont": 1}'})
+    assert "has no field 'discont'" in refused.json["fields"]["order"]
+
+
 def test_a_run_gets_what_was_entered(browser: Browser, client: Client) -> None:
     """03/E-1274. Another run like it differs only in what was changed, also inside a list."""
     first = start(browser, TEXTS)

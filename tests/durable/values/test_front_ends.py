@@ -26,6 +26,16 @@ async def board(prices: list[Decimal], room: int | str, pet: Pet | None = None, 
     return f"{sum(prices)} {room!r} {pet and pet.life_count} {meal}"
 
 
+@task
+async def stay(nights: list[int] | None = [1], fee: Decimal | None = None) -> str:  # noqa: B006
+    return f"{nights} {fee}"
+
+
+@workflow
+async def stayed(nights: int | None = 30, fee: Decimal | None = Decimal(1), note: str | None = None) -> str:
+    return f"{await stay(None, fee)} {nights} {note!r}"
+
+
 @workflow
 async def boarded() -> str:
     return await board([await receive("boarding-fee", Decimal, key="rex")], 1)
@@ -33,7 +43,7 @@ async def boarded() -> str:
 
 @pytest.fixture(scope="module")
 def sender(lh_server_of_session: Server) -> Iterator[Sender]:
-    with sending(lh_server_of_session, [boarded], []) as sender:
+    with sending(lh_server_of_session, [boarded, stayed], []) as sender:
         sender.client.run_task(board, [], 1, retries=1)
         yield sender
 
@@ -61,6 +71,15 @@ def test_a_job_takes_what_a_workflow_takes(sender: Sender, ends: FrontEnds) -> N
     offered = ends.tool_schema("task-board")["properties"]
     assert offered["meal"]["enum"] == ["a", "b"]
     assert "job-options" not in offered
+
+
+def test_null_is_typed_as_a_word(sender: Sender, ends: FrontEnds) -> None:
+    """03/E-1554"""
+    run = ends.lh("runs", "start", "stayed", "--var=nights=null", "--var=fee=null", "--var=note=null")
+    assert sender.result(run["id"]["id"]) == "None None None 'null'"
+    assert sender.result(ends.lh("tasks", "start", "stay", "--var=fee=null")["id"]["id"]) == "[1] None"
+    with pytest.raises(InvalidRequest, match="nights: it cannot be null"):
+        ends.lh("tasks", "start", "stay", "--var=nights=null")
 
 
 def test_a_wrong_value_is_no_repetition(ends: FrontEnds) -> None:

@@ -58,6 +58,11 @@ class Parameters:
         """Parses the value of `--var`. Raises CliError."""
         declared = self._type(name)
         is_scalar = declared.HasField("primitive_type") and declared.primitive_type not in _JSON_TYPES
+        if text == "null" and self.is_described(name) and not self._signature:
+            from littlehorse.values.readers.schema_values import means_null  # slow to import
+
+            if means_null(text, self.schema["properties"][name], self.schema):
+                return VariableValue()
         if is_scalar or not self.is_described(name):
             value = parse_value(text, declared, name, struct_defs=self._connection.struct_def)
             if self._signature and self.is_described(name):
@@ -76,6 +81,8 @@ class Parameters:
 
     def _read(self, name: str, content: Any) -> VariableValue:
         workflow = self._workflow()
+        if content is None and self._task_schemas and workflow.schema["properties"][name].get("default") is not None:
+            raise CliError(f"Invalid value of {name}: it cannot be null here, because the job would use its default.")
         return workflow.read_input(name, workflow.unwrapped(name, content))
 
     def _type(self, name: str) -> TypeDefinition:

@@ -120,6 +120,9 @@ class Workflow:
         if not self.variables.keys() <= {*inputs["properties"], DELAY, OPTIONS}:
             return {}
         properties = {name: inputs["properties"].get(name) or self.derived_schema(name) for name in self.variables}
+        for name, each in properties.items():  # the server puts a default in place of null
+            if "anyOf" in each and self.variables[name].var_def.default_value.WhichOneof("value"):
+                each["anyOf"] = [it for it in each["anyOf"] if it.get("type") != "null"]
         definitions = {
             name: {"additionalProperties": {}} | each if "properties" in each else each
             for name, each in inputs.get("$defs", {}).items()

@@ -46,7 +46,7 @@ from littlehorse.model.wf_spec_pb2 import Node
 from littlehorse.text.keys import id_of_key
 from littlehorse.text.run_ids import run_id_of
 from littlehorse.utils import extract_value
-from littlehorse.values.converter import codec_for, json_text
+from littlehorse.values.converter import ValueMismatch, codec_for, json_text
 from littlehorse.values.converter.codec import keeps_integers
 from littlehorse.values.converter.json_values import to_json_value
 from littlehorse.values.converter.reflection import field_annotations, members_of
@@ -58,6 +58,8 @@ from littlehorse.values.passing.conditions import require_conditions
 from littlehorse.values.passing.contents import form_name, read_data, recipient
 from littlehorse.values.passing.losses import Unstorable
 from littlehorse.values.passing.passage import Passage, is_checked
+from littlehorse.values.readers.schema_values import screened
+from littlehorse.values.schemas import schema_of
 from littlehorse.worker.task_definition import input_name
 
 UNREADABLE = "_lh_unreadable"
@@ -214,6 +216,7 @@ class Borders:
         self.masked_answers: list[Any] = []
         """The masked answers that have arrived in this activation."""
         self.has_unreadable_event = False
+        self._unchecked_events = program.facts.get("unchecked_events", ())
         self.uses_context = bool(program.facts["uses_context"])
 
     def node_of(self, kind: str, target: str | None, place: int | None) -> str:
@@ -307,7 +310,12 @@ class Borders:
     def read_content(self, content: Any, annotation: Any, what: str) -> Any:
         """Returns the JSON data of an event or a form as a value of a type. Raises SerdeException."""
         try:
-            return content if annotation in (Any, object) else read_data(content, annotation, what.capitalize())
+            if annotation in (Any, object):
+                return content
+            value = read_data(content, annotation, what.capitalize())
+            if what.rpartition(" ")[2] in self._unchecked_events:
+                _require_fit(content, value, annotation, what)
+            return value
         except Exception as error:  # the code of a class may raise anything
             if any(content is each for each in self.masked_answers):
                 raise SerdeException(f"{what} was refused{_at_fields(error, annotation)}: {MASK}") from None
@@ -316,12 +324,15 @@ class Borders:
             raise
 
     def storable_annotation(self, annotation: Any) -> Any:
-        """Returns an annotation without the metadata of `Annotated`, which the server has checked."""
-        return plain_annotation(annotation, {})
+        """Returns an annotation without the metadata of `Annotated`, except for bounds that the server lacks."""
+        return plain_annotation(annotation, {}, keeps_bounds=bool(self._unchecked_events))
 
     def parameter_annotations(self, function: Any) -> tuple[Any, ...]:
         """Returns the annotations of the parameters of a function; Any for one without."""
         hints = typing.get_type_hints(function) if getattr(function, "__annotations__", None) else {}
+        if hints and self._unchecked_events:
+            extras = typing.get_type_hints(function, include_extras=True)
+            hints = {name: self.storable_annotation(each) for name, each in extras.items()}
         return tuple(hints.get(name, Any) for name in inspect.signature(function).parameters)
 
     def is_tracked(self, code: CodeType) -> bool:
@@ -333,6 +344,17 @@ class Borders:
         line = self._program.line(code, pc)
         is_shown = line is not None and not code.co_filename.startswith("<littlehorse")
         return tracebacks.extended((code.co_filename, line or 0, code.co_name), inner) if is_shown else inner
+
+
+def _require_fit(content: Any, value: Any, annotation: Any, what: str) -> None:
+    """Raises SerdeException for what a schema would have refused, although the converter reads it (03/E-1550)."""
+    schema = schema_of(annotation)
+    try:
+        # Of the unknown fields, only those in another spelling remain.
+        screened(screened(content, [schema], schema, drops_unknown=True), [schema], schema)
+        require_conditions(value, inspect.Parameter("content", inspect.Parameter.KEYWORD_ONLY, annotation=annotation))
+    except ValueMismatch as mismatch:
+        raise SerdeException(f"{what} is not valid: {mismatch}") from mismatch
 
 
 @functools.lru_cache(maxsize=256)

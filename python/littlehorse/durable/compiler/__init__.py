@@ -22,6 +22,7 @@ import ast
 import inspect
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from decimal import Decimal
 from functools import partial
 from typing import Any
 
@@ -53,6 +54,7 @@ from littlehorse.durable.compiler.names import UNKNOWN, local_names, own_nodes
 from littlehorse.durable.compiler.places import Place, Places
 from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.compiler.shortcuts import NeedsWorker, Shortcuts, may_stand_alone
+from littlehorse.durable.compiler.shortcuts.annotations import executes_code
 from littlehorse.durable.compiler.shortcuts.expansion import Expansion
 from littlehorse.durable.compiler.source_map import source_map
 from littlehorse.durable.compiler.sources import Project
@@ -61,7 +63,6 @@ from littlehorse.durable.migration.outlines import HELPER_TYPES
 from littlehorse.model.service_pb2 import PutWfSpecRequest
 from littlehorse.values.passing.annotations import type_of
 from littlehorse.values.passing.conditions import has_own_code
-from littlehorse.values.passing.passage import classes_with_validators
 from littlehorse.values.passing.unset_fields import unset_fields_refusal
 from littlehorse.worker.task_definition import input_name
 
@@ -134,7 +135,9 @@ def _compile(definition: WorkflowDefinition[..., Any], location: Location, may_e
     masked_sources.mark_nodes()
     graph.draw(flow)
     typed = {name: stated[name] for name in named if name in stated and name not in given}
-    set_schemas(graph.request, interfaces.schemas(definition, typed))
+    decimals = {it for it in definition.options.searchable if guessed.get(it) is Decimal and it not in given}
+    set_schemas(graph.request, interfaces.schemas(definition, typed, decimals))
+    facts |= {"unchecked_events": sorted(interfaces.unchecked)} if interfaces.unchecked else {}
     source = source_map(main, graph, places.all, named)
     for each in (it for it in source.functions if it.name == definition.__name__):
         each.text = without_defaults(each.text, masked_defaults(definition))
@@ -190,7 +193,7 @@ def _freeze(
 def _starts_in_worker(definition: WorkflowDefinition[..., Any]) -> bool:
     """Returns whether only a worker can complete or check the inputs."""
     parameters = definition.signature.parameters.values()
-    is_validated = any(has_own_code(each) or classes_with_validators(each.annotation) for each in parameters)
+    is_validated = any(has_own_code(each) or executes_code(each.annotation) for each in parameters)
     return is_validated or bool(hidden_defaults(definition))
 
 

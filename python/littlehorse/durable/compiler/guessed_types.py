@@ -6,6 +6,7 @@ import ast
 import asyncio
 import inspect
 from datetime import date, timedelta
+from decimal import Decimal
 from typing import Any, get_args, get_origin
 
 from littlehorse.durable.compiler.names import UNKNOWN, own_nodes, static_value
@@ -21,6 +22,8 @@ _CLASSES: dict[Any, Any] = {
     range: list[int],
 }
 """The classes that nodes, built-in functions and names of attributes give."""
+
+_OF_DECIMALS = ("copy_abs", "copy_negate", "normalize", "quantize", "scaleb", "to_integral_value")
 
 
 def _item(annotation: Any) -> Any:
@@ -54,14 +57,27 @@ def _guess(node: Any, known: dict[str, Any]) -> Any:
             callee = static_value(node.func)
             if any(callee is each for each in (sum, min, max, abs)):
                 return _joined(*(_item(it) or it for it in (_guess(each, known) for each in node.args)))
+            if _keeps_decimal(node, known):
+                return Decimal
             if isinstance(callee, type) or inspect.isbuiltin(callee):
                 return _CLASSES.get(callee, callee if isinstance(callee, type) else None)
             return _guess(node.func, known) if callee is UNKNOWN else _result(callee)
+        case ast.GeneratorExp() | ast.ListComp():
+            items = {getattr(it.target, "id", ""): _item(_guess(it.iter, known)) for it in node.generators}
+            return list[Decimal] if _guess(node.elt, known | items) is Decimal else _CLASSES.get(type(node))
         case ast.BinOp() | ast.AugAssign() | ast.BoolOp() | ast.UnaryOp() | ast.IfExp():
             operands = (it for it in children(node) if it is not getattr(node, "test", None))
             found, operator = _joined(*(_guess(each, known) for each in operands)), type(getattr(node, "op", None))
             return bool if operator is ast.Not else float if operator is ast.Div and found is int else found
     return _CLASSES.get(type(node))
+
+
+def _keeps_decimal(call: ast.Call, known: dict[str, Any]) -> bool:
+    """Returns whether a call rounds a Decimal, or changes its sign."""
+    if static_value(call.func) is round and len(call.args) == 2:
+        return _guess(call.args[0], known) is Decimal
+    method = call.func
+    return isinstance(method, ast.Attribute) and method.attr in _OF_DECIMALS and _guess(method.value, known) is Decimal
 
 
 def _result(function: Any) -> Any:

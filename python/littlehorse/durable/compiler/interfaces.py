@@ -8,6 +8,7 @@ import dataclasses
 import inspect
 from typing import Any
 
+from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.durable.compiler.freezing import Freezer, Unit
 from littlehorse.durable.compiler.masked_defaults import masked_defaults
 from littlehorse.durable.compiler.names import UNKNOWN, own_nodes, static_value
@@ -56,10 +57,12 @@ _DISPLAYS = {
 
 
 def _calls_outside_metadata(node: ast.AST) -> bool:
-    """Returns whether an expression calls a function, other than after the first item of an `Annotated`."""
+    """Returns whether an expression calls a function outside the metadata of `Annotated`, unless one like `conint`."""
     match node:
         case ast.Subscript(value=ast.Name(id="Annotated") | ast.Attribute(attr="Annotated"), slice=ast.Tuple(elts)):
             return any(map(_calls_outside_metadata, elts[:1]))
+        case ast.Call(func=callee) if getattr(static_value(callee), "__module__", "") == "pydantic.types":
+            return any(map(_calls_outside_metadata, node.args))
     return isinstance(node, ast.Call) or any(map(_calls_outside_metadata, children(node)))
 
 
@@ -95,6 +98,8 @@ class Interfaces:
         self.requests: list[Any] = []
         self.forms: dict[str, Any] = {}
         """The classes of the forms, by the names of their UserTaskDefs."""
+        self.unchecked: set[str] = set()
+        """The events and requests whose types only a run knows, so that its worker checks them (03/E-1550)."""
         self._contents: dict[str, list[Any]] = {}  # the annotations by which each event is read
         self._requested: set[str] = set()
         self._freezer = freezer
@@ -123,9 +128,14 @@ class Interfaces:
             )
         annotation = evaluated(given, place.unit, with_bounds=True)
         self._contents.setdefault(name, []).append(Any if annotation in (UNKNOWN, None) else annotation)
-        if static_value(place.call.func) is on_request:  # its content has an id around it
+        is_request = static_value(place.call.func) is on_request
+        if given is not None and annotation is UNKNOWN:
+            self.unchecked.add(name.removeprefix(REQUEST_PREFIX) if is_request else name)
+        if is_request:  # its content has an id around it
             self._requested.add(name)
-        elif annotation not in (UNKNOWN, None):
+        elif annotation not in (UNKNOWN, None) and not isinstance(
+            given, ast.Call
+        ):  # its definition stays without a type
             self.require_type(annotation, f"the event {name}", Location(place.unit.file, place.line))
             if declared := (_SCALARS | {Kind.RECORD: "JSON_OBJ"}).get(_kind(annotation).kind):
                 request.content_type.return_type.primitive_type = getattr(VariableType, declared)
@@ -168,8 +178,13 @@ class Interfaces:
         self._add(request)
         return request.name
 
-    def schemas(self, definition: WorkflowDefinition[..., Any], variables: dict[str, Any]) -> dict[str, Any]:
-        """Returns the schemas of a workflow whose events and forms were added. `variables` has annotations."""
+    def schemas(
+        self, definition: WorkflowDefinition[..., Any], variables: dict[str, Any], decimals: set[str]
+    ) -> dict[str, Any]:
+        """Returns the schemas of a workflow whose events and forms were added. `variables` has annotations.
+
+        The variables that are guessed to be `decimals` get a format for searches, which refuses no value (03/E-1551).
+        """
         schemas = function_schemas(definition.signature, input_name) | {"tasks": {}, "children": {}}
         for name in masked_defaults(definition):
             schemas["inputs"]["properties"][input_name(definition.signature.parameters[name])].pop("default", None)
@@ -181,7 +196,8 @@ class Interfaces:
                 expected = each.schemas()
             schemas["tasks" if isinstance(each, TaskDefinition) else "children"][each.name] = expected
         parts = {
-            "variables": {name: schema_of(each, has_defaults=False) for name, each in variables.items()},
+            "variables": {name: {"format": "decimal"} for name in decimals}
+            | {name: schema_of(each, has_defaults=False) for name, each in variables.items()},
             "events": {
                 name: any_schema(each, "content" if name in self._requested else None)
                 for name, each in self._contents.items()

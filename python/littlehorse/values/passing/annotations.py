@@ -26,6 +26,7 @@ from littlehorse.values.converter.reflection import (
     row_of,
     unqualified,
 )
+from littlehorse.values.passing.conditions import storable_bounds
 from littlehorse.values.passing.types import (
     ANY,
     BOOL,
@@ -202,14 +203,16 @@ def class_of(type: Type) -> Any:
     return type.cls or _CLASSES.get(type.kind)
 
 
-def plain_annotation(annotation: Any, known: dict[Any, Any]) -> Any:
-    """Returns an annotation without what conversions ignore, which may not be storable.
+def plain_annotation(annotation: Any, known: dict[Any, Any], keeps_bounds: bool = False) -> Any:
+    """Returns an annotation without what conversions ignore, which may not be storable. Bounds can stay as data.
 
     Equal ones are the same object in `known`, since only some versions of Python share them.
     """
     origin, arguments = typing.get_origin(annotation), typing.get_args(annotation)
     if origin is typing.Annotated:
-        return plain_annotation(arguments[0], known)
+        inner = plain_annotation(arguments[0], known, keeps_bounds)
+        bounds = storable_bounds(arguments[1:]) if keeps_bounds else ()
+        return typing.Annotated[inner, bounds] if bounds else inner
     if isinstance(annotation, typing.NewType):
         return plain_annotation(annotation.__supertype__, known)
     if is_alias(annotation):
@@ -219,6 +222,6 @@ def plain_annotation(annotation: Any, known: dict[Any, Any]) -> Any:
         return known[annotation]
     if origin is None or origin is typing.Literal or not arguments:
         return Any if annotation is inspect.Signature.empty else annotation
-    plain = tuple(plain_annotation(each, known) for each in arguments)
+    plain = tuple(plain_annotation(each, known, keeps_bounds) for each in arguments)
     origin = typing.Union if is_union(annotation) else origin
     return known.setdefault((origin, *map(id, plain)), origin[plain])

@@ -30,6 +30,8 @@ _CODE = ("AfterValidator", "Not", "Predicate")
 _OF_PYDANTIC = ("AfterValidator", "AllowInfNan", "UuidVersion", "_PydanticGeneralMetadata")
 _CONVERTING = ("BeforeValidator", "PlainValidator", "SkipValidation", "WrapValidator")
 """Metadata that expects another value than the converted one, so that the conditions beside it cannot be applied."""
+_BOUNDS = ("ge", "gt", "le", "lt", "multiple_of", "min_length", "max_length", "pattern", "max_digits", "decimal_places")
+_STORED = "littlehorse bounds"
 
 
 def flattened(metadata: Iterable[Any]) -> Iterator[Any]:
@@ -37,9 +39,23 @@ def flattened(metadata: Iterable[Any]) -> Iterator[Any]:
     for each in metadata:
         if getattr(each, "__is_annotated_types_grouped_metadata__", False):
             yield from flattened(each)
+        elif type(each) is tuple and each[:1] == (_STORED,):
+            from pydantic import Field
+
+            yield from (it for name, bound in each[1:] for it in Field(**{name: bound}).metadata)
         else:
             yield each
             yield from flattened(each.metadata if is_field_info(each) else ())
+
+
+def storable_bounds(metadata: Iterable[Any]) -> tuple[Any, ...]:
+    """Returns the bounds and patterns among metadata as one item that a run can store; empty if there are none."""
+    own = [it for it in flattened(metadata) if type(it).__module__.startswith(("annotated_types", "pydantic"))]
+    found = [(name, bound) for it in own for name in _BOUNDS if (bound := getattr(it, name, None)) is not None]
+    is_checked = (
+        found and importlib.util.find_spec("pydantic") and not any(type(it).__name__ in _CONVERTING for it in own)
+    )
+    return (_STORED, *found) if is_checked else ()
 
 
 def is_field_info(value: Any) -> bool:

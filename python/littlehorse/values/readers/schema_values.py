@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from littlehorse.model import VariableType, VariableValue
+from littlehorse.utils import extract_value
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import ALIASES, UNCHECKED, WRAPPED, Schema
 from littlehorse.values.converter.json_values import require_supported
@@ -87,10 +88,20 @@ def _supported_json(content: Any) -> str:
     return text
 
 
+def means_null(text: str, schema: Schema, root: Schema) -> bool:
+    """Returns whether a person has typed `null` where that is allowed, and cannot be meant as text (03/E-1554)."""
+    members = members_of(schema, root)
+    may_be_text = any(
+        text in each.get("enum", ()) or (each.get("type") == "string" and each.get("format", "byte") == "byte")
+        for each in members
+    )
+    return text == "null" and "null" in json_types(schema, root) and not may_be_text
+
+
 def typed_content(text: str, schema: Schema, root: Schema) -> Any:
     """Parses what a person has typed: JSON, or text without its quotes where that is allowed. Raises ValueError."""
     if is_text(schema, root):
-        return text
+        return None if means_null(text, schema, root) else text
     try:
         return read_json(text)
     except ValueError:
@@ -110,7 +121,17 @@ def typed_union(text: str, schema: Schema) -> VariableValue:
     return sent_value(unwrapped(content) if schema.get(WRAPPED) else content, schema, schema)
 
 
-def screened(content: Any, schemas: Sequence[Schema], root: Schema, drops_unknown: bool = False) -> Any:
+def require_known_fields(correction: VariableValue, schema: Schema) -> VariableValue:
+    """Returns what a person has typed for a variable. Raises ValueMismatch for a field that may be a typo."""
+    content = extract_value(correction) if schema else None
+    if isinstance(content, dict | list):
+        screened(unwrapped(content) if schema.get(WRAPPED) else content, [schema], schema, checks_decimals=False)
+    return correction
+
+
+def screened(
+    content: Any, schemas: Sequence[Schema], root: Schema, drops_unknown: bool = False, checks_decimals: bool = True
+) -> Any:
     """Returns JSON from outside without what the server tolerates for the sake of Python. Raises ValueMismatch.
 
     A field that no record in its place has may be a typo, and is refused or dropped. A decimal must be finite. A whole
@@ -122,7 +143,7 @@ def screened(content: Any, schemas: Sequence[Schema], root: Schema, drops_unknow
         return content
     if type(content) is int and abs(content) < 1e308 and {each["type"] for each in members} == {"number"}:
         return float(content)
-    is_decimal = {each.get("format") for each in members} == {"decimal"}
+    is_decimal = checks_decimals and {each.get("format") for each in members} == {"decimal"}
     if is_decimal and type(content) is str and any(word in content.lower() for word in ("nan", "inf")):
         raise ValueMismatch("must be a finite decimal number")
     if is_decimal and type(content) is float and float(f"{content:.15g}") != content:  # its parser may have rounded it
@@ -139,7 +160,7 @@ def screened(content: Any, schemas: Sequence[Schema], root: Schema, drops_unknow
             known = ", ".join(dict.fromkeys(it for each in containers for it in each["properties"])) or "none"
             raise ValueMismatch(f"has no field {str(name)[:100]!r}; it has: {known}")
         try:
-            kept |= {name: screened(item, parts, root, drops_unknown)} if parts else {}
+            kept |= {name: screened(item, parts, root, drops_unknown, checks_decimals)} if parts else {}
         except ValueMismatch as mismatch:
             raise mismatch.inside(name) from None
     return kept if kind == "object" else list(kept.values())

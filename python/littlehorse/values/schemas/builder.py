@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import collections
 import collections.abc as abc
+import contextlib
 import dataclasses
 import functools
+import itertools
 import json
 import operator
 import re
@@ -39,6 +42,7 @@ from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.converter.reflection import (
     Container,
     container_of,
+    field_annotations,
     hints_of,
     is_alias,
     is_named_tuple,
@@ -48,7 +52,7 @@ from littlehorse.values.converter.reflection import (
     unqualified,
 )
 from littlehorse.values.passing.conditions import flattened, is_field_info
-from littlehorse.values.passing.unions import has_validators
+from littlehorse.values.passing.unions import has_validators, unions_in
 from littlehorse.values.schemas.constraints import constrained, notes
 
 _FORMATS = {
@@ -113,7 +117,7 @@ class SchemaBuilder:
         if is_union(annotation):
             members = [self.schema(each) for each in arguments]
             return {} if {} in members else {"anyOf": members}
-        if container := container_of(annotation):
+        if container := container_of(annotation) or (self._config and _container_in_model(annotation)):
             return self._container(container)
         if annotation is None or (isinstance(annotation, type) and origin is None):
             return self._single(annotation) if annotation in _SINGLE else self._class(annotation)
@@ -281,6 +285,14 @@ class SchemaBuilder:
         return name, [] if paths == [[name]] else paths
 
 
+def _container_in_model(annotation: Any) -> Container | None:
+    """Returns a container of `collections`, which only Pydantic reads, as the one with the same JSON."""
+    origin, arguments = get_origin(annotation), get_args(annotation)
+    if origin in (collections.OrderedDict, collections.defaultdict) and arguments:
+        return Container(dict, arguments)
+    return Container(list, arguments) if origin is collections.deque and arguments else None
+
+
 def _record(properties: dict[str, Schema], required: list[str]) -> Schema:
     return {"type": "object", "properties": properties, "required": required}
 
@@ -309,8 +321,33 @@ def _enum(cls: Any) -> Schema:
         bounds = {"minimum": ~bits, "maximum": bits} if cls._boundary_ is STRICT and bits > 0 else {}
         return _with_members(INTEGER | bounds, cls.__members__)
     schema = _with_members(_choices([member.value for member in cls]), cls.__members__)
-    has_own_lookup = any("_missing_" in vars(each) for each in cls.__mro__ if each.__module__ != "enum")
-    return schema | ({UNCHECKED: True} if has_own_lookup else {})
+    return schema | ({UNCHECKED: True} if _has_own_lookup(cls) else {})
+
+
+def _has_own_lookup(cls: Any) -> bool:
+    return any("_missing_" in vars(each) for each in cls.__mro__ if each.__module__ != "enum")
+
+
+def is_completed_by_reader(annotation: Any) -> bool:
+    """Returns whether only code gives some values their final form: the factory of a default, or `_missing_`."""
+    pending, seen = [annotation], set()
+    while pending:
+        for member in itertools.chain.from_iterable(unions_in(pending.pop())):
+            cls = get_origin(member) or member
+            if not isinstance(cls, type) or cls in seen:
+                continue
+            seen.add(cls)
+            fields = getattr(cls, "__pydantic_fields__", None) or getattr(cls, "__dataclass_fields__", {})
+            known = None, dataclasses.MISSING, *_EMPTY_FACTORIES
+            if any(each.default_factory not in known for each in fields.values()) or (
+                issubclass(cls, Enum) and _has_own_lookup(cls)
+            ):
+                return True
+            with contextlib.suppress(UnsupportedAnnotation):  # the converter reports it
+                pending += (
+                    hints_of(cls) if is_typeddict(cls) or is_named_tuple(cls) else field_annotations(cls)
+                ).values()
+    return False
 
 
 def _allows_null(schema: Schema) -> bool:

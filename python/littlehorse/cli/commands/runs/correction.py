@@ -149,12 +149,13 @@ def _parse(
     """Parses a value by its schema if it may have several types, or else by the declared one. Raises CliError."""
     if name not in declared:
         raise CliError(f"The run has no variable {name!r}; it has: {', '.join(declared) or 'none'}.")
-    from littlehorse.values.readers.schema_values import has_several_types, typed_union  # slow to import
+    from littlehorse.values.readers.schema_values import has_several_types, require_known_fields, typed_union  # slow
 
-    schema = fetch_variable_schema(connection.call, run, name)
-    if schema and has_several_types(schema):
-        try:
-            return typed_union(value, schema)
-        except ValueError as error:
-            raise CliError(f"{quoted(value)} is not a value for variable {name!r}: {error}.") from error
-    return parse_value(value, declared[name].type_def, name, struct_defs=connection.struct_def)
+    schema = fetch_variable_schema(connection.call, run, name) or {}
+    try:
+        if has_several_types(schema):
+            return require_known_fields(typed_union(value, schema), schema)
+        parsed = parse_value(value, declared[name].type_def, name, struct_defs=connection.struct_def)
+        return require_known_fields(parsed, schema)
+    except ValueError as error:
+        raise CliError(f"{quoted(value)} is not a value for variable {name!r}: {error}.") from error

@@ -12,6 +12,7 @@ from littlehorse.lh_struct import is_lh_struct
 from littlehorse.values.converter.json_values import TEXT_WRITERS, is_pydantic_model
 from littlehorse.values.converter.reflection import is_typeddict, members_of
 from littlehorse.values.passing.passage import classes_with_validators, is_checked
+from littlehorse.values.schemas.builder import is_completed_by_reader
 
 TEXTS = tuple(TEXT_WRITERS)
 """The classes whose values are stored as texts."""
@@ -24,9 +25,14 @@ class Opaque(NamedTuple):
     """Those of the union, without None."""
 
 
+def executes_code(annotation: Any) -> bool:
+    """Returns whether code checks or completes a value. A worker must then read it, and only once (03/E-1389)."""
+    return bool(classes_with_validators(annotation)) or is_completed_by_reader(annotation)
+
+
 def opaque(annotation: Any) -> Opaque:
     """Returns the stand-in for an annotation. Raises Unsupported if reading it executes code."""
-    if not is_checked(annotation) or classes_with_validators(annotation):
+    if not is_checked(annotation) or executes_code(annotation):
         raise Unsupported
     return Opaque(tuple(each for each in members_of(annotation) if each not in (None, NoneType)))
 
@@ -47,9 +53,13 @@ def plain(annotation: Any) -> Any:
         return dict[str, Any]
     if cls in (Any, object):
         return Any
-    if cls in SCALARS or cls in TEXTS or (isinstance(cls, enum.EnumType) and is_checked(cls)):
+    if (
+        cls in SCALARS
+        or cls in TEXTS
+        or (isinstance(cls, enum.EnumType) and is_checked(cls) and not executes_code(cls))
+    ):
         return cls
-    if not arguments and _is_plain_record(cls) and is_checked(cls) and not classes_with_validators(cls):
+    if not arguments and _is_plain_record(cls) and is_checked(cls) and not executes_code(cls):
         return cls
     raise Unsupported
 

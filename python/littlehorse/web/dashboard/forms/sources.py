@@ -24,7 +24,13 @@ from littlehorse.model import (
 from littlehorse.runs.story.event_schema import fetch_event_schema, fetch_task_schemas, fetch_variable_schema
 from littlehorse.runs.story.run_data import fetch_source
 from littlehorse.values.converter.json_schema import record_schema
-from littlehorse.values.readers.schema_values import has_several_types, screened, sent_value, typed_union
+from littlehorse.values.readers.schema_values import (
+    has_several_types,
+    require_known_fields,
+    screened,
+    sent_value,
+    typed_union,
+)
 from littlehorse.web.dashboard.forms.fields import FormField, fields_of
 from littlehorse.web.dashboard.server_client import ServerClient
 
@@ -100,10 +106,12 @@ def correction_form(client: ServerClient, declared: Iterable[VariableDef], run: 
     form = variables_form(client, declared)
     schemas = {name: fetch_variable_schema(client.call, run, name) for name in form.fields.keys() & names}
     unions = {name: each for name, each in schemas.items() if each and has_several_types(each)}
-    return Form(
-        {**form.fields, **{name: replace(form.fields[name], type="STR", parts=None) for name in unions}},
-        lambda name, it: typed_union(it, unions[name]) if name in unions and it else form.value_of(name, it),
-    )
+
+    def value_of(name: str, content: Any) -> VariableValue:
+        value = typed_union(content, unions[name]) if name in unions and content else form.value_of(name, content)
+        return require_known_fields(value, schemas.get(name) or {})
+
+    return Form({**form.fields, **{it: replace(form.fields[it], type="STR", parts=None) for it in unions}}, value_of)
 
 
 def _struct_defs(client: ServerClient, types: Iterable[TypeDefinition]) -> dict[tuple[str, int], StructDef]:
