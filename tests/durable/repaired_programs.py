@@ -438,3 +438,61 @@ async def shipment() -> None:
 async def shipping() -> None:
     await do("a")
     await asyncio.gather(shipment(), do("x"))
+
+
+@workflow
+async def rivals(has_watchdog: bool) -> str:
+    async def watchdog() -> str:
+        await asyncio.sleep(3600)
+        return await do("escalate")
+
+    work, rival = asyncio.create_task(do("x")), asyncio.create_task(watchdog() if has_watchdog else do("slow"))
+    done, _ = await asyncio.wait([work] if has_watchdog else [work, rival], return_when=asyncio.FIRST_COMPLETED)
+    rival.cancel()
+    return done.pop().result()
+
+
+@workflow
+async def onboarding() -> None:
+    async with asyncio.TaskGroup() as group:
+        group.create_task(ask(Approval, group="office"))
+        group.create_task(do("x", "a"))
+        group.create_task(do("a"))
+
+
+@workflow
+async def cart() -> list[str]:
+    items: list[str] = []
+
+    @on("item")
+    def add(item: str) -> None:
+        items.append(item)
+
+    await do("x")
+    return [*items, await receive("go", str)]
+
+
+@workflow
+async def reserving(name: str) -> None:
+    await do(f"reserve-{name}")
+    await do(name)
+
+
+@workflow
+async def family(reserves: bool) -> None:
+    await asyncio.gather(reserving("y") if reserves else child("y"), child("x"), child("a"))
+
+
+@workflow
+async def late() -> None:
+    payment = asyncio.create_task(do("x"))
+    await do("b")
+    await do("c")
+    await payment
+
+
+@workflow
+async def collected() -> list[str]:
+    calls = [asyncio.create_task(do(name)) for name in "xya"]
+    await asyncio.wait(calls)
+    return [it.result() for it in calls]

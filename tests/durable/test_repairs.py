@@ -59,6 +59,11 @@ def failed(site: Site, flow: Any, *arguments: Any, down: str = "x") -> Run[Any]:
     return run
 
 
+def tasks_with(site: Site, run: Run[Any], status: int) -> int:
+    tasks = site.config.stub().ListTaskRuns(ListTaskRunsRequest(wf_run_id=run.wf_run_id)).results
+    return sum(it.status == status and it.task_def_id.name == "do" for it in tasks)
+
+
 @pytest.mark.parametrize("skips", [False, True])
 @pytest.mark.parametrize("flow", EFFECTS, ids=lambda it: it.name)
 def test_a_rescue_has_every_effect_once(site: Site, flow: Any, skips: bool) -> None:
@@ -131,8 +136,7 @@ def test_one_rescue_retries_the_errors_that_have_followed_the_first(site: Site) 
     run = site.client.start(programs.one_by_one)
     assert run.wait(SECONDS) == "ERROR"
     HELD.clear()
-    request = ListTaskRunsRequest(wf_run_id=run.wf_run_id)
-    eventually(lambda: [it.status for it in site.config.stub().ListTaskRuns(request).results].count(TASK_FAILED) == 3)
+    eventually(lambda: tasks_with(site, run, TASK_FAILED) == 3)
     DOWN.clear()
     run.rescue()
     run.result(timeout=SECONDS)
@@ -178,22 +182,131 @@ def test_a_rerun_from_the_failed_task_keeps_what_other_branches_have_done(site: 
     """03/E-1414: also the task that ends after the run has failed."""
     HELD.update("xc")
     DOWN.add("x")
-    run, stub = site.client.start(programs.unlocking), site.config.stub()
-
-    def succeeded() -> int:
-        tasks = stub.ListTaskRuns(ListTaskRunsRequest(wf_run_id=run.wf_run_id)).results
-        return sum(it.status == TASK_SUCCESS and it.task_def_id.name == "do" for it in tasks)
-
-    eventually(lambda: succeeded() == 4)
+    run = site.client.start(programs.unlocking)
+    eventually(lambda: tasks_with(site, run, TASK_SUCCESS) == 4)
     HELD.remove("x")
     assert run.wait(SECONDS) == "ERROR"
     HELD.clear()
-    eventually(lambda: succeeded() == 6)
+    eventually(lambda: tasks_with(site, run, TASK_SUCCESS) == 6)
     again = run.rerun("do")
     assert again.wait(SECONDS) == "ERROR"
     DOWN.clear()
     again.rerun("do").result(timeout=SECONDS)
     assert sorted(DONE) == ["a1", "a2", "b1", "b2", "c", "unlock", "unlock", "unlock", "x"]
+
+
+def test_a_second_rerun_must_be_forced_if_the_first_has_done_work(site: Site) -> None:
+    """03/E-1570"""
+    run = failed(site, programs.plain)
+    DOWN.add("x")
+    assert run.rerun("do").wait(SECONDS) == "ERROR"
+    DOWN.clear()
+    (again := run.rerun("do")).result(timeout=SECONDS)
+    with pytest.raises(Conflict, match=f"The rerun {again.id} has taken over"):
+        run.rerun("do")
+    run.rerun("do", force=True).result(timeout=SECONDS)
+    assert DONE.count("x") == 2
+
+
+def test_a_rerun_names_the_work_beside_its_step_that_it_would_repeat(site: Site) -> None:
+    """03/E-1570"""
+    HELD.add("b")
+    DOWN.add("x")
+    run = site.client.start(programs.late)
+    eventually(lambda: tasks_with(site, run, TASK_FAILED) == 1)
+    HELD.clear()
+    assert run.wait(SECONDS) == "ERROR"
+    with pytest.raises(Conflict, match=r"completed beside it: do\. "):
+        run.rerun("do")
+
+
+@pytest.mark.parametrize("reserves", [False, True])
+def test_a_rerun_from_a_failed_child_replaces_only_the_failed_children(site: Site, reserves: bool) -> None:
+    """03/E-1570, 03/E-1571: the first child fails after the run."""
+    HELD.update("xy")
+    DOWN.update("xy")
+    run = site.client.start(programs.family, reserves)
+
+    def ended(status: str) -> int:
+        names = ("child", "reserving")[: 1 + reserves]
+        searches = (SearchWfRunRequest(wf_spec_name=it, parent_wf_run_id=run.wf_run_id, status=status) for it in names)
+        return sum(len(site.config.stub().SearchWfRun(it).results) for it in searches)
+
+    eventually(lambda: ended("COMPLETED") == 1)
+    HELD.remove("x")
+    assert run.wait(SECONDS) == "ERROR"
+    HELD.clear()
+    eventually(lambda: ended("ERROR") == 2)
+    DOWN.clear()
+    if reserves:
+        with pytest.raises(Conflict, match="completed beside it: reserving"):
+            run.rerun("child")
+    run.rerun("child", force=reserves).result(timeout=SECONDS)
+    assert sorted(DONE) == ["a", *["reserve-y"] * 2 * reserves, "x", "y"]
+
+
+def test_a_rerun_gets_the_events_that_the_failed_run_has_accepted(site: Site) -> None:
+    """03/E-1572"""
+    run = failed(site, programs.cart)
+    run.send_event("item", "tea")
+    run.send_event("go", "paid")
+    assert run.rerun("do").result(timeout=SECONDS) == ["tea", "paid"]
+
+
+@pytest.mark.parametrize("skips", [False, True])
+def test_a_rerun_keeps_what_a_rescue_has_achieved(site: Site, skips: bool) -> None:
+    """03/E-1573"""
+    HELD.update("ya")
+    DOWN.update("xy")
+    run = site.client.start(programs.collected)
+    for count, name in enumerate("ya", 1):
+        eventually(lambda count=count: tasks_with(site, run, TASK_FAILED) == count)
+        HELD.remove(name)
+    assert run.wait(SECONDS) == "ERROR"
+    DOWN.clear()
+    run.rescue(skip=skips)
+    if skips:
+        assert run.wait(SECONDS) == "ERROR"
+        run = run.rerun("do")
+    assert run.result(timeout=SECONDS) == [None if skips else "x", "y", "a"]
+    assert sorted(DONE) == ["a", *["x"] * (not skips), "y"]
+
+
+@pytest.mark.parametrize(("has_watchdog", "reruns"), [(False, False), (False, True), (True, False)])
+def test_a_retried_task_ends_before_its_rivals(site: Site, has_watchdog: bool, reruns: bool) -> None:
+    """03/E-1574"""
+    HELD.update(("x", "slow"))
+    DOWN.add("x")
+    run = site.client.start(programs.rivals, has_watchdog)
+    eventually(lambda: len(BEGUN) == 2 - has_watchdog)
+    HELD.remove("x")
+    assert run.wait(SECONDS) == "ERROR"
+    HELD.clear()
+    DOWN.clear()
+    eventually(lambda: tasks_with(site, run, TASK_SUCCESS) == 1 - has_watchdog)
+    clock.skip(site.server.address, timedelta(hours=2), None)
+    if reruns:
+        run = run.rerun("do")
+    else:
+        run.rescue()
+    assert (run.result(timeout=SECONDS), "escalate" in BEGUN) == ("x", False)
+
+
+def test_a_user_task_that_a_rescue_starts_again_has_its_owner_and_draft(site: Site) -> None:
+    """03/E-1575"""
+    HELD.update("xa")
+    DOWN.add("x")
+    run = site.client.start(programs.onboarding)
+    [user_task] = eventually(lambda: len(BEGUN) == 2 and list(run.user_tasks()))
+    user_task.claim("ann")
+    user_task.save("ann", {"approved": True})
+    HELD.remove("x")
+    eventually(lambda: not any(it.is_open for it in run.user_tasks()))
+    HELD.clear()
+    assert run.wait(SECONDS) == "ERROR"
+    DOWN.clear()
+    run.rescue()
+    assert [(it.user, it.answers) for it in run.user_tasks() if it.is_open] == [("ann", {"approved": True})]
 
 
 def test_a_rerun_does_not_double_an_open_child(site: Site) -> None:
@@ -221,7 +334,7 @@ def test_a_rerun_takes_over_from_a_run_its_children_and_its_failed_reruns(site: 
     first = run.rerun("gather")
     assert first.wait(SECONDS) == "ERROR"
     DOWN.clear()
-    (second := run.rerun("gather")).result(timeout=SECONDS)
+    (second := run.rerun("gather", force=True)).result(timeout=SECONDS)
     searches = (SearchWfRunRequest(wf_spec_name="child", parent_wf_run_id=it.wf_run_id) for it in (run, first))
     children = [stub.SearchWfRun(search).results[0] for search in searches]
     for id in (run.wf_run_id, first.wf_run_id, *children):

@@ -17,10 +17,14 @@ from littlehorse.connection.admin.client import rpc_on
 from littlehorse.definitions.spec_extensions import RAISE, class_name, class_names, new_failure
 from littlehorse.exceptions import LHTaskException
 from littlehorse.model import (
+    TASK_FAILED,
     ListNodeRunsRequest,
+    ListTaskRunsRequest,
     ListVariablesRequest,
+    PutUserTaskDefRequest,
     RescueThreadRunRequest,
     SearchWfRunRequest,
+    UserTaskField,
     WfRunId,
 )
 from littlehorse.utils import to_variable_value
@@ -218,6 +222,39 @@ async def test_a_rescue_without_activations_continues_all_failed_children(form: 
         assert await run.wait(SECONDS) == "COMPLETED"
         left = LHConfig().stub().SearchWfRun(search).results
     assert (sorted(paid), len(left)) == ((["a"], 2) if form == "one-unawaited" else (["a", "b", "c"], 0))
+
+
+async def test_a_rescue_continues_all_failed_threads_and_the_user_task_beside_them() -> None:
+    """03/E-1410, 03/E-1576"""
+    released, outage, begun, paid = [], [True], [], []
+
+    async def pay(name: str) -> None:
+        begun.append(name)
+        await until(lambda: bool(released))
+        assert not outage
+        paid.append(name)
+
+    def billing(thread: WorkflowThread) -> None:
+        branches = [thread.spawn_thread(lambda it, name=name: it.execute(pay, name) and None, name) for name in "abc"]  # type: ignore[misc]
+        asking = thread.spawn_thread(lambda it: it.assign_user_task("note", user_group="office") and None, "asking")
+        thread.wait_for_threads(SpawnedThreads.from_list(*branches, asking))
+
+    stub, field = LHConfig().stub(), UserTaskField(name="text", display_name="Text", type="STR")
+    stub.PutUserTaskDef(PutUserTaskDefRequest(name="note", fields=[field]))
+    async with deployed([pay], Workflow("billing", billing)) as client:
+        run = await client.start("billing")
+        await until(lambda: len(begun) == 3)
+        [user_task] = [it async for it in run.user_tasks()]
+        await user_task.claim("ann")
+        await user_task.save("ann", {"text": "draft"})
+        released.append(True)
+        tasks = ListTaskRunsRequest(wf_run_id=run.wf_run_id)
+        await until(lambda: all(it.status == TASK_FAILED for it in stub.ListTaskRuns(tasks).results))
+        outage.clear()
+        await run.rescue()
+        assert [(it.user, it.answers) async for it in run.user_tasks() if it.is_open] == [("ann", {"text": "draft"})]
+        await user_task.complete("ann", {"text": "done"})
+        assert (await run.wait(SECONDS), sorted(paid)) == ("COMPLETED", ["a", "b", "c"])
 
 
 async def test_naming_a_thread_does_not_avoid_a_refusal(capsys: pytest.CaptureFixture[str]) -> None:

@@ -383,6 +383,12 @@ impl MachineVersion {
         self.0 >= 13
     }
 
+    /// Returns whether a rescue keeps the order of outcomes and the user tasks of other branches. Before version 13, it
+    /// did not (03/E-1574 to E-1576).
+    pub fn rescues_spare_other_work(self) -> bool {
+        self.0 >= 13
+    }
+
     /// Returns whether a masked output is also masked in the log and the error of its attempt. Before version 12, only
     /// inputs were (01/MSK-5).
     pub fn masks_output_in_reports(self) -> bool {

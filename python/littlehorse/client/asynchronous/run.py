@@ -460,7 +460,9 @@ class AsyncRun(Generic[R]):
         await self._connection.fetch_with(lambda call: call("SetVariable", request))
         return await self._connection.fetch_with(partial(report_correction, wf_run_id=self.wf_run_id, name=name))
 
-    async def rerun(self, step: str | int, *, variables: Mapping[str, Any] | None = None) -> AsyncRun[R]:
+    async def rerun(
+        self, step: str | int, *, variables: Mapping[str, Any] | None = None, force: bool = False
+    ) -> AsyncRun[R]:
         """Starts a new run that begins with the history of this one up to a step, and returns it.
 
         Nothing before that step is executed again, and this run stays as it is. Raises InvalidRequest if there is no
@@ -470,6 +472,7 @@ class AsyncRun(Generic[R]):
             step: Name of the step, which means its latest execution, `THREAD:POSITION`, or a line of a Python
                 workflow.
             variables: New values to use from that step on.
+            force: Whether to rerun a failed run although that repeats an earlier rerun, or the work of other branches.
         """
         find = partial(find_step, wf_run_id=self.wf_run_id, step=str(step))
         try:
@@ -477,7 +480,10 @@ class AsyncRun(Generic[R]):
         except ValueError as error:
             raise InvalidRequest(str(error)) from error
         request = RerunWfRunRequest(
-            wf_run_id=self.wf_run_id, thread_run_number=node.thread_run_number, position=node.position
+            wf_run_id=self.wf_run_id,
+            thread_run_number=node.thread_run_number,
+            position=node.position,
+            avoids_repeats=not force,
         )
         if variables:
             declared = await self._connection.fetch_with(partial(declared_variables, wf_run_id=self.wf_run_id))

@@ -6,6 +6,7 @@ import json
 import logging
 from asyncio import CancelledError
 from collections.abc import Iterator, Sequence
+from itertools import islice
 from types import NoneType
 from typing import Any
 
@@ -17,12 +18,15 @@ from littlehorse.durable.activation.steps import MAIN_BRANCH, frames_of
 from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.futures import Future, Task
 from littlehorse.durable.machine.loop import Handle
-from littlehorse.durable.machine.operations import CHILD, DEADLINE, RECEIVE, SLEEP, TASK, Call, Operation
+from littlehorse.durable.machine.operations import CHILD, DEADLINE, HANDLE, RECEIVE, SLEEP, TASK, Call, Operation
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import touch
 
 _CLOCK_STEP = 0.001
 """Resolution of the server's clock, in seconds."""
+
+_RIVALS_MAX = 100
+"""Maximum number of operations among which a rival is sought, the oldest first."""
 
 _log = logging.getLogger("littlehorse.workflow")
 
@@ -78,6 +82,8 @@ class Repairs:
         self._unhandled: dict[int, tuple[Any, set[Future]]] = {}
         """The operations that have failed with an error for which their branch has no `try`, each with the classes of
         that error and with what may catch it above the branch."""
+        if any(it.kind == it.FAILED for it in request.outcomes) and self._has_rivals():
+            self._notes["has_rivals"] = True
         for it in request.outcomes:
             if (
                 it.kind == it.FAILED
@@ -87,6 +93,12 @@ class Repairs:
                 failure = json.loads(it.value.json_obj)
                 if is_rescuable(failure) and not any(frame.blocks for frame in self._own_frames(failed)):
                     self._unhandled[failed.number] = failure.get("classes"), self._catchers(failed)
+
+    def _has_rivals(self) -> bool:
+        """Returns whether the workflow function may continue without one of its branches, as in a race (03/E-1574)."""
+        operations = islice(self._loop.operations.values(), _RIVALS_MAX)
+        ways = (_ways_up(it) for it in operations if it.kind not in (DEADLINE, HANDLE))
+        return any(all(future is not self._loop.main for future, _, _ in way) for way in ways)
 
     def _catchers(self, operation: Operation) -> set[Future]:
         """Returns the futures above an operation whose error may be caught, or may never be raised."""
@@ -198,6 +210,8 @@ class Repairs:
         waiter: Any = self._loop.main and self._loop.main.waiter
         if error is not None or not isinstance(waiter, Operation):
             result.assignments.update(scope.assignments)
+        if result.HasField("failure"):
+            result.failure.has_rivals = "has_rivals" in self._notes
         if error is None:
             result.has_timed_out = self._has_timed_out or scope.host.has_unreadable_event  # both need a savepoint
         elif self._without_result:

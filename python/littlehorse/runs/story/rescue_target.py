@@ -37,7 +37,7 @@ def planned_request(plan: RescuePlan, skips: bool) -> RescueThreadRunRequest:
 
 
 def rescue_further(call: Call, plan: RescuePlan) -> None:
-    """Rescues the other failed children of a run whose failed step has just been retried."""
+    """Rescues the other failed children and threads of a run whose failed step has just been retried."""
     for request in further_requests(plan.further, partial(rescue_plan, call)):
         call("RescueThreadRun", request)
 
@@ -52,7 +52,7 @@ def further_requests(
             refused.append(child)
         elif plan.node_name:  # otherwise it is no longer failed
             yield planned_request(plan, skips=False)
-            yield from further_requests(plan.further, plan_of)
+            yield from further_requests([it for it in plan.further if it != child], plan_of)
     if len(refused) < len(children):  # the threads that wait for them may have been halted until now
         yield from further_requests(refused, plan_of)
 

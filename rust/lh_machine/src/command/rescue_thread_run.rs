@@ -11,12 +11,13 @@ use crate::{
     key,
     limits::delayed_rescue,
     missing_records::{ancestor_records, family_records},
+    node::user_task,
     pb::{self, LhStatus, node_run::NodeType, wait_for_threads_run::WaitingThreadStatus},
     read::public_wf_run,
     run::{
         NodeRunRef, Run,
         activation::{self, rescue::ChildRescue},
-        advance, edge, halt, handler, history, is_terminal,
+        advance, edge, halt, handler, history, is_terminal, milliseconds,
         related_runs::RelatedRuns,
     },
     state::Context,
@@ -198,6 +199,10 @@ fn rescue_copy(
     let mut rescued = Box::new(run.clone());
     for number in &failed_threads {
         revive(&mut rescued, *number);
+        let end = run.thread(*number).and_then(|thread| thread.end_time.as_ref());
+        if let Some(end) = end.filter(|_| context.machine_version.rescues_spare_other_work()) {
+            user_task::reopen_orphaned(&mut rescued, milliseconds(end), context);
+        }
     }
     let above =
         if failed_threads.contains(&0) && !is_alone { rescue_waiting_parent(run, ancestors, context)? } else { None };

@@ -58,6 +58,8 @@ pub(super) fn plan(
         let child = targets::failed_child(&run, thread).map(|id| reader.failed_run(&id)).transpose()?;
         let child = child.flatten();
         further.extend(reader.further(&run, child.as_ref().map(|child| child.id()).as_ref())?);
+        let other_threads = targets::failed_thread_count(&run).saturating_sub(1);
+        further.extend(std::iter::repeat_n(run.id(), other_threads.min(FURTHER_MAX)));
         let Some(child) = child else { break };
         above.add_ancestor(std::mem::replace(&mut run, child));
         thread = targets::failed_thread(&run);

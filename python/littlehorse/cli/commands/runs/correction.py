@@ -73,6 +73,9 @@ def add_rerun_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="NAME=VALUE",
         help="a new value to use from that step on; repeatable",
     )
+    parser.add_argument(
+        "--force", action="store_true", help="even if that repeats an earlier rerun, or the work of other branches"
+    )
 
 
 def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -83,6 +86,7 @@ def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResul
     except ValueError as error:
         raise CliError(str(error)) from error
     request = RerunWfRunRequest(wf_run_id=wf_run_id, thread_run_number=step.thread_run_number, position=step.position)
+    request.avoids_repeats = not arguments.force
     declared = declared_variables(connection.call, wf_run_id, step.thread_run_number) if arguments.var else {}
     if arguments.var and step.thread_run_number:
         declared = declared_variables(connection.call, wf_run_id) | declared

@@ -1,5 +1,6 @@
 //! Commands with which clients correct runs.
 
 mod cancel_wf_run;
+mod repeats;
 pub mod rerun_wf_run;
 pub mod set_variable;

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::set_variable::accept;
+use super::{repeats, set_variable::accept};
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties, empty_command, rescue_thread_run, tree_has_moved},
@@ -40,7 +40,8 @@ impl CommandBehavior for internal::RerunWfRun {
             let spilled = all_node_refs(run).filter(|node_ref| !run.nodes.contains_key(node_ref));
             keys.extend(spilled.map(|node_ref| run.node_key(node_ref)));
         }
-        keys.extend(relatives(state, tenant, id, |_| true).iter().map(|id| key::run(tenant, id)));
+        let successor = state.run(&keys[0]).and_then(|run| run.history.taken_over_by.as_deref());
+        keys.extend(relatives(state, tenant, id, |_| true).iter().chain(successor).map(|id| key::run(tenant, id)));
         keys
     }
 
@@ -128,9 +129,12 @@ fn relatives(state: &State, tenant: &str, id: &pb::WfRunId, is_wanted: impl Fn(&
     found
 }
 
+pub(super) fn has_failed(run: &Run) -> bool {
+    matches!(run.wf_run.status(), LhStatus::Error | LhStatus::Exception)
+}
+
 /// Tells the relatives of a failed run that a rerun does their work (03/E-1201).
 fn take_over(state: &mut State, tenant: &str, id: &pb::WfRunId, rerun: &pb::WfRunId) {
-    let has_failed = |run: &Run| matches!(run.wf_run.status(), LhStatus::Error | LhStatus::Exception);
     if !state.run(&key::run(tenant, id)).is_some_and(has_failed) {
         return;
     }
@@ -211,18 +215,27 @@ fn restore(
     };
     let chosen_name = nodes.get(&step).and_then(|record| Some(record.node_run.as_ref()?.node_name.clone()));
     let spares_work = version.reruns_spare_other_work();
-    let failing = activation::rerun::failing_activation(run, &nodes, step).filter(|_| spares_work);
+    let failed = activation::rerun::failed_work(&nodes, step).filter(|_| spares_work && has_failed(run));
+    let failing = failed.and_then(|failed| activation::rerun::failing_activation(run, &nodes, failed));
     let first = failing.unwrap_or_else(|| activation::rerun::first_node(&nodes, step));
-    let doubled = open_child(state, run, &nodes, first).filter(|_| spares_work);
-    let rules = RerunRules { keeps_halted_results: spares_work, retries_errors: failing.is_some() };
-    let moment = moment::restore(run, nodes, first, &state.definitions, rules);
-    let mut moment = moment.map_err(|reason| refused(run, &reason))?;
-    if let Some(id) = doubled {
+    if let Some(id) = open_child(state, run, &nodes, first, failing.is_some()).filter(|_| spares_work) {
         let id = key::path(&id).join("_");
-        return Err(refused(
-            run,
-            &format!("Its child WfRun {id} has not ended, and would be started again. Cancel it first."),
-        ));
+        return Err(refused(run, &format!("Its child WfRun {id} has not ended. Wait for that, or cancel it first.")));
+    }
+    let rules = RerunRules {
+        spares_work,
+        takes_events: spares_work && has_failed(run),
+        failed_thread: failed.map(|at| at.thread),
+        retries_errors: failing.is_some(),
+    };
+    let moment = moment::restore(run, nodes.clone(), first, &state.definitions, rules);
+    let mut moment = moment.map_err(|reason| refused(run, &reason))?;
+    if command.avoids_repeats && has_failed(run) {
+        let reason = repeats::of_reruns(state, run).or_else(|| repeats::of_steps(state, run, &nodes, failed?, &moment));
+        if let Some(reason) = reason {
+            let text = format!("{reason} If that does no harm, force the rerun.");
+            return Err(refused(run, &text).because("REPEATS_WORK", &[]));
+        }
     }
     if moment.node_name == extensions::ACTIVATION_NODE {
         moment.node_name = chosen_name.unwrap_or_default();
@@ -231,20 +244,23 @@ fn restore(
 }
 
 /// Returns a run below a failed one that has not ended, and that a rerun from this step would start again (03/E-1415).
+/// From a failing activation, these include the earlier children that have not completed.
 fn open_child(
     state: &State,
     run: &Run,
     nodes: &BTreeMap<NodeRunRef, NodeRecord>,
     step: NodeRunRef,
+    is_failing: bool,
 ) -> Option<pb::WfRunId> {
-    if !matches!(run.wf_run.status(), LhStatus::Error | LhStatus::Exception) || run.is_cancelled() {
+    if !has_failed(run) || run.is_cancelled() {
         return None;
     }
     let arrival = history::arrival(step, nodes.get(&step)?);
-    let later = nodes.iter().filter(|(at, record)| history::arrival(**at, record) >= arrival);
-    let children = later.filter_map(|(_, record)| match record.node_run.as_ref()?.node_type.as_ref()? {
-        NodeType::RunChildWf(started) => started.child_wf_run_id.as_ref().filter(|id| id.parent_wf_run_id.is_some()),
-        _ => None,
+    let children = nodes.iter().filter_map(|(at, record)| {
+        let NodeType::RunChildWf(started) = record.node_run.as_ref()?.node_type.as_ref()? else { return None };
+        let id = started.child_wf_run_id.as_ref().filter(|id| id.parent_wf_run_id.is_some())?;
+        let is_unfinished = history::child_result(run, id).is_some_and(|it| it.status() != LhStatus::Completed);
+        (history::arrival(*at, record) >= arrival || is_failing && is_unfinished).then_some(id)
     });
     let mut below = children.flat_map(|id| std::iter::once(id.clone()).chain(descendants(state, &run.tenant, id)));
     below.find(|id| state.run(&key::run(&run.tenant, id)).is_some_and(|it| !it.is_terminal() && !it.is_being_deleted()))
@@ -265,7 +281,7 @@ fn node_runs(run: &Run) -> i64 {
     run.every_thread().map(|thread| i64::from(thread.current_node_position) + 1).sum()
 }
 
-fn all_node_refs(run: &Run) -> impl Iterator<Item = NodeRunRef> {
+pub(super) fn all_node_refs(run: &Run) -> impl Iterator<Item = NodeRunRef> {
     run.every_thread()
         .flat_map(|thread| (0..=thread.current_node_position).map(|at| NodeRunRef::new(thread.number, at)))
 }

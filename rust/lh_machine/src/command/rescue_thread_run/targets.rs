@@ -1,12 +1,12 @@
 //! Follows the failure of a run down to the threads that a rescue must name.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use super::{failed_because_of, origin};
 use crate::{
     State, key,
-    pb::{self, LhStatus},
-    run::{NodeRunRef, Run, activation::rescue},
+    pb::{self, LhStatus, TaskStatus},
+    run::{NodeRunRef, Run, TaskRunRef, activation::rescue},
 };
 
 /// Returns the thread whose failure has ended a run.
@@ -21,6 +21,24 @@ pub(crate) fn failed_thread(run: &Run) -> i32 {
             .min()
     };
     std::iter::successors(Some(0), below).last().unwrap_or(0)
+}
+
+/// Returns the number of the threads that need a rescue of their own before a run without activations can continue.
+pub(crate) fn failed_thread_count(run: &Run) -> usize {
+    // A halted thread gets the error of its task when it resumes.
+    let has_error = |thread: &pb::ThreadRun| {
+        let task = run.task(TaskRunRef::node(NodeRunRef::current(thread))).map(pb::TaskRun::status);
+        thread.status() == LhStatus::Error
+            || thread.status() == LhStatus::Halted
+                && matches!(task, Some(TaskStatus::TaskFailed | TaskStatus::TaskTimeout))
+    };
+    let failed = run.wf_run.thread_runs.iter().filter(|thread| has_error(thread));
+    let causes = failed.filter(|_| !rescue::applies(run)).filter_map(|thread| {
+        let parent = run.thread(failed_because_of(run, thread.number)?)?;
+        (!parent.handled_failed_children.contains(&thread.number)).then_some((thread.number, parent.number))
+    });
+    let (threads, parents): (BTreeSet<i32>, BTreeSet<i32>) = causes.unzip();
+    threads.difference(&parents).count()
 }
 
 /// Returns the NodeRun at which the failure of a thread began.

@@ -227,6 +227,41 @@ pub fn cancel_orphaned(run: &mut Run, context: &Context<'_>) {
     }
 }
 
+/// Gives a UserTaskRun the owner and the draft of a cancelled one (03/E-1575).
+pub fn resume(run: &mut Run, node_ref: NodeRunRef, cancelled: pb::UserTaskRun, context: &Context<'_>) {
+    let pb::UserTaskRun { user_id, user_group, results, .. } = cancelled;
+    let Some(task) = user_task_mut(run, node_ref) else { return };
+    task.results = results;
+    if !is_open(task) || (&task.user_id, &task.user_group) != (&user_id, &user_group) {
+        let has_user = user_id.is_some();
+        assign::assign(run, node_ref, assign::Assignee { user_id, user_group }, context.now_ms);
+        if has_user {
+            trigger::on_assigned(run, node_ref, context);
+        }
+    }
+}
+
+/// Opens the UserTaskRuns again that [`cancel_orphaned`] has cancelled when a thread ended at this time (03/E-1576).
+pub fn reopen_orphaned(run: &mut Run, end_ms: i64, context: &Context<'_>) {
+    let halted = run.wf_run.thread_runs.iter().filter(|thread| thread.status() == LhStatus::Halted);
+    for node_ref in halted.map(NodeRunRef::current).collect::<Vec<_>>() {
+        let is_orphaned = |task: &&pb::UserTaskRun| {
+            task.status() == UserTaskRunStatus::Cancelled
+                && task.events.last().and_then(|event| event.time.as_ref()).map(milliseconds) == Some(end_ms)
+                && run.node_run(node_ref).is_some_and(|node_run| !is_terminal(node_run.status()))
+        };
+        let Some(cancelled) = user_task(run, node_ref).filter(is_orphaned).cloned() else { continue };
+        if let Some(record) = run.nodes.get_mut(&node_ref) {
+            record.user_task_state = Some(UserTaskState::default());
+        }
+        resume(run, node_ref, cancelled, context);
+        let node = definition(run.spec_of(node_ref.thread), run, node_ref);
+        // Like those of an assignment, actions with an invalid delay are skipped.
+        let actions = node.and_then(|node| trigger::on_arrival(run, node_ref, &node, context).ok());
+        trigger::add_all(run, node_ref, actions.unwrap_or_default());
+    }
+}
+
 /// Returns the USER_TASK node of a NodeRun.
 fn definition<'a>(spec: &'a CompiledWfSpec, run: &Run, node_ref: NodeRunRef) -> Option<Cow<'a, pb::UserTaskNode>> {
     if let Some(Node::UserTask(node)) = arguments::chosen_node(run, node_ref) {

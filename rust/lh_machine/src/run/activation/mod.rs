@@ -10,7 +10,7 @@
 //! `staging` takes large rows before the result · `resumption` orders what has happened during a stop ·
 //! `renewal` continues a run as new · `node_request` executes what a run requests of another one ·
 //! `early` takes an activation together with the report that causes it ·
-//! `shortcuts` continues without a worker.
+//! `shortcuts` continues without a worker · `order` lets retries precede other outcomes.
 
 pub mod arguments;
 pub mod commit;
@@ -18,6 +18,7 @@ pub mod control;
 pub mod early;
 pub mod migration;
 pub(crate) mod node_request;
+mod order;
 pub mod outcomes;
 pub mod renewal;
 pub mod request;
@@ -185,6 +186,9 @@ pub(super) fn schedule(run: &mut Run, context: &mut Context<'_>) -> bool {
         steps::end(run, SPARE_BRANCH, context);
         return spare.is_some();
     }
+    if !migration::is_due(run) && order::is_waiting(run) {
+        return false;
+    }
     let waiting = activations.inbox.first().and_then(|pending| Some(pending.outcome.as_ref()?.thread_run_number));
     let free = spare.or_else(|| waiting.into_iter().chain([0]).find(|thread| is_free(*thread)));
     let thread = free.unwrap_or_else(|| steps::thread_of(run, SPARE_BRANCH, context));
@@ -194,6 +198,7 @@ pub(super) fn schedule(run: &mut Run, context: &mut Context<'_>) -> bool {
     }
     let next = run.current_node_ref(thread).map(|at| NodeRunRef::new(thread, at.position + 1));
     activations_mut(run).current = next.map(position_of);
+    activations_mut(run).retries_first = None;
     advance::activate(run, thread, ACTIVATION_NODE, context);
     true
 }

@@ -1,7 +1,7 @@
 //! Handles the end of an operation: takes a shortcut, or adds the outcome to the inbox (03/E-1103 to E-1106).
 
 use super::{
-    activations_mut, arguments, branch, branch_mut, has_mark, is_awaited, node_type, operation_mut,
+    activations_mut, arguments, branch, branch_mut, has_mark, is_awaited, node_type, operation_mut, order,
     shortcuts::{self, Shortcut},
 };
 use crate::{
@@ -72,10 +72,11 @@ pub(super) fn failed(run: &Run, node_ref: NodeRunRef, failure: &pb::Failure, kin
     PendingOutcome { outcome: Some(outcome), retry: Some(retry_step(run, node_ref)) }
 }
 
-/// Appends the outcome of a NodeRun to the inbox.
+/// Adds the outcome of a NodeRun to the inbox.
 fn add(run: &mut Run, node_ref: NodeRunRef, pending: PendingOutcome) {
-    let (kind, activations) = (pending.outcome.as_ref().map_or(0, |outcome| outcome.kind), activations_mut(run));
-    activations.inbox.push(pending);
+    let kind = pending.outcome.as_ref().map_or(0, |outcome| outcome.kind);
+    order::insert(run, node_ref, pending);
+    let activations = activations_mut(run);
     activations.outcomes += 1;
     let order = activations.outcomes;
     if let Some(operation) = operation_mut(run, node_ref) {

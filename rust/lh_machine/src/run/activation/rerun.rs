@@ -6,7 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    MAIN_BRANCH, activations_mut, branch, has_mark, is_awaited, is_parked, node_type, operation_mut, outcomes, retries,
+    MAIN_BRANCH, activations_mut, branch, has_mark, is_awaited, is_parked, node_type, operation_mut, order, outcomes,
+    retries,
 };
 use crate::{
     admin::{BranchStep, OperationOutcome, operation_outcome::Kind},
@@ -15,7 +16,7 @@ use crate::{
     pb::{LhStatus, TaskStatus, node_run::NodeType},
     run::{
         NodeRunRef, Run,
-        control::abandonment,
+        control::{abandonment, cancellation::CANCELLED},
         history::{self, moment::NODE_RUNS_MAX},
         is_terminal, migration,
     },
@@ -97,10 +98,20 @@ pub fn first_node(nodes: &BTreeMap<NodeRunRef, NodeRecord>, step: NodeRunRef) ->
     found.map_or(step, |(at, _)| *at)
 }
 
-/// Returns the activation that has got the error of a task, if that has failed a run with branches. A rerun from the
-/// task begins there instead, so that it keeps what the other branches had done by then (03/E-1414).
-pub fn failing_activation(run: &Run, nodes: &BTreeMap<NodeRunRef, NodeRecord>, task: NodeRunRef) -> Option<NodeRunRef> {
-    let operation = nodes.get(&task).filter(|record| record.task_run.is_some())?.operation.as_deref()?;
+/// Returns the NodeRun at which a step has failed, if it is a task or a child run.
+pub fn failed_work(nodes: &BTreeMap<NodeRunRef, NodeRecord>, step: NodeRunRef) -> Option<NodeRunRef> {
+    let node_run = |at: NodeRunRef| nodes.get(&at)?.node_run.as_ref();
+    let is_start = matches!(node_run(step)?.node_type, Some(NodeType::RunChildWf(_)));
+    let at = NodeRunRef::new(step.thread, step.position + i32::from(is_start));
+    let node_run = node_run(at).filter(|it| !it.failures.is_empty() && nodes[&at].activation.is_none())?;
+    matches!(node_run.node_type, Some(NodeType::Task(_) | NodeType::WaitForChildWf(_))).then_some(at)
+}
+
+/// Returns the activation that has got the error of [`failed_work`], if that has failed a run with branches. A rerun
+/// from the step begins there instead, so that it keeps what the other branches had done by then (03/E-1414).
+pub fn failing_activation(run: &Run, nodes: &BTreeMap<NodeRunRef, NodeRecord>, work: NodeRunRef) -> Option<NodeRunRef> {
+    let record = nodes.get(&work).filter(|record| record.task_run.is_some() || run.migration.is_none())?;
+    let operation = record.operation.as_deref()?;
     let failure = run.history.activations.as_deref()?.failure.as_ref()?;
     let is_cause = operation.outcome_kind() == Kind::Failed && failure.operations.contains(&operation.number);
     if !is_cause || run.wf_run.status() != LhStatus::Error || run.wf_run.greatest_threadrun_number == 0 {
@@ -110,11 +121,14 @@ pub fn failing_activation(run: &Run, nodes: &BTreeMap<NodeRunRef, NodeRecord>, t
         let waiting = left.inbox.iter().chain(&left.postponed).filter_map(|pending| pending.outcome.as_ref());
         waiting.map(|outcome| outcome.operation).any(|number| number == operation.number)
     };
+    // A rescue may have undone its delivery, and retried other operations.
+    let repairs = nodes.values().filter(|record| record.activation.is_none()).flat_map(decisions);
+    let undone = repairs.filter(|it| it.left.as_ref().is_some_and(is_left)).map(|it| it.arrivals_before).max();
     let mut later: Vec<_> = nodes
         .iter()
         .filter(|(_, record)| record.activation.is_some())
         .filter_map(|(at, record)| Some((history::arrival(*at, record), *at, decisions(record).next()?)))
-        .filter(|(_, _, decision)| decision.outcomes >= operation.outcome_order)
+        .filter(|(arrival, _, decision)| decision.outcomes >= operation.outcome_order && Some(*arrival) > undone)
         .collect();
     later.sort_by_key(|(arrival, ..)| *arrival);
     let committed = later.iter().find(|(_, _, decision)| decision.left.as_ref().is_some_and(|left| !is_left(left)));
@@ -124,8 +138,12 @@ pub fn failing_activation(run: &Run, nodes: &BTreeMap<NodeRunRef, NodeRecord>, t
 /// How a rerun treats the work of other branches.
 #[derive(Clone, Copy)]
 pub struct RerunRules {
-    /// A task that has succeeded while its thread was halted keeps its result.
-    pub keeps_halted_results: bool,
+    /// A task that has succeeded while its thread was halted keeps its result, and a failed child run starts anew.
+    pub spares_work: bool,
+    /// The run has failed, so the new one gets the events that it has not used (03/E-1572).
+    pub takes_events: bool,
+    /// The thread of the step, if that is [`failed_work`].
+    pub failed_thread: Option<i32>,
     /// The step is a [`failing_activation`], whose fatal errors are retried instead of being delivered.
     pub retries_errors: bool,
 }
@@ -208,6 +226,7 @@ pub fn restore(
         steps.extend(activations.postponed.extract_if(.., is_fatal));
         steps.extend(activations.inbox.extract_if(.., is_fatal));
         activations.assignments.clear();
+        activations.retries_first = failure.has_rivals.then(Default::default);
     }
     Ok(restored)
 }
@@ -228,7 +247,7 @@ impl Past<'_> {
             RestoredActivations { activations: self.decision.left.clone().unwrap_or(first), ..Default::default() };
         let steps = self.chosen_steps();
         let moved: BTreeSet<u64> = steps.iter().filter_map(|it| Some(it.outcome.as_ref()?.branch)).collect();
-        let mut unfinished = Vec::new();
+        let mut unfinished = Activations::default();
         for (at, id) in open.iter().filter_map(|at| Some((*at, branch(run, at.thread)?.id))) {
             let is_own = at.thread == self.step.thread;
             let is_left = moved.contains(&id) || is_own && run.nodes[&self.step].activation.is_some();
@@ -249,8 +268,14 @@ impl Past<'_> {
                 restored.activations.threads.insert(id, at.thread);
             }
         }
-        self.add_outcomes(&mut restored, open);
-        restored.activations.inbox.extend(unfinished);
+        self.add_outcomes(&mut restored, open, &unfinished.uncancelled);
+        let Activations { inbox, postponed, uncancelled, .. } = &mut restored.activations;
+        for pending in inbox.iter_mut().chain(postponed).filter(|pending| pending.retry.is_some()) {
+            let at = pending.outcome.as_ref().map(|it| NodeRunRef::new(it.thread_run_number, it.position));
+            pending.retry = at.and_then(|at| self.new_child(at)).or(pending.retry.take());
+        }
+        inbox.extend(unfinished.inbox);
+        uncancelled.extend(unfinished.uncancelled);
         self.add_written(&mut restored.activations.written);
         restored.steps = (!steps.is_empty()).then_some(steps);
         restored
@@ -274,13 +299,29 @@ impl Past<'_> {
             && self.run.nodes[&node_ref].step.iter().any(|step| !step.arguments.is_empty())
     }
 
+    /// Returns the step that replaces the child run for which a NodeRun waits, if that has an error or was cancelled.
+    /// It belongs to the old run, so it can never continue (03/E-1571).
+    fn new_child(&self, at: NodeRunRef) -> Option<BranchStep> {
+        let run = Some(self.run).filter(|run| self.rules.spares_work && run.migration.is_none())?;
+        let NodeType::WaitForChildWf(waiting) = node_type(run, at)? else { return None };
+        let id = waiting.child_wf_run_id.as_ref()?;
+        history::child_result(run, id).filter(|child| {
+            child.status() == LhStatus::Error || child.failure.iter().any(|it| it.failure_name == CANCELLED)
+        })?;
+        let mut earlier = run.nodes.range(..at).rev().map(|(at, _)| *at);
+        let start = earlier.find(|at| {
+            matches!(node_type(run, *at), Some(NodeType::RunChildWf(it)) if it.child_wf_run_id.as_ref() == Some(id))
+        })?;
+        Some(BranchStep { operation: self.operation(at).number, ..outcomes::retry_step(run, start) })
+    }
+
     /// Decides about the current NodeRun of a branch. `unfinished` gets an outcome that the old run lacks.
-    fn continuation(&self, at: NodeRunRef, unfinished: &mut Vec<PendingOutcome>) -> Option<Continuation> {
+    fn continuation(&self, at: NodeRunRef, unfinished: &mut Activations) -> Option<Continuation> {
         let (run, operation) = (self.run, self.operation(at));
         let restarted = || Some(Continuation::Restarted(outcomes::retry_step(run, at)));
         let mut closed_as = |kind: Kind| {
             let retry = (kind == Kind::Cancelled).then(|| outcomes::retry_step(run, at));
-            unfinished.push(PendingOutcome { outcome: Some(outcomes::outcome(run, at, kind)), retry });
+            unfinished.inbox.push(PendingOutcome { outcome: Some(outcomes::outcome(run, at, kind)), retry });
             Some(Continuation::Closed)
         };
         let is_cancelled = (1..=self.decision.arrivals_after).contains(&operation.cancelled_after);
@@ -296,14 +337,20 @@ impl Past<'_> {
             Some(NodeType::WaitForThreads(_)) => None,
             _ if !is_awaited(run, at) => None,
             _ if self.is_timer(at) => closed_as(Kind::Outdated),
-            _ if has_succeeded && kind.is_none() && self.rules.keeps_halted_results => {
-                unfinished.extend(self.outcome_of(at));
+            _ if has_succeeded && kind.is_none() && self.rules.spares_work => {
+                unfinished.inbox.extend(self.outcome_of(at));
                 Some(Continuation::Closed)
             }
             _ if is_cancelled && kind.is_none() => closed_as(Kind::Cancelled),
             _ if is_cancelled || kind == Some(Kind::Finished) => Some(Continuation::Closed),
             _ if kind == Some(Kind::Failed) && self.was_handled(at, operation.number) => Some(Continuation::Closed),
-            _ => restarted(),
+            _ => {
+                let Some(start) = self.new_child(at) else { return restarted() };
+                let outcome = Some(outcomes::outcome(run, at, Kind::Cancelled));
+                unfinished.inbox.push(PendingOutcome { outcome, retry: Some(start) });
+                unfinished.uncancelled.push(operation.number);
+                Some(Continuation::Closed)
+            }
         }
     }
 
@@ -322,8 +369,9 @@ impl Past<'_> {
         !is_final && !self.run.nodes.iter().any(|(other, record)| is_retry((other, record)))
     }
 
-    /// Gives the listed outcomes their values, and appends those that operations before the step have got since.
-    fn add_outcomes(&self, restored: &mut RestoredActivations, open: &[NodeRunRef]) {
+    /// Gives the listed outcomes their values, and appends those that operations before the step have got since, unless
+    /// they are `replaced`.
+    fn add_outcomes(&self, restored: &mut RestoredActivations, open: &[NodeRunRef], replaced: &[u64]) {
         let whole = |listed: PendingOutcome| {
             let outcome = listed.outcome.as_ref()?;
             let at = NodeRunRef::new(outcome.thread_run_number, outcome.position);
@@ -341,7 +389,8 @@ impl Past<'_> {
             *list = std::mem::take(list).into_iter().filter_map(whole).collect();
         }
         let is_delivered = |(order, at): &(u64, NodeRunRef)| {
-            let is_replaced = self.is_timer(*at) && *order > self.known_outcomes;
+            let is_replaced =
+                self.is_timer(*at) && *order > self.known_outcomes || replaced.contains(&self.operation(*at).number);
             *order > self.decision.outcomes
                 && self.arrival_of(*at) < self.arrival
                 && !is_replaced
@@ -398,6 +447,9 @@ pub fn close(record: &mut NodeRecord) {
 pub fn start(run: &mut Run, steps: Vec<PendingOutcome>, context: &mut Context<'_>) {
     let (main, arrivals) = (run.current_node_ref(0).unwrap_or_default(), run.history.arrivals);
     let is_retry = steps.iter().any(retries::is_retriable_error);
+    if activations_mut(run).retries_first.take().is_some() {
+        steps.iter().for_each(|step| order::put_first(run, step, 0, context.now_ms));
+    }
     steps.into_iter().for_each(|step| retries::retry(run, step, context));
     if is_retry {
         retries::record_earlier_failures(run);

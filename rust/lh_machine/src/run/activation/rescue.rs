@@ -5,12 +5,13 @@
 
 use std::collections::BTreeMap;
 
-use super::{activations_mut, branch, branch_mut, has_mark, node_type, outcomes, rerun, retries, steps};
+use super::{activations_mut, branch, branch_mut, has_mark, node_type, order, outcomes, rerun, retries, steps};
 use crate::{
     admin::{ActivationResult, ActivationVariable, BranchStep, OperationOutcome, operation_outcome::Kind},
     extensions::{RENEWING, title_of},
     internal::{Activations, PendingOutcome, Savepoint},
     key,
+    node::user_task,
     pb::{self, LhStatus, node_run::NodeType},
     run::{
         NodeRunRef, Run, edge, finish,
@@ -77,7 +78,10 @@ pub(super) fn keep_variables(run: &mut Run, variables: Vec<ActivationVariable>) 
 
 /// Gives the savepoint up, because a node has done something that cannot be undone.
 pub(super) fn record_effect(run: &mut Run, node_name: &str) {
-    let Activations { savepoint, later_nodes, .. } = activations_mut(run);
+    let Activations { savepoint, later_nodes, cancelled_user_tasks, .. } = activations_mut(run);
+    if let Some(savepoint) = savepoint {
+        cancelled_user_tasks.retain(|operation, _| !savepoint.cancelled.contains(operation));
+    }
     let follows_failure = savepoint.take().is_some() || !later_nodes.is_empty();
     if follows_failure && later_nodes.len() < LATER_NODES_MAX && !later_nodes.iter().any(|name| name == node_name) {
         later_nodes.push(node_name.to_owned());
@@ -87,6 +91,18 @@ pub(super) fn record_effect(run: &mut Run, node_name: &str) {
 /// Records that a step has asked an operation to stop.
 pub(super) fn record_cancellation(run: &mut Run, operation: u64) {
     activations_mut(run).savepoint.iter_mut().for_each(|savepoint| savepoint.cancelled.push(operation));
+}
+
+/// Keeps owner and draft of a user task that is about to be cancelled, if a rescue may start it again (03/E-1575).
+pub(super) fn keep_user_task(run: &mut Run, node_ref: NodeRunRef, context: &Context<'_>) {
+    let Some(task) = user_task::user_task(run, node_ref).filter(|task| user_task::is_open(task)) else { return };
+    let (user_id, user_group, results) = (task.user_id.clone(), task.user_group.clone(), task.results.clone());
+    let operation = outcomes::outcome(run, node_ref, Kind::Cancelled).operation;
+    let activations = activations_mut(run);
+    if activations.savepoint.is_some() && context.machine_version.rescues_spare_other_work() {
+        let kept = pb::UserTaskRun { user_id, user_group, results, ..Default::default() };
+        activations.cancelled_user_tasks.insert(operation, kept);
+    }
 }
 
 /// Records an operation that was cancelled without an outcome, which a rescue starts again.
@@ -259,6 +275,11 @@ pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
             Kind::Failed if is_cause && skips => skip(run, pending, context),
             Kind::Failed | Kind::Skipped if !skips && (is_cause || is_further) => match whole::pending(run) {
                 Some(_) => retries::retry_later(run, pending),
+                None if failure.has_rivals && context.machine_version.rescues_spare_other_work() => {
+                    let place = activations_mut(run).inbox.len();
+                    order::put_first(run, &pending, place, context.now_ms);
+                    retried.push(pending);
+                }
                 None => retried.push(pending),
             },
             Kind::Failed if retries_caught && retries::is_retriable_error(&pending) => retried.push(pending),

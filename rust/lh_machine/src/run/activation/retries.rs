@@ -8,6 +8,7 @@ use super::{activations_mut, arguments, rerun, steps};
 use crate::{
     admin::{ActivationFailure, BranchStep, OperationOutcome, branch_step::Action, operation_outcome::Kind},
     internal::PendingOutcome,
+    node::user_task,
     pb::{self, LhStatus, TaskStatus, node::Node, variable_assignment::Source, variable_value::Value},
     run::{Run, failure, history, scope::RunScope},
     spec::variables_of,
@@ -117,9 +118,14 @@ pub(super) fn forget_moved(run: &mut Run, steps: &[BranchStep]) {
 pub(super) fn retry(run: &mut Run, pending: PendingOutcome, context: &mut Context<'_>) {
     let Some(outcome) = pending.outcome else { return };
     activations_mut(run).uncancelled.retain(|operation| *operation != outcome.operation);
-    match pending.retry.and_then(|step| corrected(run, step, context)) {
-        Some(step) => steps::enter(run, step, outcome.follows_shortcuts, context),
-        None => set_outdated(run, outcome),
+    let cancelled = activations_mut(run).cancelled_user_tasks.remove(&outcome.operation);
+    let Some(step) = pending.retry.and_then(|step| corrected(run, step, context)) else {
+        return set_outdated(run, outcome);
+    };
+    steps::enter(run, step, outcome.follows_shortcuts, context);
+    let thread = activations_mut(run).threads.get(&outcome.branch).copied();
+    if let Some((cancelled, node_ref)) = cancelled.zip(thread.and_then(|thread| run.current_node_ref(thread))) {
+        user_task::resume(run, node_ref, cancelled, context);
     }
 }
 

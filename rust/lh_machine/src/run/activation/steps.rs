@@ -70,6 +70,7 @@ pub(super) fn cancel(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<
         // A cancelled run cannot continue.
         rescue::record_effect(run, &node_run.node_name.clone());
     }
+    rescue::keep_user_task(run, node_ref, context);
     abandonment::abandon(run, node_ref, None, context);
 }
 
@@ -106,6 +107,7 @@ pub(super) fn leave(run: &mut Run, thread: i32, context: &mut Context<'_>) {
     rescue::record_left(run, PendingOutcome { outcome, retry: Some(outcomes::retry_step(run, node_ref)) });
     // Only a failing run leaves a child without having cancelled it, and its rescue waits for the child again.
     if !is_child {
+        rescue::keep_user_task(run, node_ref, context);
         abandonment::abandon(run, node_ref, None, context);
     }
     match run.task(at).map(pb::TaskRun::status) {

@@ -50,7 +50,7 @@ pub fn restore(
     builder.check()?;
     let restored = run.spec.is_resumable.then(|| builder.activations(definitions, rules)).transpose()?;
     let ended_children = builder.ended_children(restored.as_ref())?;
-    Ok(builder.build(ended_children, restored))
+    Ok(builder.build(ended_children, restored, rules))
 }
 
 /// Returns the variables of a run when it entered this step, and the current nodes of the threads that had begun and not
@@ -318,7 +318,12 @@ impl<'a> Builder<'a> {
         (nodes, reopened, restarted)
     }
 
-    fn build(mut self, ended_children: Vec<EndedChild>, restored: Option<RestoredActivations>) -> Moment {
+    fn build(
+        mut self,
+        ended_children: Vec<EndedChild>,
+        restored: Option<RestoredActivations>,
+        rules: rerun::RerunRules,
+    ) -> Moment {
         let node_name = self.nodes.get(&self.step).and_then(|record| record.node_run.as_ref());
         let node_name = node_name.map(|node_run| node_run.node_name.clone()).unwrap_or_default();
         let (variables, unknown_variables) = self.variables();
@@ -333,7 +338,7 @@ impl<'a> Builder<'a> {
         let (nodes, reopened, restarted) = self.take_nodes(current);
         let start = RerunStart { restarted, is_chosen: steps.is_some(), steps: steps.unwrap_or_default() };
         let (external_events, workflow_events) =
-            (self.external_events(&nodes, &reopened), self.workflow_events(&nodes));
+            (self.external_events(&nodes, &reopened, rules), self.workflow_events(&nodes));
         let record = RunRecord {
             wf_run: Some(wf_run),
             nodes,
@@ -527,11 +532,13 @@ impl<'a> Builder<'a> {
         Some(ThreadState { number, outputs, masked_outputs: state.masked_outputs.clone(), ..Default::default() })
     }
 
-    /// Returns the ExternalEvents that had arrived. Those that a later step has claimed are free again.
+    /// Returns the ExternalEvents that had arrived, and those of 03/E-1572. Those that a later step has claimed are free
+    /// again.
     fn external_events(
         &self,
         nodes: &[NodeRecord],
         reopened: &BTreeSet<(String, String)>,
+        rules: rerun::RerunRules,
     ) -> Vec<crate::internal::PostedEvent> {
         let by_nodes = nodes.iter().filter_map(|record| match record.node_run.as_ref()?.node_type.as_ref()? {
             NodeType::ExternalEvent(waiting) => waiting.external_event_id.as_ref().map(events::names),
@@ -553,7 +560,9 @@ impl<'a> Builder<'a> {
                 event.claimed = false;
                 return Some(posted);
             }
-            if !self.had_arrived(event) {
+            let is_beside = event.thread_run_number.zip(rules.failed_thread).is_some_and(|(own, failed)| own != failed);
+            let is_taken = rules.takes_events && (!event.claimed || is_beside);
+            if !is_taken && !self.had_arrived(event) {
                 return None;
             }
             // No node has claimed a reply, or an event from before the run continued as new.

@@ -110,9 +110,7 @@ impl World {
             position: step.position,
             variables: variables.iter().map(|(name, new)| ((*name).to_owned(), value(new))).collect(),
             principal: "ann".to_owned(),
-            node_name: String::new(),
-            trace: None,
-            unsampled_trace: None,
+            ..Default::default()
         };
         self.reply_to(command)
     }

@@ -149,13 +149,14 @@ export function Rerun({ isMain, ...place }: Place & { isMain: boolean }) {
   const declared = declaredIn(run, [0, thread]);
   const draft = useDraft(`rerun ${run.id} ${thread} ${position}`, maskedNames(declared));
   const [isOpen, open] = useState(Object.keys(draft.texts).length > 0);
+  const [isForced, force] = useState(false);
   if (!isOpen) return <p><button type="button" class={isMain ? "main" : undefined} onClick={() => open(true)}>Rerun from here</button></p>;
   const close = () => {
     draft.discard();
     open(false);
   };
   const act = async () => {
-    const { id } = await draft.check(submit<{ id: { id: string } }>("RerunWfRun", { wfRunId: runId(run.id), threadRunNumber: thread, position }, draft.texts));
+    const { id } = await draft.check(submit<{ id: { id: string } }>("RerunWfRun", { wfRunId: runId(run.id), threadRunNumber: thread, position, avoidsRepeats: !isForced }, draft.texts));
     close();
     go("run", { id: id.id });
   };
@@ -163,6 +164,9 @@ export function Rerun({ isMain, ...place }: Place & { isMain: boolean }) {
     <div class="inline-form stacked" role="group" aria-label="Rerun from here">
       <p>A new run keeps the results of all earlier steps, and executes this step and the later ones again.</p>
       <RerunValues place={place} declared={declared} draft={draft} />
+      {["ERROR", "EXCEPTION"].includes(run.status) && (
+        <label><input type="checkbox" checked={isForced} onChange={(event) => force(event.currentTarget.checked)} /> Force it, even if it repeats an earlier rerun or the work of other branches</label>
+      )}
       <p class="actions"><Action isMain act={act}>Start the rerun</Action><button type="button" onClick={close}>Cancel</button></p>
     </div>
   );

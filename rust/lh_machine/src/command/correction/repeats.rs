@@ -1,0 +1,118 @@
+//! Finds completed work that the rerun of a failed run may repeat, although its caller has not chosen it (03/E-1570).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::rerun_wf_run::{all_node_refs, has_failed};
+use crate::{
+    State,
+    extensions::{COMPUTING_TASK, title_of},
+    internal::NodeRecord,
+    key,
+    pb::{self, LhStatus, TaskStatus, ThreadType, node_run::NodeType},
+    run::{NodeRunRef, Run, history::moment::Moment, milliseconds},
+};
+
+/// Maximum number of steps that a refusal names.
+const NAMES_MAX: usize = 10;
+
+/// Returns the reason against another rerun, unless all earlier ones have failed without completing anything.
+pub(super) fn of_reruns(state: &State, run: &Run) -> Option<String> {
+    let mut pending: Vec<_> = run.history.reruns.iter().chain(run.history.taken_over_by.as_deref()).collect();
+    let mut seen = BTreeSet::new();
+    while let Some(id) = pending.pop() {
+        match state.run(&key::run(&run.tenant, id)).filter(|rerun| has_failed(rerun) && !has_worked(rerun)) {
+            Some(rerun) if seen.insert(&id.id) => pending.extend(&rerun.history.reruns),
+            Some(_) => {}
+            None => {
+                return Some(format!("The rerun {} has taken over, and another one would repeat its steps.", id.id));
+            }
+        }
+    }
+    None
+}
+
+/// Returns the reason against a rerun from a `failed` step that does not keep the work of other threads, or of a retry.
+pub(super) fn of_steps(
+    state: &State,
+    run: &Run,
+    nodes: &BTreeMap<NodeRunRef, NodeRecord>,
+    failed: NodeRunRef,
+    moment: &Moment,
+) -> Option<String> {
+    let kept = kept_nodes(moment);
+    let operation = |record: &NodeRecord| record.operation.as_ref().map(|it| it.number).filter(|number| *number != 0);
+    let (own_operation, own_child) = (operation(nodes.get(&failed)?), awaited_child(nodes.get(&failed)?));
+    // Without rivals, the workflow function has got the error at once, so its later steps have handled it.
+    let is_handling = run.history.activations.iter().flat_map(|it| &it.failure).any(|failure| !failure.has_rivals);
+    let is_beside = |at: NodeRunRef, record: &NodeRecord| {
+        let is_handler = at.thread == 0 && is_handling
+            || run.thread(at.thread).is_some_and(|it| it.r#type() == ThreadType::FailureHandler);
+        at.thread != failed.thread && !is_handler || own_operation.is_some() && operation(record) == own_operation
+    };
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for (_, record) in nodes.iter().filter(|(at, record)| !kept.contains(at) && is_beside(**at, record)) {
+        let child = awaited_child(record).filter(|id| Some(*id) != own_child);
+        // The result of a child that has completed may be kept although the wait begins again.
+        let ended = moment.record.history.iter().flat_map(|it| &it.ended_children).find(|it| it.id.as_ref() == child);
+        let has_result = ended.and_then(|it| it.result.as_ref()).is_some_and(|it| it.status() == LhStatus::Completed);
+        let has_begun = child.and_then(|id| state.run(&key::run(&run.tenant, id))).is_some_and(has_worked);
+        if !has_result && (has_begun || completion_ms(record).is_some()) {
+            *counts.entry(title_of(&record.node_run.as_ref()?.node_name)).or_default() += 1;
+        }
+    }
+    let name = |(name, count): (&&str, &usize)| {
+        if *count > 1 { format!("{name} ({count} calls)") } else { (*name).to_owned() }
+    };
+    let mut names: Vec<String> = counts.iter().take(NAMES_MAX).map(name).collect();
+    names.extend((counts.len() > NAMES_MAX).then(|| "and others".to_owned()));
+    (!names.is_empty()).then(|| format!("It may repeat work that has completed beside it: {}.", names.join(", ")))
+}
+
+/// Returns the NodeRuns that a rerun has, and does not begin again.
+fn kept_nodes(moment: &Moment) -> BTreeSet<NodeRunRef> {
+    let ids = moment.record.nodes.iter().filter_map(|record| record.node_run.as_ref()?.id.as_ref());
+    let mut kept: BTreeSet<_> = ids.map(|id| NodeRunRef::new(id.thread_run_number, id.position)).collect();
+    let Some(history) = &moment.record.history else { return kept };
+    let (start, activations) = (history.start.as_deref(), history.activations.as_deref());
+    for at in start.iter().flat_map(|start| &start.restarted) {
+        kept.remove(&NodeRunRef::new(at.thread_run_number, at.position));
+    }
+    let waiting = activations.iter().flat_map(|it| it.inbox.iter().chain(&it.postponed));
+    let retried = start.iter().flat_map(|start| &start.steps).chain(waiting).filter(|pending| pending.retry.is_some());
+    for outcome in retried.filter_map(|pending| pending.outcome.as_ref()) {
+        kept.remove(&NodeRunRef::new(outcome.thread_run_number, outcome.position));
+    }
+    kept
+}
+
+fn awaited_child(record: &NodeRecord) -> Option<&pb::WfRunId> {
+    match record.node_run.as_ref()?.node_type.as_ref()? {
+        NodeType::WaitForChildWf(waiting) => waiting.child_wf_run_id.as_ref(),
+        _ => None,
+    }
+}
+
+/// Returns whether a run has completed work since its start. A NodeRun that is not in memory counts as such.
+fn has_worked(run: &Run) -> bool {
+    let start_ms = run.wf_run.start_time.as_ref().map_or(0, milliseconds);
+    all_node_refs(run).any(|at| run.nodes.get(&at).is_none_or(|record| completion_ms(record) >= Some(start_ms)))
+}
+
+/// Returns when a NodeRun has completed work that others can see.
+fn completion_ms(record: &NodeRecord) -> Option<i64> {
+    let node_run = record.node_run.as_ref().filter(|_| record.activation.is_none())?;
+    let time = match node_run.node_type.as_ref()? {
+        NodeType::Task(_) => {
+            let task_run = record.task_run.as_ref().filter(|it| it.status() == TaskStatus::TaskSuccess)?;
+            task_run.task_def_id.as_ref().filter(|id| !id.name.ends_with(COMPUTING_TASK))?;
+            task_run.attempts.last()?.end_time
+        }
+        NodeType::WaitForChildWf(_) | NodeType::ThrowEvent(_) | NodeType::UserTask(_) => {
+            node_run.end_time.filter(|_| node_run.status() == LhStatus::Completed)
+        }
+        // No node waits for a run that is not a child.
+        NodeType::RunChildWf(it) if it.child_wf_run_id.as_ref()?.parent_wf_run_id.is_none() => node_run.end_time,
+        _ => None,
+    };
+    time.as_ref().map(milliseconds)
+}
