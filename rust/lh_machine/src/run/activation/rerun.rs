@@ -138,7 +138,7 @@ pub fn failing_activation(run: &Run, nodes: &BTreeMap<NodeRunRef, NodeRecord>, w
 /// How a rerun treats the work of other branches.
 #[derive(Clone, Copy)]
 pub struct RerunRules {
-    /// A task that has succeeded while its thread was halted keeps its result, and a failed child run starts anew.
+    /// A task that has succeeded while its thread was halted keeps its result, and a failed child run is replaced.
     pub spares_work: bool,
     /// The run has failed, so the new one gets the events that it has not used (03/E-1572).
     pub takes_events: bool,
