@@ -90,7 +90,7 @@ def test_a_rerun_says_that_its_original_continues(client: Client, real_lh: Lh) -
     id = client.start(deploy_payout(client, task), sum=5).id.id
     assert f"To end it: lh runs cancel {id}\n" in done(real_lh(f"rerun {id} --from {task}"))
     done(real_lh(f"cancel {id}"))
-    assert "To end it" not in done(real_lh(f"rerun {id} --from {task}"))
+    assert "To end it" not in done(real_lh(f"rerun {id} --from {task} --force"))
 
 
 def test_a_skip_says_what_remains_failed(client: Client, real_lh: Lh) -> None:
