@@ -11,7 +11,7 @@ from littlehorse.durable import deploy
 from littlehorse.worker import Workers
 from tests.durable.versions.releases import Shop
 from tests.durable.versions.test_misfits import IN_YEN, PAYMENTS
-from tests.support.driver import Client, EventLoopThread, ServerProcess
+from tests.support.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess
 
 
 @pytest.mark.slow
@@ -41,3 +41,27 @@ def test_a_missing_worker_is_shown(
     finally:
         loop.run(workers.__aexit__(None, None, None))
         loop.close()
+
+
+@pytest.mark.slow
+def test_a_version_with_only_failed_runs_is_shown(
+    open_page: Callable[..., Any], server: ServerProcess, shop: Client, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """03/E-1401"""
+    host, _, port = server.address.rpartition(":")
+    for name, value in {"LHC_API_HOST": host, "LHC_API_PORT": port, "XDG_CONFIG_HOME": str(tmp_path)}.items():
+        monkeypatch.setenv(name, value)
+    program = Shop(tmp_path, monkeypatch)
+    definitions = program.load({"pay(": "pay_N(", "checkout": "sale_N", "return f": "raise OSError; f"}, PAYMENTS)
+    loop, workers = EventLoopThread(), Workers(definitions)
+    deploy(*definitions)
+    loop.run(workers.__aenter__())
+    try:
+        with RunClient() as client:
+            client.start(program.workflow).wait(timeout=DEADLINE_SECONDS)
+    finally:
+        loop.run(workers.__aexit__(None, None, None))
+        loop.close()
+    deploy(*program.load({"pay(": "pay_N(", "checkout": "sale_N", "5000": "1"}, PAYMENTS))
+    versions = open_page(f"workflow?name={program.workflow}").get_by_role("table", name="Versions in use")
+    versions.get_by_role("cell", name="1 failed run", exact=True).wait_for()

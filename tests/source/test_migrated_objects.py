@@ -49,6 +49,7 @@ class <<Sale||Purchase>>:
         "[*held[:2], held[2].model_dump(exclude_unset=True), held[3].start, held[4].name, sale]",
         "[Line(amount=1, log=[]), Fee(amount=2), {'amount': 3}, 'a', 'FAST', Purchase(cents=4)]",
     ),
+    "other-literals": ("", "held = <<3||5>>\n<<||most = 3>>\nleast = <<5||7>>", "held", "3"),
     "exception-alias": (
         "class <<Declined||Refused>>(Exception): pass\n<<||Declined = Refused>>\n" + FAILING.format("Refused"),
         CAUGHT.format("<<Declined||Refused>>"),
@@ -73,6 +74,13 @@ REFUSED = {
         "lack a value for Saga.done",
     ),
     "exchanged": ("", "<<held||net>> = await reserve('a')\n<<gross = held||held = net>> + '!'", "variable held would"),
+    "exchanged-literals": ("", "<<held, other||other, held>> = 'ann', 'bob'", "variable held would"),
+    "reused-name": (
+        "@dataclass\nclass Price:\n    <<||net: int = field(default=0, metadata={'formerly': 'amount'})>>\n"
+        "    amount: int = 0",
+        "held = Price(100)",
+        "Price.amount is a field in both versions",
+    ),
     "class-default": (
         "class Cart:\n    <<total||cents>> = 0",
         "held = Cart()\nheld.<<total||cents>> += 5",

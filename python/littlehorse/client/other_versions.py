@@ -11,10 +11,12 @@ from types import GenericAlias
 from typing import Any, Self
 
 from littlehorse.client.errors import InvalidRequest
+from littlehorse.client.values import read
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.exceptions import SerdeException
-from littlehorse.model import VariableValue, WfSpec, WfSpecId
+from littlehorse.model import ScheduledWfRun, ScheduleWfRequest, TaskDefId, VariableValue, WfSpec, WfSpecId
+from littlehorse.runs.fallback.names import is_job_workflow
 from littlehorse.values.converter.json_schema import Schema
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.schemas import any_schema, parameters_schema, schema_of
@@ -84,6 +86,23 @@ def record_type(content: Any) -> Any:
     return type(content) if dataclasses.is_dataclass(type(content)) or is_pydantic_model(type(content)) else None
 
 
+def is_same_schedule(stored: ScheduledWfRun, new: ScheduleWfRequest, workflow: Any, inputs: Mapping[str, Any]) -> bool:
+    """Returns whether a schedule differs only in that other releases of the classes wrote its inputs (09/E-1546)."""
+    ours = new.wf_spec_name, new.cron_expression, set(new.variables)
+    if ours != (stored.wf_spec_id.name, stored.cron_expression, set(stored.variables)):
+        return False
+    parameters = workflow.signature.parameters.values() if hasattr(workflow, "signature") else ()
+    types = {name: record_type(it) for name, it in inputs.items()} | {
+        input_name(it): it.annotation for it in parameters
+    }
+    changed = [(it, stored.variables[name], types.get(name)) for name, it in new.variables.items()]
+    changed = [each for each in changed if each[0] != each[1]]
+    try:
+        return bool(changed) and all(kind and read(one, kind) == read(other, kind) for one, other, kind in changed)
+    except SerdeException:  # the stored value is none of this type
+        return False
+
+
 def _keys(data: Any) -> Iterator[str]:
     yield from data if isinstance(data, dict) else ()
     for each in data.values() if isinstance(data, dict) else data if isinstance(data, list) else ():
@@ -104,12 +123,18 @@ def may_have_other_names(output: VariableValue, annotation: Any) -> bool:
     return bool(keys - fields and fields - keys)
 
 
-def rename_result(output: VariableValue, annotation: Any, version: WfSpec, is_declared: bool) -> None:
-    """Gives the fields in the result of a version the names that an annotation has for them.
+def task_of_job(version: WfSpec) -> TaskDefId | None:
+    """Returns the task whose result a run returns, if it is a job."""
+    called = (node.task.task_def_id for thread in version.thread_specs.values() for node in thread.nodes.values())
+    return next((each for each in called if is_job_workflow(version.id.name, each.name)), None)
+
+
+def rename_result(output: VariableValue, annotation: Any, schemas: Mapping[str, Any], is_declared: bool) -> None:
+    """Gives the fields in the result of a version or a task the names that an annotation has for them.
 
     If it `is_declared` by the workflow's function, raises SerdeException for what looks like a renaming without alias.
     """
-    if not (theirs := schemas_of(version).get("result")):
+    if not (theirs := schemas.get("result")):
         return
     found = differences(theirs, own := schema_of(annotation))
     dropped = {each.path[:-1]: each.path[-1] for each in found if each.kind is Kind.DROPPED}

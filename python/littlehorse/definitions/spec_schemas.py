@@ -5,6 +5,7 @@
 | `inputs`, `result` | an object with the parameters, and the result |
 | `variables` | the annotated locals, by name |
 | `tasks`, `children` | the `inputs` and the `result` that this version expects, by name; tasks may be `external` |
+| `raised` in a task | the attributes that the version may read of its exceptions, by class |
 | `events` | the contents of the events that it receives, by name |
 | `forms` | the answers of its user tasks, by the names of their UserTaskDefs |
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 import logging
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import partial
 from typing import Any
 
@@ -15,21 +15,21 @@ from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.connection.trouble import is_connection_failure
 from littlehorse.definitions.spec_extensions import PYTHON_RULES, is_resumable, needs_worker
-from littlehorse.definitions.spec_schemas import schemas_of
+from littlehorse.definitions.spec_schemas import schemas_of, set_schemas
 from littlehorse.definitions.workflow_release import is_outdated, release_of_environment, set_release
 from littlehorse.definitions.workflow_source import shown_path
 from littlehorse.durable.activation.bundle import Bundle
 from littlehorse.durable.activation.masks import shown_values
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.check.findings import RETYPED_INPUT, Findings
-from littlehorse.durable.check.names import record_live, record_raised
+from littlehorse.durable.check.names import needed_of_task, record_live, record_raised
 from littlehorse.durable.compat import BUILT_IN_STEPS, BUILT_IN_TASK, task_of_workflow
 from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.definitions import TaskDefinition, TaskMethod, WorkflowDefinition
 from littlehorse.durable.limit import Limit
 from littlehorse.durable.stored_code import put_with_code
-from littlehorse.durable.task_schemas import put_with_schemas
+from littlehorse.durable.task_schemas import FOR_ALL_WORKERS, put_with_schemas
 from littlehorse.exceptions import TaskSchemaMismatchException
 from littlehorse.model import (
     ExternalEventDefId,
@@ -75,6 +75,8 @@ class _Registration(Workflow):
         self.definition = definition
         self.compiled = compiled
         self.source = compiled.source
+        self.raised: dict[str, Any] = {}
+        """What it needs of the exceptions of its tasks, by the names of these (04/E-1547)."""
 
     def compile(self) -> PutWfSpecRequest:
         request = PutWfSpecRequest()
@@ -83,6 +85,11 @@ class _Registration(Workflow):
             request.retention_policy.seconds_after_wf_termination = seconds
         if self.release is not None:
             set_release(request, self.release)
+        if self.raised:
+            schemas = schemas_of(request)
+            for name, needed in self.raised.items():
+                schemas["tasks"][name] |= {"raised": needed, "id": schemas["tasks"][name]["id"] + FOR_ALL_WORKERS}
+            set_schemas(request, schemas)
         return request
 
     def compile_repeatably(self) -> PutWfSpecRequest:
@@ -221,6 +228,12 @@ class Deployment:
         """The top-level package of the last workflow."""
         return next((str(it.function.__module__).partition(".")[0] for it in reversed(self.workflows)), "")
 
+    @property
+    def release(self) -> int | None:
+        """The release with which the tasks are registered."""
+        releases = [each.release for each in self._workflows.values()] or [release_of_environment()]
+        return max((each for each in releases if each is not None), default=None)
+
     def check(self, config: LHConfig, served: Collection[str] = (), *, is_required: bool = False) -> Findings:
         """Returns what registering would do to open runs. `served` names further tasks of the program.
 
@@ -245,6 +258,12 @@ class Deployment:
             record_raised(code.bundle, workflow.compiled.exceptions, called, self.package)
             record_live(code.bundle, self.package)
 
+    def _record_needed(self, workflow: _Registration) -> None:
+        if (code := workflow.compiled.code) is not None:
+            for name in (task.name for task in workflow.compiled.tasks if not task.is_external):
+                if needed := needed_of_task(code.bundle, self.tasks[name].function, self.package):
+                    workflow.raised[name] = needed
+
     def task_functions(self) -> TaskFunctions:
         """Returns all functions that workers execute, by the names of their TaskDefs."""
         for workflow in self._workflows.values():
@@ -255,22 +274,23 @@ class Deployment:
         built_in = BUILT_IN_STEPS if served else {}  # for the open runs of earlier releases
         return TaskFunctions(built_in | self._steps | tasks, dict.fromkeys(served, BUILT_IN_STEPS[BUILT_IN_TASK]))
 
-    def register(self, config: LHConfig) -> None:
+    def register(self, config: LHConfig, first: Sequence[str] = ()) -> None:
         """Registers everything. Unchanged definitions get no new version.
 
+        The tasks that the server is expected to refuse come `first`, so that nothing has changed by then (02/E-1543).
         Raises CompileError, DeploymentError and grpc.RpcError.
         """
         for workflow in self._workflows.values():
             workflow.check(config)
             self._record_raised(workflow)
-        releases = [each.release for each in self._workflows.values()] or [release_of_environment()]
-        release = max((each for each in releases if each is not None), default=None)
+            self._record_needed(workflow)
         is_current = not any(each.is_outdated(config) for each in self._workflows.values())
-        for task in sorted(self.tasks.values(), key=lambda task: not task.is_external):
+        tasks = (self.tasks[name] for name in dict.fromkeys([*first, *self.tasks]))
+        for task in sorted(tasks, key=lambda task: not task.is_external):
             if task.is_external:
                 _check_external(task, config)
             else:
-                is_current &= put_with_schemas(task, config, _CALL_SECONDS, release)
+                is_current &= put_with_schemas(task, config, _CALL_SECONDS, self.release)
         for workflow in self._workflows.values():
             events = schemas_of(workflow.compiled.request).get("events", {})
             for request in workflow.compiled.definitions:
@@ -297,9 +317,9 @@ def deploy(*definitions: AnyDefinition, config: LHConfig | None = None, check: b
             raise DeploymentError(" ".join(findings.retyped))
         if check and findings.harms:
             raise DeploymentError(findings.refusal("deploy without `check=True`"))
-        for each in (*findings.harms, *findings.notes):
+        for each in findings.warnings:
             _log.warning("%s", each)
-        deployment.register(effective)
+        deployment.register(effective, findings.conflicting_tasks)
     finally:
         if config is None:
             effective.close()

@@ -20,7 +20,7 @@ from littlehorse.worker.task_registration import put_task_def
 
 _log = logging.getLogger("littlehorse.workflow")
 _UNKNOWN = (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.PERMISSION_DENIED)
-_HAS_EARLIER = "+"
+FOR_ALL_WORKERS = "+"
 """End of an id that no worker has, so that the server hands the schemas to all of them."""
 
 
@@ -34,7 +34,7 @@ def put_with_schemas(task: TaskDefinition[..., Any], config: LHConfig, timeout: 
 
     Returns False, and changes nothing, if a newer release of the program has registered it (02/E-1398).
     """
-    stored = _stored_schemas(task.name, config, timeout)
+    stored = stored_schemas(task.name, config, timeout)
     if release is not None and (in_force := stored.get("release", -1)) > release:
         _log.warning("Task %s: that of release %s stays in force, because %s is older", task.name, in_force, release)
         return False
@@ -57,7 +57,7 @@ def put_with_schemas(task: TaskDefinition[..., Any], config: LHConfig, timeout: 
 
 def function_id(stored: Mapping[str, Any]) -> str:
     """Returns the id of the schemas of the function that was deployed last."""
-    return str(stored.get("id", "")).removesuffix(_HAS_EARLIER)
+    return str(stored.get("id", "")).removesuffix(FOR_ALL_WORKERS)
 
 
 def _with_earlier(schemas: dict[str, Any], stored: Mapping[str, Any]) -> dict[str, Any]:
@@ -67,10 +67,11 @@ def _with_earlier(schemas: dict[str, Any], stored: Mapping[str, Any]) -> dict[st
         for inputs in filter(None, (stored.get("inputs"), *stored.get("earlier", ())))
         if any(it.kind is Kind.DROPPED and it.path[1:] for it in differences(inputs, schemas["inputs"]))
     ]
-    return schemas | {"earlier": earlier, "id": schemas["id"] + _HAS_EARLIER} if earlier else schemas
+    return schemas | {"earlier": earlier, "id": schemas["id"] + FOR_ALL_WORKERS} if earlier else schemas
 
 
-def _stored_schemas(name: str, config: LHConfig, timeout: float) -> dict[str, Any]:
+def stored_schemas(name: str, config: LHConfig, timeout: float) -> dict[str, Any]:
+    """Returns the schemas of a TaskDef; none if they are unknown."""
     try:
         stored = rpc_on(config.channel(), "GetTaskDefSchema")(TaskDefId(name=name), timeout=timeout)
     except grpc.RpcError as error:

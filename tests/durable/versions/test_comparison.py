@@ -4,6 +4,7 @@ import dataclasses
 import functools
 import itertools
 import json
+import operator
 import random
 from datetime import date, datetime, timedelta
 from decimal import Decimal
@@ -13,7 +14,7 @@ from uuid import UUID
 
 import jsonschema
 import pytest
-from pydantic import UUID4, AliasChoices, AwareDatetime, BaseModel, Field, StringConstraints
+from pydantic import UUID4, AliasChoices, AwareDatetime, BaseModel, Field, RootModel, StringConstraints
 
 from littlehorse.model import VariableValue
 from littlehorse.values.converter import codec_for
@@ -128,6 +129,84 @@ def test_bounds_of_times_and_stripped_texts_narrow_a_type(wide: Any, narrow: Any
     """04/E-1392"""
     assert [each.kind for each in differences(schema_of(wide), schema_of(narrow))] == [Kind.REFUSED]
     assert differences(schema_of(narrow), schema_of(wide)) == differences(schema_of(narrow), schema_of(narrow)) == []
+
+
+def record(name: str, fields: str) -> Any:
+    """Returns a dataclass whose fields in capitals have defaults."""
+    listed = [(it.lower(), int, 0) if it.isupper() else (it, int) for it in fields.split()]
+    return dataclasses.make_dataclass(name, listed)
+
+
+def row(**fields: Any) -> Any:
+    return NamedTuple("Row", list(fields.items()))
+
+
+def formerly(**fields: str) -> Any:
+    listed = [(it, int, dataclasses.field(default=0, metadata={"formerly": old or ()})) for it, old in fields.items()]
+    return dataclasses.make_dataclass("Price", listed)
+
+
+APPROVED, PENDING, DECLINED = record("Approved", "id"), record("Pending", "ticket"), record("Declined", "id reason")
+
+
+@pytest.mark.parametrize(
+    ("writer", "reader", "is_misread"),
+    [
+        (APPROVED | PENDING | DECLINED, APPROVED | PENDING, True),
+        (list[APPROVED | DECLINED], list[APPROVED], True),
+        (DECLINED | PENDING, APPROVED | PENDING, True),
+        (APPROVED, record("Approved", "id NOTE") | record("Refund", "id"), True),
+        (APPROVED | DECLINED, record("Approved", "id REASON") | record("Declined", "id reason CODE"), True),
+        (APPROVED, APPROVED | DECLINED | PENDING, False),
+        (APPROVED | DECLINED, record("Approved", "id NOTE") | DECLINED, False),
+        (APPROVED | record("Declined", "id reason CODE"), APPROVED | DECLINED, False),
+        (APPROVED | DECLINED, record("Passed", "id") | record("Refused", "id reason"), False),
+        (APPROVED, record("Passed", "id NOTE") | None, False),
+        (RootModel[APPROVED], RootModel[PENDING], True),
+        (list[bytes], list[str], True),
+        (list[timedelta], list[str], True),
+        (list[bytes], list[bytes | None], False),
+        (list[UUID], list[str], False),
+        (row(lat=float, lon=float), row(longitude=float, latitude=float), True),
+        (row(lat=float, lon=float), row(latitude=float, lon=float), False),
+        (row(id=int, text=str), row(number=int, title=str), False),
+        (formerly(amount=""), formerly(net="amount", amount=""), True),
+        (formerly(net="amount", amount=""), formerly(amount=""), True),
+        (formerly(a="", b=""), formerly(a="b", b="a"), True),
+        (formerly(net="amount", amount=""), formerly(net="", amount=""), False),
+    ],
+)
+def test_a_value_that_would_mean_something_else_is_refused(writer: Any, reader: Any, is_misread: bool) -> None:
+    """04/E-1407, E-1408"""
+    ours, theirs = schema_of(writer), schema_of(reader)
+    assert any(each.kind is Kind.REFUSED for each in differences(ours, theirs)) == is_misread
+    assert differences(ours, ours) == differences(theirs, theirs) == []
+
+
+def test_a_record_of_a_union_is_refused_or_keeps_its_class() -> None:
+    """04/E-1407: the converter decides."""
+    accepted = 0
+    for choose in map(random.Random, range(150)):
+        fields = [choose.sample("abc", choose.randint(1, 2)) for _ in range(3)]
+        old = [record(f"R{at}", " ".join(it)) for at, it in enumerate(fields[: choose.randint(1, 3)])]
+        added = [[it for it in choose.sample("ABC", choose.randrange(2)) if it.lower() not in own] for own in fields]
+        new = [record(f"R{at}", " ".join(fields[at] + added[at])) for at in range(choose.randint(2, 3))]
+        if any(len({frozenset(it.__annotations__) for it in each}) < len(each) for each in (old, new)):
+            continue
+        for ours, theirs in ((old, new), (new, old)):
+            writer, reader = (functools.reduce(operator.or_, each) for each in (ours, theirs))
+            if all(each.kind is not Kind.REFUSED for each in differences(schema_of(writer), schema_of(reader))):
+                accepted += 1
+                read = [codec_for(reader).from_json(dict.fromkeys(each.__annotations__, 1)) for each in ours]
+                assert [type(each).__name__ for each in read] == [each.__name__ for each in ours]
+    assert accepted > 30
+
+
+def test_an_unknown_keyword_is_a_difference() -> None:
+    """04/E-1408"""
+    plain, marked = {"type": "string"}, {"type": "string", "x-unit": "cents"}
+    assert all([differences(plain, marked), differences(marked, plain), differences(plain, {"not": plain})])
+    assert not differences(marked, marked)
 
 
 def test_a_named_tuple_can_gain_a_field_with_a_default() -> None:

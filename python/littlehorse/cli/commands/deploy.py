@@ -181,10 +181,10 @@ def deploy_module(
     if findings.harms and not is_forced:
         first, *others = findings.refusal("deploy with --force, and add --migrate to move their runs").splitlines()
         raise CliError(first, details=others)
-    for each in (*findings.harms, *findings.notes):
+    for each in findings.warnings:
         logging.getLogger("littlehorse.workflow").warning("%s", each)
     with _refusals(source, module):
-        decorated.register(config)
+        decorated.register(config, findings.conflicting_tasks)
     table.rows += [
         [word("task", "task-def"), name, ""] for name, task in sorted(decorated.tasks.items()) if not task.is_external
     ]

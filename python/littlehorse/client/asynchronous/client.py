@@ -23,6 +23,7 @@ from littlehorse.client.job_call import NOT_GIVEN, JobCall, PlainFunction, Task
 from littlehorse.client.job_registry import JobRegistry
 from littlehorse.client.job_workflow import register_if_missing
 from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text, new_id, user_task_id_of
+from littlehorse.client.other_versions import is_same_schedule
 from littlehorse.client.values import (
     inputs_as_declared,
     timestamp,
@@ -43,6 +44,7 @@ from littlehorse.model import (
     GetLatestWfSpecRequest,
     PutCorrelatedEventRequest,
     ScheduledWfRun,
+    ScheduledWfRunId,
     ScheduleWfRequest,
     SearchScheduledWfRunRequest,
     SearchUserTaskRunRequest,
@@ -364,7 +366,16 @@ class AsyncClient:
             id=new_id(key),
             variables=to_scheduled_values(to_request_values(inputs or {})),
         )
-        return AsyncSchedule(self._connection, await self._schedule(request, inputs or {}))
+        try:
+            stored = await self._schedule(request, inputs or {})
+        except Conflict:
+            found = await self._connection.read(
+                self._connection.rpcs.GetScheduledWfRun, ScheduledWfRunId(id=request.id)
+            )
+            if found is None or not is_same_schedule(found, request, workflow, inputs or {}):
+                raise
+            stored = found
+        return AsyncSchedule(self._connection, stored)
 
     async def schedules(self, workflow: AnyWorkflow) -> AsyncIterator[AsyncSchedule]:
         """Finds the schedules of a workflow."""

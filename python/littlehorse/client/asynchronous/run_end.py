@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import copy
+import json
 from contextlib import suppress
 from typing import Any
 
+import grpc
+
 from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
 from littlehorse.client.errors import ClientError, NotAllowed, NotFound
-from littlehorse.client.other_versions import may_have_other_names, rename_result
+from littlehorse.client.other_versions import may_have_other_names, rename_result, task_of_job
 from littlehorse.client.values import read
 from littlehorse.client.waiting import POLL_SECONDS_MAX
 from littlehorse.connection.admin.admin_pb2 import AwaitWfRunRequest
-from littlehorse.model import VariableValue, WfRun, WfRunId
+from littlehorse.definitions.spec_schemas import schemas_of
+from littlehorse.model import TaskDefId, VariableValue, WfRun, WfRunId
 
 RESPONSE_SECONDS_MIN = 1.0
 """Time for a response when little or nothing of the caller's timeout is left."""
@@ -38,6 +42,16 @@ async def read_at_end(connection: AsyncConnection, id: WfRunId, seconds_left: fl
     return await connection.call(connection.rpcs.GetWfRun, id, response_seconds)
 
 
+async def _task_schemas(connection: AsyncConnection, task: TaskDefId) -> dict[str, Any]:
+    rpcs: Any = connection.rpcs
+    try:
+        return dict(json.loads((await connection.call(rpcs.GetTaskDefSchema, task)).json or "{}"))
+    except ClientError as error:
+        if isinstance(error.__cause__, grpc.RpcError) and error.__cause__.code() is grpc.StatusCode.UNIMPLEMENTED:
+            return {}
+        raise
+
+
 async def read_result(connection: AsyncConnection, run: WfRun, output: VariableValue, given: Any, declared: Any) -> Any:
     """Converts the output of a run by the `given` annotation, or for Any by the `declared` one of its function."""
     annotation = declared if given is Any else given
@@ -45,5 +59,7 @@ async def read_result(connection: AsyncConnection, run: WfRun, output: VariableV
         output = copy.deepcopy(output)
         with suppress(NotAllowed, NotFound):  # the result is then read as it is
             version = await connection.call(connection.rpcs.GetWfSpec, run.wf_spec_id)
-            rename_result(output, annotation, version, is_declared=given is Any)
+            if not (schemas := schemas_of(version)) and (task := task_of_job(version)):  # 09/E-1545
+                schemas = await _task_schemas(connection, task)
+            rename_result(output, annotation, schemas, is_declared=given is Any)
     return read(output, annotation)

@@ -19,6 +19,7 @@ from littlehorse.client.job_call import NOT_GIVEN, JobCall, PlainFunction, Task
 from littlehorse.client.job_registry import JobRegistry
 from littlehorse.client.job_workflow import register_if_missing
 from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text, new_id, user_task_id_of
+from littlehorse.client.other_versions import is_same_schedule
 from littlehorse.client.synchronous.bulk_start import CONCURRENCY_DEFAULT, BulkStart
 from littlehorse.client.synchronous.completion import CompletionWait
 from littlehorse.client.synchronous.prepared import JobStart, NamedStart, PreparedStart
@@ -46,6 +47,7 @@ from littlehorse.model import (
     GetLatestWfSpecRequest,
     PutCorrelatedEventRequest,
     ScheduledWfRun,
+    ScheduledWfRunId,
     ScheduleWfRequest,
     SearchScheduledWfRunRequest,
     SearchUserTaskRunRequest,
@@ -363,7 +365,14 @@ class Client:
             id=new_id(key),
             variables=to_scheduled_values(to_request_values(inputs or {})),
         )
-        return Schedule(self._connection, self._schedule(request, inputs or {}))
+        try:
+            stored = self._schedule(request, inputs or {})
+        except Conflict:
+            found = self._connection.read(self._connection.rpcs.GetScheduledWfRun, ScheduledWfRunId(id=request.id))
+            if found is None or not is_same_schedule(found, request, workflow, inputs or {}):
+                raise
+            stored = found
+        return Schedule(self._connection, stored)
 
     def schedules(self, workflow: AnyWorkflow) -> Iterator[Schedule]:
         """Finds the schedules of a workflow."""

@@ -19,6 +19,8 @@ FUNCTION_LINE = 1_000_000
 
 RELIED_ON = "relied_on"
 """Key in `lines` for the `bases` and `attributes` that a workflow may use of its tasks' exceptions and their parts."""
+LIVE_PARAMETERS = "live_parameters"
+"""Key there for the positional parameters and for the other ones of the project's live functions and classes."""
 
 _BUNDLE_BYTES_MAX = 128 << 20
 """Size of the JSON at which decompression ends."""

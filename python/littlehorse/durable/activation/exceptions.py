@@ -14,7 +14,7 @@ from typing import Any
 
 from google.protobuf.json_format import ParseDict
 
-from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, class_name, stable_module_name
+from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, class_name
 from littlehorse.durable.activation.borders import json_value
 from littlehorse.durable.activation.bundle import RELIED_ON
 from littlehorse.durable.activation.program import Program
@@ -33,6 +33,7 @@ from littlehorse.worker.calling.exception_data import (
     former_names,
     is_installed,
     is_record,
+    loaded_class,
 )
 
 _ALWAYS_KNOWN = {
@@ -47,19 +48,11 @@ def _copy(part: Any, what: str, **attributes: Any) -> Copy:
     return copy
 
 
-def _loaded_class(name: str) -> Any:
-    """Returns the class that this process has under a name; None if there is none. Nothing is imported."""
-    module, _, last = name.rpartition(".")
-    similar = (key for key in list(sys.modules) if key.rpartition(".")[2] in (module.rpartition(".")[2], "__main__"))
-    found = (vars(sys.modules[key]).get(last) for key in similar if stable_module_name(key) == module)
-    return next((each for each in found if isinstance(each, type)), None)
-
-
 def _may_have_moved(own: str, received: str) -> bool:
     """Returns whether two names differ only in their module, and are not known to belong to different classes."""
     if own.rpartition(".")[2] != received.rpartition(".")[2] or own.startswith("littlehorse.") or "." not in received:
         return False
-    ours, theirs = _loaded_class(own), _loaded_class(received)
+    ours, theirs = loaded_class(own), loaded_class(received)
     if theirs is not None:
         return ours is theirs or (ours is None and not is_installed(theirs))
     package = received.partition(".")[0]

@@ -17,12 +17,13 @@ import functools
 import gc
 import hashlib
 import importlib
+import inspect
 import itertools
 import json
 import logging
 import sys
 from collections import Counter, OrderedDict, defaultdict, deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from types import MappingProxyType, ModuleType, SimpleNamespace
 from typing import Any
 
@@ -53,6 +54,37 @@ def module_named(name: str) -> ModuleType:
     similar = (key for key in list(sys.modules) if key.rpartition(".")[2] in (stem, "__main__", "__mp_main__"))
     found = name if name in sys.modules else next((key for key in similar if stable_module_name(key) == name), name)
     return importlib.import_module(found)
+
+
+def signature_of(value: Any) -> inspect.Signature | None:
+    """Returns the signature of a function or a class; None for anything else."""
+    try:
+        return inspect.signature(value) if isinstance(value, type) or inspect.isfunction(value) else None
+    except ValueError:  # a class with a built-in constructor
+        return None
+
+
+def parameters_of(signature: inspect.Signature) -> list[list[str]]:
+    """Returns the positional parameters, and those that need their names."""
+    kinds = {name: each.kind for name, each in signature.parameters.items()}
+    positional = [name for name, kind in kinds.items() if kind <= inspect.Parameter.POSITIONAL_OR_KEYWORD]
+    return [positional, [name for name, kind in kinds.items() if kind is inspect.Parameter.KEYWORD_ONLY]]
+
+
+def older_functions(recorded: Mapping[str, list[list[str]]]) -> Iterator[str]:
+    """Yields why live functions of this process may not take the arguments of a later version (03/E-1541)."""
+    for path, (positional, named) in recorded.items():
+        module, _, name = path.rpartition(".")
+        try:
+            signature = signature_of(vars(module_named(module)).get(name))
+        except (ImportError, ValueError):  # a run that uses it reports that
+            continue
+        if signature is None or any(
+            it.kind in (it.VAR_POSITIONAL, it.VAR_KEYWORD) for it in signature.parameters.values()
+        ):
+            continue
+        if signature.parameters.keys() < (expected := {*positional, *named}):
+            yield f"its {path} has no parameter {min(expected - signature.parameters.keys())}"
 
 
 def _first(items: Iterable[Any]) -> list[Any]:

@@ -7,7 +7,8 @@ from collections import OrderedDict
 from dataclasses import replace
 
 from littlehorse.connection.admin.workflow_code_pb2 import WfSpecCode
-from littlehorse.durable.activation.bundle import Bundle, digests_in
+from littlehorse.durable.activation.bundle import LIVE_PARAMETERS, Bundle, digests_in
+from littlehorse.durable.activation.live import older_functions
 from littlehorse.durable.activation.program import OwnCode, Program
 from littlehorse.durable.activation.trust import Trust
 from littlehorse.model.object_id_pb2 import WfSpecId
@@ -83,4 +84,6 @@ class Versions:
         bundle = replace(own, data=stored.data) if is_own else stored
         if (bundle.code_digest, bundle.data_digest) != digests:
             raise CannotExecute("its stored code does not match the digest in its WfSpec")
+        if reason := next(older_functions(bundle.lines.get(LIVE_PARAMETERS, {})), None):
+            raise CannotExecute(reason)
         return bundle

@@ -8,7 +8,7 @@ from typing import Any
 from littlehorse.definitions.compatibility import call_problems
 from littlehorse.definitions.spec_extensions import DETACHED, RENEWING, SENDING
 from littlehorse.durable.check.defaults import Path
-from littlehorse.durable.check.findings import Problem
+from littlehorse.durable.check.findings import OF_LOST_FIELD, Problem
 from littlehorse.model import PutWfSpecRequest, WfSpec
 from littlehorse.runs.versions import Version
 from littlehorse.values.converter.json_schema import ALIASES, OWN_DEFAULTS, Schema
@@ -20,10 +20,6 @@ Schemas = Mapping[str, Any]
 _OF_TASK = (
     "Keep the old form, give a renamed field its old name as an alias, or give the changed task a new name and keep "
     "the old function"
-)
-_OF_LOST_FIELD = (
-    "The task may set that field. Deploy the field first, move the open runs with --migrate, and let the task set it "
-    "afterwards; or use --force if the default is right for these runs"
 )
 _OF_CONTENT = "Keep the old form, or use a new name for the changed one"
 
@@ -56,6 +52,19 @@ def sent_problems(name: str, receiver: str, found: list[Difference]) -> Iterator
     for each in found:
         if each.kind not in (Kind.DEFAULTED, Kind.RENAMED):
             yield Problem(f"event {name}", each.sentence("", "the run", f"the new {receiver}"), _OF_CONTENT)
+
+
+def stored_event_problems(name: str, old: Schema, new: Schema) -> Iterator[Problem]:
+    """Yields what a new receiver would refuse or misread of an event that was accepted for the old one."""
+    found = sent_differences(old, new)
+    gains = {each.path[:-1] for each in found if each.kind is Kind.DEFAULTED}
+    advice = (
+        "Keep the old form, give a renamed field its old name as an alias, or delete the events that "
+        f"`lh correlated-events search {name} --reached no` lists"
+    )
+    for each in found:
+        if each.kind is Kind.REFUSED or (each.kind is Kind.DROPPED and each.path[:-1] in gains):
+            yield Problem(f"event {name}", each.sentence("", "the stored event", "the new code"), advice)
 
 
 def newly_validated(old: Schema, new: Schema) -> list[str]:
@@ -93,7 +102,7 @@ def task_problems(
     unsent = [each.path for each in inputs if each.kind is Kind.DEFAULTED]
     passed_on = (each for each in result if each.kind is Kind.DROPPED and each.path[-1] in defaulted)
     texts = [*_lost([each for each in passed_on if not keeps_default(each.path, unsent)], "result", defaulted)]
-    yield from (Problem(f"task {name}", text, _OF_LOST_FIELD) for text in texts)
+    yield from (Problem(f"task {name}", text, OF_LOST_FIELD) for text in texts)
 
 
 def passed_on_problems(
@@ -101,7 +110,7 @@ def passed_on_problems(
 ) -> Iterator[Problem]:
     """Yields the new fields in the result of a task that another program has deployed, if a run would lose them."""
     texts = _lost(result_differences(stored, expected), "result", defaulted)
-    return (Problem(f"task {name}", text, _OF_LOST_FIELD) for text in texts)
+    return (Problem(f"task {name}", text, OF_LOST_FIELD) for text in texts)
 
 
 def _without_aliases(schema: Any) -> Any:
@@ -121,7 +130,8 @@ def content_problems(old: Schemas, new: Schemas, defaulted: Mapping[str, str]) -
             ours, theirs = old[part][name], _without_aliases(new[part][name])
             found = differences(theirs, ours)
             is_wider = all(each.kind in (Kind.DEFAULTED, Kind.RENAMED) for each in differences(ours, theirs))
-            harmful = (it for it in found if not is_wider and it.kind not in (Kind.DROPPED, Kind.RENAMED))
+            harmful = [it for it in found if not is_wider and it.kind not in (Kind.DROPPED, Kind.RENAMED)]
+            harmful += (it for it in differences(new[part][name], ours) if it.is_misread and it not in harmful)
             texts = [*(it.sentence("", "the new code", "the run") for it in harmful), *_lost(found, "", defaulted)]
             yield from (Problem(f"{noun} {name}", text, _OF_CONTENT) for text in texts)
 
@@ -152,6 +162,27 @@ def restart_problems(
             yield Problem(f"it starts the latest version of {name}", text, _OF_CONTENT)
         given = version.schemas["children"][name]["inputs"]["properties"]
         yield from unsent_problems(f"it starts the latest version of {name}", given, required[name])
+
+
+def renews(version: Version) -> bool:
+    """Returns whether the runs of a version may continue as new."""
+    return any(each.specific_failure == RENEWING for node in version.nodes for each in node.failure_handlers)
+
+
+def renewed_child_problems(
+    version: Version, renewing: Collection[Version], new: Mapping[str, Schemas], defaulted: Mapping[str, str]
+) -> Iterator[Problem]:
+    """Yields what a version would misread of its children, if these continue as new with the new code (03/E-1409)."""
+    for node in version.nodes:
+        child, marks = node.run_child_wf, {each.specific_failure for each in node.failure_handlers}
+        name, major = child.wf_spec_name, child.major_version
+        may_renew = any(it.workflow == name and major in (-1, it.spec.id.major_version) for it in renewing)
+        expected = version.schemas.get("children", {}).get(name)
+        if may_renew and expected and new.get(name) and DETACHED not in marks:
+            found = result_differences(new[name], expected)
+            texts = [it.sentence("result", "the new code", "the run") for it in found if it.kind is not Kind.DROPPED]
+            for text in (*texts, *_lost(found, "result", defaulted)):
+                yield Problem(f"its child {name} may continue as new", text, _OF_CONTENT)
 
 
 def schedule_problems(id: str, given: Collection[str], old: Schema | None, new: Schema) -> Iterator[Problem]:

@@ -31,10 +31,12 @@ from littlehorse.durable.check.defaults import Path, keeps_default
 from littlehorse.durable.check.findings import RETYPED_INPUT, Findings, Harm, Problem
 from littlehorse.durable.check.names import ProgramNames, has_left_module
 from littlehorse.durable.stored_code import waiting_reason
-from littlehorse.durable.task_schemas import function_id, function_path
+from littlehorse.durable.task_schemas import function_id, function_path, stored_schemas
 from littlehorse.model import (
+    ExternalEventDefId,
     GetLatestWfSpecRequest,
     PutWfSpecRequest,
+    SearchCorrelatedEventRequest,
     SearchWfSpecRequest,
     TaskDefId,
     TypeDefinition,
@@ -88,7 +90,7 @@ class DeploymentCheck:
     def __init__(self, deployment: Deployment, config: LHConfig, served: Collection[str] = ()) -> None:
         self._config, self._served = config, {*served, *deployment.tasks}
         self._findings, self._listed = Findings(), dict[str, ListWfSpecCodeResponse]()
-        self._requests = deployment.requests
+        self._requests, self._release = deployment.requests, deployment.release
         self._workflows = {name: schemas_of(request) for name, request in self._requests.items()}
         self._unsent = {
             name: _without_known_default(self._requests[name], each.get("inputs", {}))
@@ -98,6 +100,8 @@ class DeploymentCheck:
         self._tasks = {name: task.schemas() for name, task in deployment.tasks.items() if not task.is_external}
         self._definitions = {name: deployment.tasks[name] for name in self._tasks}
         self._latest: dict[str, WfSpec | None] = {}
+        self._outdated: set[str] = set()
+        self._renewing: list[Version] = []
         self._stored: dict[str, dict[str, Any]] = {}
         self._others: dict[str, dict[str, Any]] = {}
         functions = [each.function for each in (*deployment.tasks.values(), *deployment.workflows)]
@@ -121,7 +125,10 @@ class DeploymentCheck:
         for name, request in self._requests.items():
             for change in _retyped(latest, request) if (latest := self._replaced(name)) else ():
                 self._findings.retyped.append(f"The workflow {name} cannot change {change}. {RETYPED_INPUT}.")
+            self._findings.harms += self._stored_event_harms(latest) if latest else ()
         self._findings.conflicts += self._findings.retyped
+        self._workflows = {name: it for name, it in self._workflows.items() if name not in self._outdated}
+        self._renewing = list(filter(borders.renews, in_use.versions))
         for version in in_use.versions:
             for problem in dict.fromkeys(self._problems(version)):
                 self._findings.harms.append(
@@ -137,6 +144,23 @@ class DeploymentCheck:
                     number = f"{id.major_version}.{id.revision}"
                     self._findings.harms.append(Harm(id.name, number, 0, f"the schedule {schedule.id.id}", problem))
         return self._findings
+
+    def _stored_event_harms(self, latest: WfSpec) -> Iterator[Harm]:
+        """Yields what the successor of a version would misread of events that wait for a run (03/E-1542)."""
+        workflow, number = latest.id.name, Version(latest).number
+        old, new = schemas_of(latest).get("events", {}), self._workflows[workflow].get("events", {})
+        for name in sorted(old.keys() & new.keys()):
+            if not (problems := list(borders.stored_event_problems(name, old[name], new[name]))):
+                continue
+            id = ExternalEventDefId(name=name)
+            request = SearchCorrelatedEventRequest(external_event_def_id=id, has_external_events=False, limit=1)
+            try:
+                waiting = self._call("SearchCorrelatedEvent", request).results
+            except grpc.RpcError as error:
+                self._findings.notes.append(f"The stored events {name} were not checked: {error.details()}")
+                continue
+            use = "stored events that have reached no run"
+            yield from (Harm(workflow, number, 0, use, each) for each in problems if waiting)
 
     def _deployed_schemas(self, name: str) -> Mapping[str, Any]:
         """Returns the schemas of a task of another program; none if they are unknown."""
@@ -175,9 +199,13 @@ class DeploymentCheck:
         try:
             if (task_def := find(self._call, "GetTaskDef", TaskDefId(name=name))) is None:
                 return
+            stored = self._stored[name] = stored_schemas(name, self._config, _CALL_SECONDS)
+            if self._release is not None and stored.get("release", -1) > self._release:  # it stays in force
+                del self._tasks[name]
+                return
             if conflicts := fixed_differences(task_def, self._definitions[name].implementation):
                 self._findings.conflicts.append(f"The task {name} needs a new name. {'; '.join(conflicts)}.")
-            stored = self._stored[name] = json.loads(self._call("GetTaskDefSchema", task_def.id).json or "{}")
+                self._findings.conflicting_tasks.append(name)
             if stored.get("function", path := function_path(self._definitions[name])) != path:
                 users = {it.name for it in self._call("SearchWfSpec", SearchWfSpecRequest(task_def_name=name)).results}
                 if others := sorted(it for it in users - self._workflows.keys() if not is_job_workflow(it, name)):
@@ -193,8 +221,9 @@ class DeploymentCheck:
         """Returns the latest version of one of the workflows; None if it has none, or that one stays in force."""
         if name not in self._latest:
             latest = find(self._call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=name))
-            stays = latest is None or is_outdated(release_of(self._requests[name]), latest)
-            self._latest[name] = None if stays else latest
+            if latest and is_outdated(release_of(self._requests[name]), latest):
+                self._outdated.add(name)
+            self._latest[name] = None if name in self._outdated else latest
         return self._latest[name]
 
     def _is_replaced(self, request: GetLatestWfSpecRequest) -> bool:
@@ -265,6 +294,7 @@ class DeploymentCheck:
         yield from borders.restart_problems(
             version, {name: it for name, it in self._workflows.items() if it}, self._unsent
         )
+        yield from borders.renewed_child_problems(version, self._renewing, self._workflows, defaulted)
         if not self._is_own(version):
             self._note_renamed(version)
             return
@@ -274,7 +304,7 @@ class DeploymentCheck:
             advice = "Keep its function, and deploy it with the program"
             yield Problem(f"task {name}", "the new code does not have it, so no new worker executes it", advice)
         if is_resumable(version.spec):
-            yield from self._code_problems(version)
+            yield from self._code_problems(version, defaulted)
         else:
             self._findings.notes.append(
                 f"Version {version.number} of {version.workflow}, used by {version.use}, was deployed by an earlier "
@@ -284,7 +314,8 @@ class DeploymentCheck:
 
     def _note_renamed(self, version: Version) -> None:
         """Warns if the program has a new workflow, and no longer has that of a version which needs a worker."""
-        if all(self._latest.values()) or not (is_resumable(version.spec) and needs_worker(version.spec)):
+        has_new_workflow = not all(map(self._latest.get, self._workflows))
+        if not (has_new_workflow and is_resumable(version.spec) and needs_worker(version.spec)):
             return
         try:
             code = find(self._call, "GetWfSpecCode", version.spec.id)
@@ -298,7 +329,7 @@ class DeploymentCheck:
                 "module no longer has a workflow of this name. If you have renamed it, keep the old one for now"
             )
 
-    def _code_problems(self, version: Version) -> Iterator[Problem]:
+    def _code_problems(self, version: Version, defaulted: Mapping[str, str]) -> Iterator[Problem]:
         header, own = activation_header(version.spec), self._bundles.get(version.workflow)
         if not needs_worker(version.spec):
             return
@@ -313,7 +344,7 @@ class DeploymentCheck:
                     f"the new code, because {reason}"
                 )
             if code := find(self._call, "GetWfSpecCode", version.spec.id):
-                yield from self._names.problems(Bundle.from_bytes(code.bundle))
+                yield from self._names.problems(Bundle.from_bytes(code.bundle), defaulted)
         except (grpc.RpcError, ValueError) as error:
             if is_same and isinstance(error, grpc.RpcError) and error.code() is grpc.StatusCode.PERMISSION_DENIED:
                 return  # a program that deploys at each start would warn although nothing has changed

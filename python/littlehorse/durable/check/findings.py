@@ -9,6 +9,10 @@ RETYPED_INPUT = (
     "A required parameter keeps its type in all versions of a workflow, with or without open runs: give the parameter "
     "or the workflow a new name"
 )
+OF_LOST_FIELD = (
+    "The task may set that field. Deploy the field first, move the open runs with --migrate, and let the task set it "
+    "afterwards; or use --force if the default is right for these runs"
+)
 
 
 class Problem(NamedTuple):
@@ -43,8 +47,15 @@ class Findings:
     notes: list[str] = field(default_factory=list)
     conflicts: list[str] = field(default_factory=list)
     """The changes to TaskDefs and to inputs of workflows that the server will refuse, whether or not runs are open."""
+    conflicting_tasks: list[str] = field(default_factory=list)
+    """The names of those TaskDefs."""
     retyped: list[str] = field(default_factory=list)
     """Those of them that concern workflows, of which the server would learn only after their children."""
+
+    @property
+    def warnings(self) -> list[Harm | str]:
+        """What a deployment logs. The server's error names only the first of the conflicts."""
+        return [*self.harms, *self.notes, *self.conflicts[1:]]
 
     def refusal(self, override: str) -> str:
         """Returns the lines of an error. `override` says how to deploy in spite of the harms."""

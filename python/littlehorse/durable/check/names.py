@@ -2,45 +2,31 @@
 
 from __future__ import annotations
 
-import dataclasses
-import dis
 import inspect
 import sys
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from functools import cached_property
 from itertools import chain
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import class_name, class_names, other_class_names, stable_module_name
-from littlehorse.durable.activation.bundle import RELIED_ON, Bundle
-from littlehorse.durable.check.findings import Problem
+from littlehorse.durable.activation.bundle import LIVE_PARAMETERS, RELIED_ON, Bundle
+from littlehorse.durable.activation.live import parameters_of, signature_of
+from littlehorse.durable.check.findings import OF_LOST_FIELD, Problem
 from littlehorse.durable.compiler.live import Reach
 from littlehorse.durable.compiler.origins import Origins
 from littlehorse.durable.compiler.sources import Project
 from littlehorse.durable.definitions import WorkflowDefinition
-from littlehorse.worker.calling.exception_data import former_names, is_installed
+from littlehorse.worker.calling.exception_data import attributes_of, former_names, is_record
 
 _RAISED = "raised"
 """Key in the `lines` of a bundle. What tasks may raise is no part of the workflow's code, so no digest covers it."""
-_PARAMETERS = "live_parameters"
-"""Key there for the positional parameters and for the other ones of the project's live functions and classes."""
 
 
 def reached_classes(functions: Iterable[Any], package: str) -> dict[int, type]:
     """Returns the classes of a project that the source of some functions leads to, by their ids."""
     project = Project(package)
     return Reach((getattr(each, "__func__", each) for each in functions), project, Origins(project)).classes
-
-
-def _attributes(cls: type) -> set[str]:
-    """Returns the fields of a class, and the attributes that its methods assign."""
-    found = {*getattr(cls, "__pydantic_fields__", ()), *getattr(cls, "_fields", ())}
-    found |= {each.name for each in dataclasses.fields(cls)} if dataclasses.is_dataclass(cls) else set()
-    methods = (it for each in cls.__mro__ if not is_installed(each) for it in vars(each).values())
-    steps = (
-        step for each in filter(inspect.isfunction, methods) for step in dis.get_instructions(inspect.unwrap(each))
-    )
-    return found | {step.argval for step in steps if step.opname == "STORE_ATTR"}
 
 
 def _words(data: Any) -> set[str]:
@@ -66,23 +52,22 @@ def record_raised(bundle: Bundle, named: Collection[type], functions: Iterable[A
         bundle.lines[RELIED_ON] = {
             class_name(cls): {
                 "bases": [name for name in class_names(cls)[1:] if name.rpartition(".")[2] in words],
-                "attributes": sorted(_attributes(cls) & words),
+                "attributes": sorted(attributes_of(cls) & words),
             }
             for cls in sorted(reached_classes(errors, package).values(), key=class_name)
         }
 
 
-def _signature(value: Any) -> inspect.Signature | None:
-    try:
-        return inspect.signature(value) if isinstance(value, type) or inspect.isfunction(value) else None
-    except ValueError:  # a class with a built-in constructor
-        return None
-
-
-def _parameters(signature: inspect.Signature) -> list[list[str]]:
-    kinds = {name: each.kind for name, each in signature.parameters.items()}
-    positional = [name for name, kind in kinds.items() if kind <= inspect.Parameter.POSITIONAL_OR_KEYWORD]
-    return [positional, [name for name, kind in kinds.items() if kind is inspect.Parameter.KEYWORD_ONLY]]
+def needed_of_task(bundle: Bundle, function: Any, package: str) -> dict[str, list[list[str]]]:
+    """Returns the attributes that a workflow may read of a task's exceptions and their parts, each with its names."""
+    relied_on = {name: it["attributes"] for name, it in bundle.lines.get(RELIED_ON, {}).items() if it["attributes"]}
+    reached = reached_classes([function], package).values() if relied_on else ()
+    errors = [cls for cls in reached if issubclass(cls, BaseException)]
+    return {
+        name: [[each, *(old for old, new in former_names(cls).items() if new == each)] for each in relied_on[name]]
+        for cls in sorted(reached_classes(errors, package).values(), key=class_name)
+        if (name := class_name(cls)) in relied_on
+    }
 
 
 def record_live(bundle: Bundle, package: str) -> None:
@@ -90,10 +75,10 @@ def record_live(bundle: Bundle, package: str) -> None:
     project, found = Project(package), {}
     for unit in (each for each in bundle.code["units"] if each["kind"] == "live"):
         for value in (each.get(unit["name"]) for each in _namespaces(unit["module"])):
-            if (signature := _signature(value)) is not None and project.has_module(str(value.__module__)):
-                found[f"{unit['module']}.{unit['name']}"] = _parameters(signature)
+            if (signature := signature_of(value)) is not None and project.has_module(str(value.__module__)):
+                found[f"{unit['module']}.{unit['name']}"] = parameters_of(signature)
     if found:
-        bundle.lines[_PARAMETERS] = found
+        bundle.lines[LIVE_PARAMETERS] = found
 
 
 def _takes(signature: inspect.Signature, positional: list[str], named: list[str]) -> bool:
@@ -102,7 +87,7 @@ def _takes(signature: inspect.Signature, positional: list[str], named: list[str]
         signature.bind(*positional, **dict.fromkeys(named))
     except TypeError:
         return False
-    return _parameters(signature)[0][: len(positional)] == positional
+    return parameters_of(signature)[0][: len(positional)] == positional
 
 
 def _last_names(cls: type) -> set[str]:
@@ -115,10 +100,17 @@ def _class_problems(cls: type, bases: list[str], attributes: list[str]) -> Itera
     inherited = {name for each in cls.__mro__ for name in _last_names(each)}
     for name in (each for each in bases if each.rpartition(".")[2] not in inherited):
         yield f"it no longer inherits from {name}, so the run would not catch it as one", "Keep that base class"
-    present = _attributes(cls) | (set() if issubclass(cls, BaseException) else set(former_names(cls)))
+    present = attributes_of(cls) | (set() if issubclass(cls, BaseException) else set(former_names(cls)))
     for name in (each for each in attributes if each not in present):
         alias = "" if issubclass(cls, BaseException) else ", or give a renamed field its old name as an alias"
         yield f"it no longer has the attribute {name}, which the run may read", f"Keep setting it{alias}"
+
+
+def _lost_fields(cls: type, known: list[str], defaulted: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+    """Yields the new fields of a record in an exception that a run would drop when it passes it on (03/E-1540)."""
+    for name in sorted(attributes_of(cls) & defaulted.keys() - set(known)) if is_record(cls) else ():
+        text = f"{name} is unknown to the run, so {defaulted[name]} would get its default instead"
+        yield text, OF_LOST_FIELD
 
 
 def _namespaces(module: str) -> list[dict[str, Any]]:
@@ -166,8 +158,8 @@ class ProgramNames:
         loaded = _namespaces(module)
         return (module, name) in self._live or not loaded or any(name in each for each in loaded)
 
-    def problems(self, bundle: Bundle) -> Iterator[Problem]:
-        """Yields what a version needs, and this process lacks."""
+    def problems(self, bundle: Bundle, defaulted: Mapping[str, str]) -> Iterator[Problem]:
+        """Yields what a version needs, and this process lacks. It does not pass on the `defaulted` fields."""
         for name in bundle.lines.get(_RAISED, ()):
             if not self._has_exception(name):
                 text = "no class has this name any more, so the run would not catch its successor"
@@ -178,9 +170,11 @@ class ProgramNames:
             for cls in [each for each in similar if class_name(each) == name] or similar:
                 subject = f"exception {name}" if issubclass(cls, BaseException) else f"class {name} in an exception"
                 yield from (Problem(subject, *each) for each in _class_problems(cls, **relied_on))
-        for path, parameters in bundle.lines.get(_PARAMETERS, {}).items():  # 03/E-1397
+                lost = () if issubclass(cls, BaseException) else _lost_fields(cls, relied_on["attributes"], defaulted)
+                yield from (Problem(subject, *each) for each in lost)
+        for path, parameters in bundle.lines.get(LIVE_PARAMETERS, {}).items():  # 03/E-1397
             module, _, name = path.rpartition(".")
-            for signature in (_signature(each.get(name)) for each in _namespaces(module)):
+            for signature in (signature_of(each.get(name)) for each in _namespaces(module)):
                 if signature is not None and not _takes(signature, *parameters):
                     text = f"the run calls its worker's one, with the old parameters ({', '.join(chain(*parameters))})"
                     yield Problem(f"function {path}", text, "Keep these, and add new ones at the end with defaults")

@@ -17,6 +17,7 @@ from littlehorse.durable.migration.pairs import Version
 from littlehorse.durable.state.instances import INSTANCE
 from littlehorse.durable.state.shapes import flat, pairs
 from littlehorse.values.converter.codec_builder import aliases_of
+from littlehorse.values.schemas.comparison import reused_names
 from littlehorse.worker.calling.exception_data import RECEIVED
 
 _CONSTRUCTORS = ("__init__", "__post_init__", "model_post_init")
@@ -140,6 +141,11 @@ class ClassChange:
         if isinstance(value, enum.Enum):
             self._require_member(value)
             return parts
+        for name, other in reused_names(self._old.aliases, self._new.aliases).items():
+            raise CannotMove(
+                f"{self._name}.{name} is a field in both versions, but also the former name of {other}. "
+                "Give the new field another name"
+            )
         attributes = _attributes(value)
         head = parts[: len(parts) - 2 * len(attributes)]
         if isinstance(value, tuple) and (fields := getattr(new, "_fields", ())) != getattr(old, "_fields", ()):

@@ -12,10 +12,16 @@ from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
 from littlehorse.durable.activation.bundle import FUNCTION_LINE, Bundle, tree_of
+from littlehorse.durable.machine.operations import RECEIVE
 
 T = TypeVar("T")
 ENTRY = re.compile(r"\bu:\d+")
 _TEMPORARY = re.compile(r"_t\d+_")
+_KEY = re.compile(r"\bkey=(.*)", re.DOTALL)
+_VARIABLE = re.compile(r"""'[^'{]*'|"[^"{]*"|\.?\w+""")
+"""A name. Plain texts and attributes match as a whole, so that they are not taken for one."""
+_SOURCES_DEPTH = 4
+"""Number of the assignments through which the key of an event is followed."""
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
 _BEFORE, _WITHIN, _AFTER = range(3)
 
@@ -100,6 +106,26 @@ class Site:
                         elif name and source and is_computed and (node.lineno < self.line or self.around):
                             found[source, position].add(name)
         return dict(found)
+
+    @functools.cached_property
+    def literals(self) -> dict[str, set[str]]:
+        """The variables to which a literal may be assigned before it, by that."""
+        found: dict[str, set[str]] = defaultdict(set)
+        for node in _own_nodes(self.function.tree):
+            if isinstance(node, ast.Assign) and (node.lineno < self.line or self.around):
+                for name, value in (it for target in node.targets for it in _assignments(target, node.value)):
+                    if name[0] + name[-1] != "__" and not any(isinstance(it, ast.Name) for it in ast.walk(value)):
+                        found[ast.unparse(value)].add(name)
+        return dict(found)
+
+
+def _assignments(target: Any, value: Any) -> Iterator[tuple[str, ast.AST]]:
+    """Yields the variables of an assignment whose values are written out."""
+    if isinstance(target, ast.Name):
+        yield target.id, value
+    elif len(targets := getattr(target, "elts", ())) == len(values := getattr(value, "elts", ())):
+        for each in zip(targets, values, strict=True):
+            yield from _assignments(*each)
 
 
 def _own_nodes(node: ast.AST) -> Iterator[ast.AST]:
@@ -194,7 +220,33 @@ class Version:
         site = next((it for each in self.functions.values() for it in each.sites if node in it.nodes), None)
         if site is None:  # the call was made earlier, and is a value like any other
             return None
-        text = site.text.partition("(")[2] if site.is_operation else site.text
+        return self._origin(site, site.text.partition("(")[2] if site.is_operation else site.text)
+
+    def origin_of_key(self, site: Site) -> Hashable:
+        """Returns the same for the key of the event that an await receives, whatever its variables are called."""
+        is_event = site.is_operation and self.nodes[site.nodes[0]]["kind"] == RECEIVE
+        if not is_event or not (key := _KEY.search(site.text)):
+            return None
+        sources = defaultdict[str, set[str]](set)
+        for (source, position), names in site.bindings.items():
+            called = [self.nodes[it]["target"] for it in source.nodes] if isinstance(source, Site) else []
+            for name in names:
+                sources[name].add(f"{position}: {source if isinstance(source, str) else called}")
+        for literal, names in site.literals.items():
+            for name in names:
+                sources[name].add(literal)
+
+        def expanded(text: str, seen: tuple[str, ...]) -> str:
+            def replaced(found: re.Match[str]) -> str:
+                if (name := found[0]) not in sources or name in seen or len(seen) == _SOURCES_DEPTH:
+                    return name
+                return str(sorted(expanded(it, (*seen, name)) for it in sources[name]))
+
+            return _VARIABLE.sub(replaced, _TEMPORARY.sub("", text))
+
+        return self._origin(site, expanded(key[1], ()))
+
+    def _origin(self, site: Site, text: str) -> Hashable:
         own = [it for it in self.functions.values() if self.bundle.lines["units"][it.unit]["file"] != "<littlehorse>"]
         coroutines = {it.parent for it in own if it.sites}
         found: dict[str, Hashable] = {}
@@ -309,6 +361,8 @@ class Pairs:
             return "the try statement around it has changed"
         if events := self.new.handled_before(new) - self.old.handled_before(site):
             return f"it would lack the handler of {min(events)}, which is registered on an earlier line"
+        if self.old.origin_of_key(site) != self.new.origin_of_key(new):  # 03/E-1544
+            return "it would keep waiting with its old key, which the new version computes in another way"
         if rebound := self._rebound(site, new):
             return f"the variable {min(rebound)} would keep a value that now has another name"
         before, after = _positions(self.old, site), _positions(self.new, new)
@@ -330,7 +384,7 @@ class Pairs:
         }
         moved = (ours[it] ^ names for it, names in new.bindings.items() if it in ours and ours[it].isdisjoint(names))
         before, after = (set[str]().union(*it.values()) for it in (ours, new.bindings))
-        return set[str]().union(*moved) & before & after & new.readable
+        return (set[str]().union(*moved) & before & after | _exchanged(site.literals, new.literals)) & new.readable
 
     def obstacles(self, defaults: set[str]) -> dict[str, str]:
         """Returns, by the old node, why runs cannot move there. `defaults` are the new parameters that have one."""
@@ -351,6 +405,14 @@ class Pairs:
     def newly_read(self, site: Site) -> set[str]:
         """Returns the variables that only the new version may read after an await."""
         return set(self.sites[site].facts["live"]) - set(site.facts["live"])
+
+
+def _exchanged(old: Mapping[str, set[str]], new: Mapping[str, set[str]]) -> set[str]:
+    """Returns the variables that have got the literal of another one, and have given theirs to another one."""
+    common = set[str]().union(*old.values()) & set[str]().union(*new.values())
+    moves = [((old[it] - new[it]) & common, (new[it] - old[it]) & common) for it in old.keys() & new.keys()]
+    givers = {name for before, after in moves if after for name in before}
+    return givers & {name for before, after in moves if before for name in after}
 
 
 def _positions(version: Version, site: Site) -> dict[Any, set[int]]:

@@ -2,13 +2,14 @@
 
 If there is no difference of the kinds REFUSED and UNTYPED, the reader accepts every value of the writer. A record is
 taken as the converter writes it: it has no other fields than its `properties`, and all of them unless it is partial.
+A keyword or a format that this module does not know must be the same on both sides.
 """
 
 from __future__ import annotations
 
 import json
 import math
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from datetime import date, datetime, time
 from decimal import Decimal
 from enum import Enum, auto
@@ -16,10 +17,14 @@ from typing import Any, NamedTuple
 
 from littlehorse.values.converter.json_schema import (
     ALIASES,
+    AS_SENT,
     BOUNDS,
     FIELDS,
     FORMAT_BOUNDS,
+    LAX,
     MEMBERS,
+    MULTILINE,
+    OWN_DEFAULTS,
     PARTIAL,
     STRIPPED,
     UNCHECKED,
@@ -50,6 +55,8 @@ class Difference(NamedTuple):
     kind: Kind
     path: tuple[str, ...]
     text: str
+    is_misread: bool = False
+    """Whether it is REFUSED because a value would pass the reader's schema, and mean something else there."""
 
     def sentence(self, whole: str, writer: str, reader: str) -> str:
         """Describes it with names for the whole value, which may be empty, and for the two sides."""
@@ -66,6 +73,15 @@ _MOMENTS: dict[str, Callable[[str], Any]] = {
     "time-of-day": time.fromisoformat,
 }
 _NAMES = {"integer": "an integer", "number": "a number", "string": "a text", "array": "a list", "object": "an object"}
+_READABLE = (None, "date", "date-time", "decimal", "integer-text", "run-id", "time-of-day", "uuid")
+"""The formats that mean the same as a plain text."""
+_KNOWN = frozenset((
+    "$defs", "additionalProperties", "const", "default", "description", "enum", "exclusiveMaximum", "exclusiveMinimum",
+    "format", "items", "maximum", "minimum", "multipleOf", "pattern", "prefixItems", "properties", "propertyNames",
+    "readOnly", "required", "title", "type", "uniqueItems", *_LOWER, *_UPPER, ALIASES, AS_SENT, BOUNDS, FIELDS,
+    FORMAT_BOUNDS, LAX, MEMBERS, MULTILINE, OWN_DEFAULTS, PARTIAL, STRIPPED, UNCHECKED, WRAPPED,
+))  # fmt: skip
+"""The keywords of an alternative that are compared, or that do not change its values."""
 
 
 def differences(writer: Schema, reader: Schema) -> list[Difference]:
@@ -73,16 +89,29 @@ def differences(writer: Schema, reader: Schema) -> list[Difference]:
     return Comparison(writer, reader).of(writer, reader)
 
 
+def _field_names(record: Schema) -> dict[str, set[str]]:
+    """Returns the fields of a record, each with all its names."""
+    fields = record.get("properties", {}).items()
+    return {name: {name, *(path[0] for path in it.get(ALIASES, ()) if len(path) == 1)} for name, it in fields}
+
+
+def reused_names(first: Mapping[str, Collection[str]], second: Mapping[str, Collection[str]]) -> dict[str, str]:
+    """Returns the fields of both sides that one of them has renamed, each with its new name there (04/E-1408)."""
+    return {
+        alias: name
+        for ours, theirs in ((first, second), (second, first))
+        for name, names in ours.items()
+        for alias in sorted(ours.keys() & theirs.keys() & set(names) - {name})
+        if name not in theirs or (name in ours[alias] and alias not in theirs[name])
+    }
+
+
 def paired_fields(writer: Schema, reader: Schema) -> dict[str, str]:
     """Returns the reader's names of the fields that two records have in common, by the writer's names."""
-    ours, theirs = writer.get("properties", {}), reader.get("properties", {})
-
-    def names(name: str, schema: Schema) -> set[str]:
-        return {name, *(path[0] for path in schema.get(ALIASES, ()) if len(path) == 1)}
-
+    ours, theirs = _field_names(writer), _field_names(reader)
     pairs = {name: name for name in ours if name in theirs}
     for name in (each for each in ours if each not in theirs):
-        free = (it for it in theirs if it not in pairs.values() and names(it, theirs[it]) & names(name, ours[name]))
+        free = (it for it in theirs if it not in pairs.values() and theirs[it] & ours[name])
         if (other := next(free, None)) is not None:
             pairs[name] = other
     return pairs
@@ -91,7 +120,9 @@ def paired_fields(writer: Schema, reader: Schema) -> dict[str, str]:
 def members_of(schema: Schema, root: Schema) -> Iterator[Schema]:
     """Yields the alternatives of a schema. Each has a `type` or a `const`, unless it allows any value."""
     schema = resolved(schema, root)
-    if "anyOf" in schema:
+    if "$ref" in schema:  # a root model of a record
+        yield from members_of(schema, root)
+    elif "anyOf" in schema:
         yield from (member for each in schema["anyOf"] for member in members_of(each, root))
     elif values := schema.get("enum") or _CONSTANTS.get(schema.get("type", "")):
         yield from ({"const": each} for each in values)
@@ -147,6 +178,10 @@ def _described(member: Schema) -> str:
 
 def _unaccepted(what: str, kind: Kind = Kind.REFUSED) -> Difference:
     return Difference(kind, (), f"may be {what} in <writer>, which <reader> does not accept")
+
+
+def _misread(text: str, *path: str) -> Difference:
+    return Difference(Kind.REFUSED, path, text, is_misread=True)
 
 
 def _defaulted(name: str) -> Difference:
@@ -221,15 +256,51 @@ class Comparison:
     def of(self, writer: Schema, reader: Schema) -> list[Difference]:
         """Returns the differences between two parts."""
         accepted = list(members_of(reader, self.reader))
-        if any(map(_is_any, accepted)):
+        if any(_is_any(each) and each.keys() <= _KNOWN for each in accepted):
             return []
         members = list(members_of(writer, self.writer))
         if writer.get(WRAPPED) != reader.get(WRAPPED) and not any(map(_is_any, members)):
             return [Difference(Kind.REFUSED, (), "is a union on one side only, which has another form")]
         found = list(dict.fromkeys(it for each in members for it in self.counterpart(each, accepted)[1]))
         if resolved(reader, self.reader).get(UNCHECKED):  # its code may convert what its type does not allow
-            found = [each._replace(kind=Kind.UNTYPED) if each.kind is Kind.REFUSED else each for each in found]
+            found = [
+                it._replace(kind=Kind.UNTYPED) if it.kind is Kind.REFUSED and not it.is_misread else it for it in found
+            ]
+        found += () if reader.get(AS_SENT) else self._mistaken_records(members, accepted)
         return [*found, *_misread_members(_member_names(writer, self.writer), _member_names(reader, self.reader))]
+
+    def _mistaken_records(self, members: list[Schema], accepted: list[Schema]) -> Iterator[Difference]:
+        """Yields the records of a union that the reader may take for another class (04/E-1407).
+
+        A record belongs to the one of its name, or else to one with a new name and the same fields.
+        """
+        ours, theirs = ([it for it in each if "properties" in it] for each in (members, accepted))
+        titles, unclaimed = {it.get("title") for it in ours}, list(theirs)
+        for member in ours if len(ours) > 1 or len(theirs) > 1 else ():
+            takers = [(distance, it) for it in theirs if (distance := self._distance(member, it))]
+            own = [each for each in takers if each[1].get("title") == member.get("title")]
+            if all(it.get("title") != member.get("title") for it in theirs):
+                own = [(far, it) for far, it in takers if far == (0, 0) and it in unclaimed]
+                own = [each for each in own if each[1].get("title") not in titles][:1]
+                unclaimed = [it for it in unclaimed if ((0, 0), it) not in own]
+            best = min((distance for distance, _ in own), default=(math.inf, 0))
+            for distance, other in (each for each in takers if each not in own):
+                is_close = distance <= best or (LAX in other and distance[0] == best[0])  # Pydantic counts known ones
+                if is_close and not (best == (0, 0) and other.get("title") in titles):
+                    yield _misread(
+                        f"may be {member.get('title')} in <writer>, which <reader> would take for {other.get('title')}"
+                    )
+
+    def _distance(self, writer: Schema, reader: Schema) -> tuple[int, int] | None:
+        """Returns the numbers of unknown and of missing fields, by which a union chooses. None if it never would."""
+        pairs, ours, theirs = paired_fields(writer, reader), writer["properties"], reader["properties"]
+        for name, other in pairs.items():
+            tags = resolved(ours[name], self.writer).get("enum"), resolved(theirs[other], self.reader).get("enum")
+            if tags[0] and tags[1] and set(tags[0]).isdisjoint(tags[1]):
+                return None
+        unknown, has_required = len(ours) - len(pairs), set(reader.get("required", ())) <= set(pairs.values())
+        is_closed = unknown and reader.get("additionalProperties") is False
+        return (unknown, len(theirs) - len(pairs)) if has_required and not is_closed else None
 
     def counterpart(self, member: Schema, accepted: list[Schema]) -> tuple[Schema, list[Difference]]:
         """Returns the reader's alternative that is closest to one of the writer, with their differences."""
@@ -240,8 +311,12 @@ class Comparison:
                 return other, []
         ours = _as_range(member)
         types = ["integer", "number"] if ours.get("type") == "integer" else [ours.get("type", "")]
-        formats = (None, "int64", ours.get("format"))
-        similar = [it for it in accepted if it.get("type") in types and it.get("format") in formats]
+        similar = [it for it in accepted if it.get("type") in types]
+        is_encoded = similar and types == ["string"] and ours.get("format") not in _READABLE
+        if is_encoded and not (similar := [it for it in similar if it.get("format") == ours["format"]]):
+            return {}, [_misread(f"is {_described(member)} in <writer>, which <reader> would not decode")]
+        similar = [it for it in similar if it.get("format") in (None, "int64", ours.get("format"))]
+        similar = [it for it in similar if "title" in it and it["title"] == ours.get("title")] or similar
         compared = ((each, self._of_members(ours, each)) for each in similar)
         unmatched: tuple[Schema, list[Difference]] = {}, [_unaccepted(_described(member))]
         return min(compared, key=lambda each: (_refuses(each[1]), len(each[1])), default=unmatched)
@@ -262,12 +337,20 @@ class Comparison:
 
     def _bounds(self, writer: Schema, reader: Schema) -> list[Difference]:
         text = "has a narrower {} in <reader> than in <writer>"
-        return [Difference(Kind.REFUSED, (), text.format(keyword)) for keyword in _exceeded(writer, reader)]
+        found = [Difference(Kind.REFUSED, (), text.format(keyword)) for keyword in _exceeded(writer, reader)]
+        unknown = (it for it in sorted((writer.keys() | reader.keys()) - _KNOWN) if writer.get(it) != reader.get(it))
+        return found + [
+            Difference(Kind.REFUSED, (), f"has another {it} in <reader> than in <writer>") for it in unknown
+        ]
 
     def _items(self, writer: Schema, reader: Schema) -> Iterator[Difference]:
         ours, theirs = writer.get(FIELDS, []), reader.get(FIELDS, [])
         for name in (each for each in ours if each in theirs and ours.index(each) != theirs.index(each)):
-            yield Difference(Kind.REFUSED, (name,), "has another position in <reader> than in <writer>")
+            yield _misread("has another position in <reader> than in <writer>", name)
+        for at, name in (each for each in enumerate(ours) if each[1] not in theirs):
+            for to, other in enumerate(theirs):
+                if to != at and other not in ours and not _refuses(self.of(item_of(writer, at), item_of(reader, to))):
+                    yield _misread(f"of <writer> may be {other} in <reader>, which has another position", name)
         for name in theirs[max(len(ours), reader["minItems"]) :] if ours and theirs else ():
             yield _defaulted(name)
         listed = max(len(each.get("prefixItems", ())) for each in (writer, reader))
@@ -289,6 +372,8 @@ class Comparison:
 
     def _record(self, writer: Schema, reader: Schema) -> Iterator[Difference]:
         pairs, required = paired_fields(writer, reader), reader.get("required", ())
+        for name, new in reused_names(_field_names(writer), _field_names(reader)).items():
+            yield _misread(f"is a field in <writer> and <reader>, but also the former name of {new}", name)
         for name, field in writer["properties"].items():
             if (other := pairs.get(name)) is None:
                 kind = Kind.REFUSED if reader.get("additionalProperties") is False else Kind.DROPPED

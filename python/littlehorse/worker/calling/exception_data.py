@@ -17,7 +17,9 @@ from __future__ import annotations
 
 import dataclasses
 import datetime as dt
+import dis
 import enum
+import inspect
 import itertools
 import json
 import math
@@ -33,7 +35,7 @@ from zoneinfo import ZoneInfo
 
 from google.protobuf.json_format import MessageToDict
 
-from littlehorse.definitions.spec_extensions import class_name, class_names, other_class_names
+from littlehorse.definitions.spec_extensions import class_name, class_names, other_class_names, stable_module_name
 from littlehorse.model import VariableValue
 from littlehorse.utils import sendable
 from littlehorse.values.converter.codec_builder import aliases_of
@@ -122,6 +124,25 @@ def is_installed(cls: type) -> bool:
     """Returns whether a class belongs to Python or to a library, rather than to the project."""
     file = getattr(sys.modules.get(cls.__module__), "__file__", None) or ""
     return cls.__module__.partition(".")[0] in sys.stdlib_module_names or "-packages" in file
+
+
+def attributes_of(cls: type) -> set[str]:
+    """Returns the fields of a class, and the attributes that its methods assign."""
+    found = {*getattr(cls, "__pydantic_fields__", ()), *getattr(cls, "_fields", ())}
+    found |= {each.name for each in dataclasses.fields(cls)} if dataclasses.is_dataclass(cls) else set()
+    methods = (it for each in cls.__mro__ if not is_installed(each) for it in vars(each).values())
+    steps = (
+        step for each in filter(inspect.isfunction, methods) for step in dis.get_instructions(inspect.unwrap(each))
+    )
+    return found | {step.argval for step in steps if step.opname == "STORE_ATTR"}
+
+
+def loaded_class(name: str) -> Any:
+    """Returns the class that this process has under a name; None if there is none. Nothing is imported."""
+    module, _, last = name.rpartition(".")
+    similar = (key for key in list(sys.modules) if key.rpartition(".")[2] in (module.rpartition(".")[2], "__main__"))
+    found = (vars(sys.modules[key]).get(last) for key in similar if stable_module_name(key) == module)
+    return next((each for each in found if isinstance(each, type)), None)
 
 
 def _attributes(value: Any) -> dict[str, Any]:

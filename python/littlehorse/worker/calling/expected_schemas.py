@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 import json
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from google.protobuf.unknown_fields import UnknownFieldSet
@@ -16,6 +16,7 @@ from littlehorse.values.converter.json_schema import Schema
 from littlehorse.values.schemas.comparison import Difference, Kind, differences
 from littlehorse.values.schemas.renaming import Renaming
 from littlehorse.worker.calling.activations import CannotExecute
+from littlehorse.worker.calling.exception_data import attributes_of, former_names, loaded_class
 
 _SCHEMAS_FIELD = 1095
 """Number of the field that the server adds to a ScheduledTask (rust/lh_proto/build.rs)."""
@@ -47,6 +48,7 @@ class Caller:
             for each in result
             if each.kind in (Kind.REFUSED, Kind.DEFAULTED)
         ]
+        self._misread += _lacking(expected.get("raised", {}))
         if unclear := [name for name in own["unclear"] if name in expected["inputs"]["properties"]]:
             self._misread.append(
                 f"its parameters have other names than {' and '.join(unclear)}, so they may be mixed up"
@@ -58,7 +60,7 @@ class Caller:
         """Gives the inputs of a task the worker's field names. Raises CannotExecute if the worker does not fit it."""
         is_job = task.source.wf_spec_id.name == f"task-{task.task_def_id.name}"
         possible = self._unfit + self._cut_from_jobs if is_job else self._unfit
-        unfit = (it for it in possible if self._is_exact or _shows(it, task))
+        unfit = (it for it in possible if self._is_exact or it.is_misread or _shows(it, task))
         if problems := [*(each.sentence("", "the run", "the worker") for each in unfit), *self._misread]:
             id = task.source.wf_spec_id
             version = f"version {id.major_version}.{id.revision} of {id.name}" if self._is_exact else "its inputs"
@@ -73,6 +75,14 @@ class Caller:
         """Gives the result of the function the caller's field names."""
         if self._result is not None:
             self._result.apply(output, self._result.writer, self._result.reader)
+
+
+def _lacking(raised: Mapping[str, list[list[str]]]) -> Iterator[str]:
+    """Yields the attributes that a run may read of an exception, and that this process would not set (04/E-1547)."""
+    for name, needed in raised.items():
+        if (cls := loaded_class(name)) is not None:
+            present = attributes_of(cls) | former_names(cls).keys()
+            yield from (f"its {name} has no attribute {names[0]}" for names in needed if present.isdisjoint(names))
 
 
 def _shows(difference: Difference, task: ScheduledTask) -> bool:

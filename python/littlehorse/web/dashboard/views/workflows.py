@@ -90,6 +90,7 @@ def _in_use(client: ServerClient, name: str) -> list[dict[str, Any]]:
         {
             "version": each.number,
             "open": each.open_runs,
+            "failed": each.failed_runs,
             "schedules": each.schedules,
             "tasks": [{"name": it, "title": queue_title(it), "workers": workers(it)} for it in each.queues],
         }

@@ -16,7 +16,7 @@ import { clock, count, duration } from "../text";
 interface WorkflowSummary { name: string; version: string; versions: number; created: number; running: number; failed: number }
 interface Schedule { id: string; workflow: string; cron: string; next: number | null; inputs: Named[]; problem: { at: number; text: string } | null }
 interface Change { sign: "+" | "-"; text: string }
-interface VersionUse { version: string; open: number; schedules: string[]; tasks: { name: string; title: string; workers: number | null }[] }
+interface VersionUse { version: string; open: number; failed: number; schedules: string[]; tasks: { name: string; title: string; workers: number | null }[] }
 interface One { inUse: VersionUse[]; workflow: Workflow; versions: string[]; before: string | null; changes: Change[]; schedules: Schedule[] }
 
 // A shorter list needs no filter.
@@ -170,17 +170,17 @@ function Legend({ many }: { many: StepStatistics }) {
   );
 }
 
-/** The versions that have open runs or schedules, with the tasks for which they need workers. */
+/** The versions that have open or failed runs or schedules, with the tasks for which they need workers. */
 function VersionsInUse({ name, versions }: { name: string; versions: VersionUse[] }) {
   return (
     <Section title="Versions in use">
       <table aria-label="Versions in use">
         <thead><tr><th>Version</th><th>Used by</th><th>Needs workers for</th></tr></thead>
         <tbody>
-          {versions.map(({ version, open, schedules, tasks }) => (
+          {versions.map(({ version, open, failed, schedules, tasks }) => (
             <tr key={version}>
               <td><a href={to("workflow", { name, version })}>{version}</a></td>
-              <td>{[open > 0 && count(open, "open run"), schedules.length > 0 && count(schedules.length, "schedule")].filter(Boolean).join(", ")}</td>
+              <td>{[open > 0 && count(open, "open run"), failed > 0 && count(failed, "failed run"), schedules.length > 0 && count(schedules.length, "schedule")].filter(Boolean).join(", ")}</td>
               <td>{tasks.map((one, index) => (
                 <span key={one.name}>
                   {index > 0 && ", "}<a href={to("tasks", { name: one.name })}><bdi>{one.title}</bdi></a>
