@@ -183,6 +183,7 @@ def test_a_value_that_would_mean_something_else_is_refused(writer: Any, reader: 
     assert differences(ours, ours) == differences(theirs, theirs) == []
 
 
+@pytest.mark.slow
 def test_a_record_of_a_union_is_refused_or_keeps_its_class() -> None:
     """04/E-1407: the converter decides."""
     accepted = 0

@@ -20,7 +20,7 @@ from tests.support.driver import DEADLINE_SECONDS
 
 __all__ = ["bank", "client", "config"]
 
-pytestmark = [pytest.mark.anyio, pytest.mark.usefixtures("lh_server")]
+pytestmark = [pytest.mark.slow, pytest.mark.anyio, pytest.mark.usefixtures("lh_server")]
 
 DEBTS = """
 import functools
@@ -133,7 +133,6 @@ async def test_a_refused_task_changes_no_other_and_an_old_release_restarts(
     deploy(bank.release({}, DEBTS)["sale"], check=True)
 
 
-@pytest.mark.slow
 async def test_the_client_of_a_job_follows_aliases(bank: Bank, client: AsyncClient) -> None:
     """09/E-1545"""
     old, unaware, new = (bank.release(it, DEBTS)["screen"] for it in ({}, {"flagged": "is_bad"}, ALIAS))
@@ -144,7 +143,6 @@ async def test_the_client_of_a_job_follows_aliases(bank: Bank, client: AsyncClie
             await (await client.run_task(unaware, 1)).result(timeout=DEADLINE_SECONDS)
 
 
-@pytest.mark.slow
 async def test_a_schedule_outlasts_new_fields_and_parameters(
     bank: Bank, client: AsyncClient, lh_server: Server
 ) -> None:
@@ -177,7 +175,6 @@ async def test_a_schedule_outlasts_new_fields_and_parameters(
     await hourly.delete()
 
 
-@pytest.mark.slow
 async def test_an_old_worker_leaves_a_version_whose_live_function_has_more_parameters(
     bank: Bank, client: AsyncClient
 ) -> None:
@@ -191,7 +188,6 @@ async def test_an_old_worker_leaves_a_version_whose_live_function_has_more_param
         assert await results(run) == ["Verdict(flagged=False) 7"]
 
 
-@pytest.mark.slow
 async def test_a_run_moves_only_if_its_key_stays(bank: Bank, client: AsyncClient) -> None:
     """03/E-1544"""
     deploy(old := bank.release({}, DEBTS)["invoice"])
@@ -208,7 +204,6 @@ async def test_a_run_moves_only_if_its_key_stays(bank: Bank, client: AsyncClient
         assert await results(run) == ["+5"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("edits", "lacking"),
     [
