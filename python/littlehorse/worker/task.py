@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
 from functools import partial
 from inspect import Parameter, Signature
@@ -129,11 +129,11 @@ class LHTask:
             texts = (f"The masked result cannot be converted ({kind})", getattr(error, "consequence", ""))
             raise SerdeException(". ".join(filter(None, texts))) from None
 
-    def call(
+    async def call(
         self, arguments: list[Any], threads: Callable[[], Executor], attempt: RunningAttempt | None = None
-    ) -> Coroutine[Any, Any, Any]:
+    ) -> Any:
         """Calls the function: a coroutine function in the event loop, all others from a thread of `threads`."""
-        return self._function.call(arguments, threads, attempt or RunningAttempt(ScheduledTask()))
+        return await self._function.call(arguments, threads, attempt or RunningAttempt(ScheduledTask()))
 
 
 def check_declaration(function: Callable[..., Any], task_def: TaskDef) -> None:

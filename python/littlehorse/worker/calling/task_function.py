@@ -7,7 +7,7 @@ import contextvars
 import decimal
 import inspect
 import types
-from collections.abc import Awaitable, Callable, Coroutine, Generator, Sequence
+from collections.abc import Awaitable, Callable, Generator, Sequence
 from concurrent.futures import Executor
 from functools import partial
 from inspect import Parameter
@@ -39,9 +39,7 @@ class TaskFunction:
         self._loop_hooks = hooks if self.is_coroutine_function or wraps_coroutine else ()
         self._plain_hooks = () if self._loop_hooks else hooks
 
-    def call(
-        self, arguments: list[Any], threads: Callable[[], Executor], attempt: RunningAttempt
-    ) -> Coroutine[Any, Any, Any]:
+    def call(self, arguments: list[Any], threads: Callable[[], Executor], attempt: RunningAttempt) -> Awaitable[Any]:
         """Calls the function, unless its attempt is cancelled before: that raises AttemptCancelled."""
         if self._loop_hooks:
             return await_with_hooks(self._loop_hooks, attempt.task, partial(self._call, arguments, threads, attempt))
