@@ -259,9 +259,10 @@ def test_a_rerun_keeps_what_a_rescue_has_achieved(site: Site, skips: bool) -> No
     HELD.update("ya")
     DOWN.update("xy")
     run = site.client.start(programs.collected)
-    for count, name in enumerate("ya", 1):
-        eventually(lambda count=count: tasks_with(site, run, TASK_FAILED) == count)
-        HELD.remove(name)
+    eventually(lambda: tasks_with(site, run, TASK_FAILED) == 1)
+    HELD.remove("y")
+    eventually(lambda: tasks_with(site, run, TASK_FAILED) == 2)
+    HELD.remove("a")
     assert run.wait(SECONDS) == "ERROR"
     DOWN.clear()
     run.rescue(skip=skips)
@@ -297,7 +298,8 @@ def test_a_user_task_that_a_rescue_starts_again_has_its_owner_and_draft(site: Si
     HELD.update("xa")
     DOWN.add("x")
     run = site.client.start(programs.onboarding)
-    [user_task] = eventually(lambda: len(BEGUN) == 2 and list(run.user_tasks()))
+    [user_task] = eventually(lambda: list(run.user_tasks()))
+    eventually(lambda: len(BEGUN) == 2)
     user_task.claim("ann")
     user_task.save("ann", {"approved": True})
     HELD.remove("x")

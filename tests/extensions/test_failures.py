@@ -226,7 +226,7 @@ async def test_a_rescue_without_activations_continues_all_failed_children(form: 
 
 async def test_a_rescue_continues_all_failed_threads_and_the_user_task_beside_them() -> None:
     """03/E-1410, 03/E-1576"""
-    released, outage, begun, paid = [], [True], [], []
+    released, outage, begun, paid = list[bool](), [True], [], []
 
     async def pay(name: str) -> None:
         begun.append(name)

@@ -68,7 +68,7 @@ RESULTS_OF = {
     "stop": {"good": "stopped", "same": "still running", "other": "had ended"},
     "cancel": {"good": "cancelled"},
     "delete": {"good": "deleted"},
-    "migrate": {"good": "migrated", "same": "not migrated", "other": "has failed"},
+    "migrate": {"good": "migrated", "same": "migrated, but failed again", "other": "has failed"},
     "rerun": {"good": "rerun", "same": "failed again"},
 }
 

@@ -37,7 +37,7 @@ const WORDS: Record<string, Words> = {
   },
   migrate: {
     act: "Migrate", done: "migrated", trial: "The trial run follows the plan.",
-    results: { good: ["migrated", "good"], same: ["not migrated", "bad"], other: ["failed", "bad"], refused: ["refused", "bad"] },
+    results: { good: ["migrated", "good"], same: ["migrated, but failed again", "bad"], other: ["failed", "bad"], refused: ["refused", "bad"] },
   },
   rerun: {
     act: "Rerun", done: "rerun", trial: "The rerun of the trial has passed the step.",
