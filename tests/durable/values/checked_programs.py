@@ -156,7 +156,9 @@ async def halve(n: Annotated[int, AfterValidator(even)]) -> int:
 
 
 @workflow
-async def paired(pair: Pair, way: str = "", n: Annotated[int, AfterValidator(even)] = 0) -> int:
+async def paired(pair: Pair, way: str = "", n: Annotated[int, AfterValidator(even)] = 0, rounds: int = 0) -> int:
+    for _ in range(rounds):
+        await halve(0)
     if way == "task":
         pair = await count_pairs()
     elif way == "gather":

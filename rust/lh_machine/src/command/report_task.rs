@@ -61,7 +61,7 @@ impl CommandBehavior for pb::ReportTaskRun {
         let mut context = state.context_with_ancestors(tenant, wf_run_id, stamp, effects);
         run.add_grown_bytes(prost::Message::encoded_len(self) - self.early_activation.len());
         let result = match run.nodes.get(&at.node_run).is_some_and(|record| record.activation.is_some()) {
-            true => take_activation_result(&mut run, at, result),
+            true => take_activation_result(&mut run, at, result, context.machine_version),
             false => result,
         };
         record_result(&mut run, at, self, result, &context);
@@ -169,7 +169,12 @@ fn interpret(report: &pb::ReportTaskRun) -> Result<ReportedOutcome, Rejection> {
 
 /// Moves the result of an activation out of its report, so that clients never see it. Any other report is a failure
 /// that is retried: it comes from a worker that cannot execute this version (03/E-1108).
-fn take_activation_result(run: &mut Run, at: TaskRunRef, reported: ReportedOutcome) -> ReportedOutcome {
+fn take_activation_result(
+    run: &mut Run,
+    at: TaskRunRef,
+    reported: ReportedOutcome,
+    version: MachineVersion,
+) -> ReportedOutcome {
     let failed =
         |error| ReportedOutcome { status: TaskStatus::TaskFailed, result: Some(task_attempt::Result::Error(error)) };
     let output = match reported.result {
@@ -177,7 +182,7 @@ fn take_activation_result(run: &mut Run, at: TaskRunRef, reported: ReportedOutco
         Some(task_attempt::Result::Output(output)) if reported.status == TaskStatus::TaskSuccess => output,
         _ => pb::VariableValue::default(),
     };
-    match activation::commit::accept(run, at.node_run, output) {
+    match activation::commit::accept(run, at.node_run, output, version) {
         Ok(()) => ReportedOutcome { status: TaskStatus::TaskSuccess, result: None },
         Err(message) => failed(error(pb::LhErrorType::TaskError, message)),
     }

@@ -71,7 +71,13 @@ pub fn read(
         let mut json = json::parse_any(&reading.text).ok()?;
         name_fields(&mut json, declared, defs).then(|| json.to_string())
     });
-    value_of(renamed.as_ref().unwrap_or(&reading.text), declared).map(Some)
+    let text = renamed.as_ref().unwrap_or(&reading.text);
+    value_of(text, declared).map(Some).map_err(|mismatch| match Data::parse(text) {
+        Some(data) if version.reads_schemas_closely() && !has_distinct_keys(&data) => {
+            Mismatch::new("must not have two keys with the same meaning")
+        }
+        _ => mismatch,
+    })
 }
 
 /// Gives the fields of Structs in JSON the names of their StructDef, and returns whether one had another. Published
@@ -178,10 +184,7 @@ pub fn value_of(text: &str, declared: DeclaredType<'_>) -> Result<VariableValue,
     };
     let too_large = |_| Mismatch::new("must be smaller");
     value::check_bytes(text.len()).map_err(too_large)?;
-    let json = json::parse_any(text).map_err(|_| match Data::parse(text) {
-        Some(data) if !has_distinct_keys(&data) => Mismatch::new("must not have two keys with the same meaning"),
-        _ => Mismatch::new("must be JSON whose numbers fit into doubles"),
-    })?;
+    let json = json::parse_any(text).map_err(|_| Mismatch::new("must be JSON whose numbers fit into doubles"))?;
     match declared {
         Some((declared, defs)) => json_conversion::to_native(&json, Some(declared), defs).map_err(|_| unfit(declared)),
         None => json::to_value(&json).map_err(too_large),

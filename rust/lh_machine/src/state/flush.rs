@@ -280,6 +280,20 @@ pub(super) fn encode_run(
     bytes
 }
 
+impl Run {
+    /// Returns the number of NodeRuns, in memory or not.
+    pub(crate) fn node_run_count(&self) -> i64 {
+        self.every_thread().map(|thread| i64::from(thread.current_node_position) + 1).sum()
+    }
+
+    /// Returns a closed NodeRun only if `spill` cannot have taken it. Each replica flushes at its own time, so no command
+    /// may depend on whether that has happened.
+    pub(crate) fn resident_node(&self, at: NodeRunRef) -> Option<&internal::NodeRecord> {
+        let has_few = usize::try_from(self.node_run_count()).is_ok_and(|it| it <= CLOSED_NODE_RUNS_INLINE_MAX);
+        self.nodes.get(&at).map(Box::as_ref).filter(|record| has_few && record.encoded_len() < LARGE_VALUE_BYTES)
+    }
+}
+
 /// Moves closed NodeRuns to records of their own if the run has too many (decision 003), or if they have large values,
 /// except the current node of a thread. Returns the memory that these records take until the store has them, in bytes.
 fn spill(

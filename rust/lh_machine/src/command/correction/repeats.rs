@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::rerun_wf_run::{all_node_refs, has_failed};
+use super::rerun_wf_run::{all_node_refs, has_failed, is_rerun_of};
 use crate::{
     State,
     extensions::{COMPUTING_TASK, title_of},
@@ -17,11 +17,15 @@ const NAMES_MAX: usize = 10;
 
 /// Returns the reason against another rerun, unless all earlier ones have failed without completing anything.
 pub(super) fn of_reruns(state: &State, run: &Run) -> Option<String> {
-    let mut pending: Vec<_> = run.history.reruns.iter().chain(run.history.taken_over_by.as_deref()).collect();
+    let mut pending: Vec<_> = run.history.reruns.iter().map(|id| (id, Some(run.id()))).collect();
+    pending.extend(run.history.taken_over_by.as_deref().map(|id| (id, None)));
     let mut seen = BTreeSet::new();
-    while let Some(id) = pending.pop() {
-        match state.run(&key::run(&run.tenant, id)).filter(|rerun| has_failed(rerun) && !has_worked(rerun)) {
-            Some(rerun) if seen.insert(&id.id) => pending.extend(&rerun.history.reruns),
+    while let Some((id, origin)) = pending.pop() {
+        let found = state.run(&key::run(&run.tenant, id)).filter(|it| origin.is_none_or(|of| is_rerun_of(it, &of)));
+        match found.filter(|rerun| has_failed(rerun) && !has_worked(rerun)) {
+            Some(rerun) if seen.insert(&id.id) => {
+                pending.extend(rerun.history.reruns.iter().map(|later| (later, Some(id.clone()))));
+            }
             Some(_) => {}
             None => {
                 return Some(format!("The rerun {} has taken over, and another one would repeat its steps.", id.id));
@@ -92,10 +96,10 @@ fn awaited_child(record: &NodeRecord) -> Option<&pb::WfRunId> {
     }
 }
 
-/// Returns whether a run has completed work since its start. A NodeRun that is not in memory counts as such.
+/// Returns whether a run has completed work since its start. A NodeRun that a flush may spill counts as such.
 fn has_worked(run: &Run) -> bool {
     let start_ms = run.wf_run.start_time.as_ref().map_or(0, milliseconds);
-    all_node_refs(run).any(|at| run.nodes.get(&at).is_none_or(|record| completion_ms(record) >= Some(start_ms)))
+    all_node_refs(run).any(|at| run.resident_node(at).is_none_or(|record| completion_ms(record) >= Some(start_ms)))
 }
 
 /// Returns when a NodeRun has completed work that others can see.

@@ -36,12 +36,13 @@ impl CommandBehavior for internal::RerunWfRun {
     fn records(&self, state: &State, tenant: &str, _claims_before: usize) -> Vec<Vec<u8>> {
         let Some(id) = &self.wf_run_id else { return Vec::new() };
         let mut keys = vec![key::run(tenant, id), key::run(tenant, &new_id(self))];
-        if let Some(run) = state.run(&keys[0]).filter(|run| node_runs(run) <= moment::NODE_RUNS_MAX) {
+        if let Some(run) = state.run(&keys[0]).filter(|run| run.node_run_count() <= moment::NODE_RUNS_MAX) {
             let spilled = all_node_refs(run).filter(|node_ref| !run.nodes.contains_key(node_ref));
             keys.extend(spilled.map(|node_ref| run.node_key(node_ref)));
         }
         let successor = state.run(&keys[0]).and_then(|run| run.history.taken_over_by.as_deref());
-        keys.extend(relatives(state, tenant, id, |_| true).iter().chain(successor).map(|id| key::run(tenant, id)));
+        let related = [id].into_iter().chain(successor).flat_map(|it| relatives(state, tenant, it, |_| true));
+        keys.extend(related.chain(successor.cloned()).map(|id| key::run(tenant, &id)));
         keys
     }
 
@@ -117,9 +118,8 @@ fn relatives(state: &State, tenant: &str, id: &pb::WfRunId, is_wanted: impl Fn(&
     while let Some(origin) = origins.pop() {
         found.extend(descendants(state, tenant, &origin));
         for rerun in state.run(&key::run(tenant, &origin)).into_iter().flat_map(|run| &run.history.reruns) {
-            // Another run may have got the id of a deleted one.
-            let is_rerun = |run: &Run| run.history.origin.iter().any(|it| it.wf_run_id.as_ref() == Some(&origin));
-            let is_relative = state.run(&key::run(tenant, rerun)).is_none_or(|run| is_rerun(run) && is_wanted(run));
+            let found_run = state.run(&key::run(tenant, rerun));
+            let is_relative = found_run.is_none_or(|run| is_rerun_of(run, &origin) && is_wanted(run));
             if is_relative && seen.insert(&rerun.id) {
                 found.push(rerun.clone());
                 origins.push(rerun.clone());
@@ -127,6 +127,11 @@ fn relatives(state: &State, tenant: &str, id: &pb::WfRunId, is_wanted: impl Fn(&
         }
     }
     found
+}
+
+/// Returns whether a run that its origin lists is that rerun. Another run may have got the id of a deleted one.
+pub(super) fn is_rerun_of(run: &Run, origin: &pb::WfRunId) -> bool {
+    run.history.origin.iter().any(|it| it.wf_run_id.as_ref() == Some(origin))
 }
 
 pub(super) fn has_failed(run: &Run) -> bool {
@@ -194,7 +199,7 @@ fn restore(
     if run.wf_run.parent_trigger.is_some() || run.id().parent_wf_run_id.is_some() {
         return Err(refused(run, "It is a child WfRun: rerun its parent from the step that has started it."));
     }
-    if node_runs(run) > moment::NODE_RUNS_MAX {
+    if run.node_run_count() > moment::NODE_RUNS_MAX {
         return Err(refused(run, &format!("It has more than {} steps.", moment::NODE_RUNS_MAX)));
     }
     let node = |node_ref: NodeRunRef| -> Option<(NodeRunRef, NodeRecord)> {
@@ -230,7 +235,7 @@ fn restore(
     };
     let moment = moment::restore(run, nodes.clone(), first, &state.definitions, rules);
     let mut moment = moment.map_err(|reason| refused(run, &reason))?;
-    if command.avoids_repeats && has_failed(run) {
+    if spares_work && command.avoids_repeats && has_failed(run) {
         let reason = repeats::of_reruns(state, run).or_else(|| repeats::of_steps(state, run, &nodes, failed?, &moment));
         if let Some(reason) = reason {
             let text = format!("{reason} If that does no harm, force the rerun.");
@@ -275,10 +280,6 @@ fn is_named(record: &NodeRecord, name: &str) -> bool {
 fn refused(run: &Run, reason: &str) -> Rejection {
     let text = format!("WfRun {} cannot be rerun from this step. {reason}", key::path(&run.id()).join("_"));
     Rejection::new(RejectionCode::FailedPrecondition, text)
-}
-
-fn node_runs(run: &Run) -> i64 {
-    run.every_thread().map(|thread| i64::from(thread.current_node_position) + 1).sum()
 }
 
 pub(super) fn all_node_refs(run: &Run) -> impl Iterator<Item = NodeRunRef> {

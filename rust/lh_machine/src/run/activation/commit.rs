@@ -7,6 +7,7 @@ use super::{
     rerun, rescue, retries, steps,
 };
 use crate::{
+    MachineVersion,
     admin::{ActivationFailure, ActivationResult, ActivationVariable, BranchStep, branch_step::Action},
     extensions::{ACTIVATION_NODE, RAISE},
     internal::{ActivationRecord, Decision, StoredState},
@@ -27,7 +28,12 @@ const STATE_ID_BYTES_MAX: usize = 64;
 ///
 /// # Errors
 /// Why the output is no result for this run.
-pub fn accept(run: &mut Run, node_ref: NodeRunRef, output: pb::VariableValue) -> Result<(), String> {
+pub fn accept(
+    run: &mut Run,
+    node_ref: NodeRunRef,
+    output: pb::VariableValue,
+    version: MachineVersion,
+) -> Result<(), String> {
     let decoded = match &output.value {
         Some(Value::Bytes(bytes)) => ActivationResult::decode(bytes.as_slice()).ok(),
         _ => None,
@@ -35,6 +41,9 @@ pub fn accept(run: &mut Run, node_ref: NodeRunRef, output: pb::VariableValue) ->
     let mut result = decoded.ok_or("The worker is of an earlier release, and cannot execute this version.")?;
     add_staged_fields(run, node_ref, &mut result).ok_or("The staged result of the activation is invalid.")?;
     check(run, node_ref, &result).map_err(|reason| format!("The result of the activation is invalid: {reason}."))?;
+    if let Some(failure) = &mut result.failure {
+        failure.has_rivals &= version.rescues_spare_other_work(); // an older replica would not store it
+    }
     let rows = result.change.as_mut().map(|change| std::mem::take(&mut change.rows));
     if let Some(record) = run.nodes.get_mut(&node_ref).and_then(|record| record.activation.as_deref_mut()) {
         record.parts.extend(rows.map(|rows| value::of(Value::Bytes(rows))));

@@ -301,10 +301,12 @@ pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
 fn fail_unreadable(run: &Run, pending: &mut PendingOutcome, causes: &[u64]) {
     let Some(outcome) = &mut pending.outcome else { return };
     let node_ref = NodeRunRef::new(outcome.thread_run_number, outcome.position);
-    let is_task = run.nodes.get(&node_ref).is_some_and(|record| record.task_run.is_some());
+    let node = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, &outcome.node_name);
+    let is_task = matches!(node.and_then(|it| it.node.as_ref()), Some(pb::node::Node::Task(_)));
     if is_task && outcome.kind() == Kind::Finished && causes.contains(&outcome.operation) {
         outcome.set_kind(Kind::Failed);
-        pending.retry = Some(outcomes::retry_step(run, node_ref));
+        // Without a step, the worker makes the call again.
+        pending.retry = run.resident_node(node_ref).map(|_| outcomes::retry_step(run, node_ref));
     }
 }
 

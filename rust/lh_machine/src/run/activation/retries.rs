@@ -88,6 +88,9 @@ pub(super) fn record_earlier_failures(run: &mut Run) {
 
 /// Makes the outcomes void with which an activation would fail the run, if all are older than its rescue (03/E-1412).
 pub(super) fn void_earlier_failures(run: &mut Run, failure: &ActivationFailure) {
+    if run.history.cancellation.is_some() {
+        return;
+    }
     let activations = activations_mut(run);
     let is_earlier = |pending: &PendingOutcome| {
         let operation = pending.outcome.as_ref()?.operation;
