@@ -20,6 +20,7 @@ from littlehorse.client.errors import (
     as_client_errors,
     client_error,
 )
+from littlehorse.client.recent import Recent
 from littlehorse.client.rpcs import AsyncRpcs, Rpcs, direct_channel
 from littlehorse.client.waiting import ServerWaits
 from littlehorse.client_interceptors import retry_delay_seconds, without_retries
@@ -54,8 +55,7 @@ class Connection:
 
     def __init__(self, config: LHConfig | None) -> None:
         self._closes = config is None
-        self.receivers: dict[Any, Any] = {}
-        """The `Receiver` of each decorated workflow that was started, and of each kind of event that was sent."""
+        self.recent = Recent()
         self.config = LHConfig() if config is None else config
         self.waits = ServerWaits(is_possible=not has_own_channels(self.config))
 
@@ -159,8 +159,7 @@ class AsyncConnection:
 
     def __init__(self, config: LHConfig | None) -> None:
         self._closes = config is None
-        self.receivers: dict[Any, Any] = {}
-        """The `Receiver` of each decorated workflow that was started, and of each kind of event that was sent."""
+        self.recent = Recent()
         self.config = LHConfig() if config is None else config
         self.waits = ServerWaits(is_possible=not has_own_channels(self.config))
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import dataclasses
 import functools
 import json
-import time
 from collections.abc import Iterator, Mapping
 from types import GenericAlias
 from typing import Any, Self
@@ -24,9 +23,6 @@ from littlehorse.values.schemas.comparison import Kind, differences
 from littlehorse.values.schemas.renaming import Renaming
 from littlehorse.worker.task_definition import input_name
 
-LATEST_SECONDS = 1
-"""Time for which a client relies on its comparison with a version."""
-
 
 @functools.lru_cache(256)
 def _own_inputs(workflow: Any) -> Schema:
@@ -42,10 +38,10 @@ class Receiver:
     """The schema by which a client writes named values, compared with that of a version, which may be unknown."""
 
     def __init__(self, own: Schema, theirs: Schema | None, version: WfSpecId, advice: str) -> None:
-        self.expires, self._advice = time.monotonic() + LATEST_SECONDS, advice
+        self._advice = advice
         self._version = f"version {version.major_version}.{version.revision} of {version.name}"
         has_other_fields = theirs and any(it.kind in (Kind.DROPPED, Kind.RENAMED) for it in differences(own, theirs))
-        self._renaming = Renaming(own, theirs) if theirs and has_other_fields else None
+        self._schemas = (own, theirs) if theirs and has_other_fields else None
 
     @classmethod
     def of_inputs(cls, workflow: Any, latest: WfSpec) -> Self:
@@ -63,10 +59,10 @@ class Receiver:
 
     def adapt(self, values: Mapping[str, VariableValue]) -> None:
         """Gives fields the version's names. Raises InvalidRequest for a value that the version would drop."""
-        if (renaming := self._renaming) is None:
+        if self._schemas is None:
             return
+        renaming = Renaming(*self._schemas)  # it collects what is dropped, so threads cannot share it
         for name, value in values.items():
-            renaming.dropped.clear()
             renaming.apply(value, *(it["properties"].get(name, {}) for it in (renaming.writer, renaming.reader)))
             if renaming.dropped:
                 raise InvalidRequest(

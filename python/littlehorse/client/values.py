@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import inspect
 from collections.abc import Mapping
 from datetime import UTC, datetime
-from functools import partial
+from functools import lru_cache, partial
 from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
@@ -31,10 +32,19 @@ def to_request_value(value: Any, name: str, definition: TypeDefinition = _ANY_TY
     return written
 
 
+@lru_cache(256)
+def _validates_own_json(cls: Any) -> bool:
+    """Returns whether a model has validators that must accept what it writes. A serializer may write anything."""
+    if not (is_pydantic_model(cls) and has_validators(cls)):
+        return False
+    reads_names = "by_name" in inspect.signature(cls.model_validate_json).parameters  # from Pydantic 2.11 on
+    return reads_names and "'serialization'" not in repr(cls.__pydantic_core_schema__)
+
+
 def require_valid_model(value: Any, name: str) -> None:
     """Raises InvalidRequest for a model that its own validators refuse, as after an assignment (03/E-1372)."""
     cls: Any = type(value)
-    if is_pydantic_model(cls) and has_validators(cls):
+    if _validates_own_json(cls):
         try:
             value.model_validate_json(value.model_dump_json(round_trip=True), by_alias=True, by_name=True)
         except ValueError as error:

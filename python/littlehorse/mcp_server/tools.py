@@ -173,6 +173,7 @@ class Tools:
         if not self._connection.config.is_secure():  # only encrypted connections have an identity
             raise InvalidRequest("The server does not know your name: give the user that answers")
         results = answers_for(task.fields, answers)
+        masked = [] if task.status == "DONE" else ["*****"]  # those of an earlier answer could be anybody's
         request = CompleteUserTaskRunRequest(user_task_run_id=user_task_id_of(task.id), results=results)
         await self._connection.call(self._connection.rpcs.CompleteUserTaskRun, request)
         sent = answers_in(results, found)
@@ -181,7 +182,7 @@ class Tools:
             await task.refresh()
         except NotFound:  # the run has gone on and deleted the task, as `continue_as_new` does
             task.status, task.answers = "DONE", sent
-        if task.status != "DONE" or any(task.answers.get(name) not in (it, "*****") for name, it in sent.items()):
+        if task.status != "DONE" or any(task.answers.get(name) not in (it, *masked) for name, it in sent.items()):
             raise Conflict(f"User task {task.id} has already been completed or cancelled: these answers were dropped")
 
     async def _state_after_waiting(self, run: AsyncRun) -> State:

@@ -6,11 +6,13 @@ from decimal import Decimal
 from typing import Any
 
 import grpc
+import pydantic
 import pytest
 
 from littlehorse import create_workflow_spec
 from littlehorse.client import InvalidRequest, Run, RunFailed
 from littlehorse.client.keys import user_task_id_of
+from littlehorse.client.values import to_request_value
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.connection.refusals import reason_of
 from littlehorse.definitions.spec_schemas import schemas_of, set_schemas
@@ -189,15 +191,45 @@ def test_an_input_that_a_validator_refuses_can_be_corrected(sender: Sender, wron
     assert sender.result(run.id) == 4
 
 
-@pytest.mark.parametrize(("way", "expected"), [("task", 4), ("gather", 4), ("skip", 2)])
-def test_a_result_that_a_validator_refuses_can_be_rescued(sender: Sender, way: str, expected: int) -> None:
+@pytest.mark.parametrize(
+    ("way", "expected", "rounds"), [("task", 4, 0), ("gather", 4, 0), ("skip", 2, 0), ("task", 4, 40), ("skip", 2, 40)]
+)
+def test_a_result_that_a_validator_refuses_can_be_rescued(sender: Sender, way: str, expected: int, rounds: int) -> None:
     """03/E-1373"""
-    id = sender.start("paired", pair='{"n": 2}', way=f'"{way}"')
+    id = sender.start("paired", pair='{"n": 2}', way=f'"{way}"', rounds=str(rounds))
     sender.execute("count-pairs", '{"n": 3}')
     failed(sender, id).rescue(skip=way == "skip")
     if way != "skip":
         sender.execute("count-pairs", '{"n": 4}')
     assert sender.result(id) == expected
+
+
+def test_a_long_run_with_a_refused_result_in_a_gather_needs_a_rerun(sender: Sender) -> None:
+    """03/E-1373"""
+    id = sender.start("paired", pair='{"n": 2}', way='"gather"', rounds="40")
+    sender.execute("count-pairs", '{"n": 3}')
+    failed(sender, id).rescue()
+    with pytest.raises(RunFailed, match="rerun"):
+        sender.result(id)
+
+
+def test_a_model_that_writes_less_than_it_reads_can_be_sent() -> None:
+    """03/E-1372"""
+
+    class Card(pydantic.BaseModel):
+        number: str
+
+        @pydantic.field_validator("number")
+        @classmethod
+        def is_whole(cls, number: str) -> str:
+            assert len(number) == 16
+            return number
+
+        @pydantic.field_serializer("number")
+        def last_digits(self, number: str) -> str:
+            return number[-4:]
+
+    assert json.loads(to_request_value(Card(number="4242" * 4), "card").json_obj) == {"number": "4242"}
 
 
 def test_less_common_annotations_mean_what_they_mean_to_pydantic(sender: Sender) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from typing import Any, Generic
@@ -112,10 +111,10 @@ class AsyncFunctionStart(AsyncPreparedStart[R]):
 
     async def _latest_inputs(self) -> Receiver:
         connection, request = self._connection, GetLatestWfSpecRequest(name=self._workflow.name)
-        known: Receiver | None = connection.receivers.get(self._workflow)
-        if known is None or known.expires < time.monotonic():
+        known: Receiver | None = connection.recent.get(self._workflow)
+        if known is None:
             latest = await connection.read(connection.rpcs.GetLatestWfSpec, request)  # a start needs no right to read
-            known = connection.receivers[self._workflow] = Receiver.of_inputs(self._workflow, latest or WfSpec())
+            connection.recent.put(self._workflow, known := Receiver.of_inputs(self._workflow, latest or WfSpec()))
         return known
 
     async def _corrected(self, request: RunWfRequest, rejection: ClientError) -> RunWfRequest:

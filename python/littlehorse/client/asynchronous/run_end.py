@@ -58,8 +58,10 @@ async def read_result(connection: AsyncConnection, run: WfRun, output: VariableV
     if may_have_other_names(output, annotation):
         output = copy.deepcopy(output)
         with suppress(NotAllowed, NotFound):  # the result is then read as it is
-            version = await connection.call(connection.rpcs.GetWfSpec, run.wf_spec_id)
-            if not (schemas := schemas_of(version)) and (task := task_of_job(version)):  # 09/E-1545
-                schemas = await _task_schemas(connection, task)
+            if (schemas := connection.recent.get(key := run.wf_spec_id.SerializeToString())) is None:
+                version = await connection.call(connection.rpcs.GetWfSpec, run.wf_spec_id)
+                if not (schemas := schemas_of(version)) and (task := task_of_job(version)):  # 09/E-1545
+                    schemas = await _task_schemas(connection, task)
+                connection.recent.put(key, schemas)
             rename_result(output, annotation, schemas, is_declared=given is Any)
     return read(output, annotation)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from typing import Any
 
 from littlehorse.client.connection import AsyncConnection
@@ -21,9 +20,9 @@ async def send_to_run(
     rpcs, definition, value = connection.rpcs, ExternalEventDefId(name=name), to_request_value(content, name)
     if record and (run := await connection.read(rpcs.GetWfRun, id)):  # sending needs neither a run nor this right
         kind = run.wf_spec_id.SerializeToString(), name, record
-        if (receiver := connection.receivers.get(kind)) is None or receiver.expires < time.monotonic():
+        if (receiver := connection.recent.get(kind)) is None:
             version = await connection.read(rpcs.GetWfSpec, run.wf_spec_id)
-            receiver = connection.receivers[kind] = Receiver.of_event(name, record, version or WfSpec())
+            receiver = connection.recent.put(kind, Receiver.of_event(name, record, version or WfSpec()))
         receiver.adapt({name: value})
     guid = None if key is None else id_of_key(key)
     request = PutExternalEventRequest(wf_run_id=id, external_event_def_id=definition, guid=guid, content=value)

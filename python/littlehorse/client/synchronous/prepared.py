@@ -5,7 +5,6 @@ Made of `asynchronous/prepared.py` by `python -m tests.client.make_twin`: change
 
 from __future__ import annotations
 
-import time
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from typing import Any, Generic
@@ -115,10 +114,10 @@ class FunctionStart(PreparedStart[R]):
 
     def _latest_inputs(self) -> Receiver:
         connection, request = self._connection, GetLatestWfSpecRequest(name=self._workflow.name)
-        known: Receiver | None = connection.receivers.get(self._workflow)
-        if known is None or known.expires < time.monotonic():
+        known: Receiver | None = connection.recent.get(self._workflow)
+        if known is None:
             latest = connection.read(connection.rpcs.GetLatestWfSpec, request)  # a start needs no right to read
-            known = connection.receivers[self._workflow] = Receiver.of_inputs(self._workflow, latest or WfSpec())
+            connection.recent.put(self._workflow, known := Receiver.of_inputs(self._workflow, latest or WfSpec()))
         return known
 
     def _corrected(self, request: RunWfRequest, rejection: ClientError) -> RunWfRequest:
