@@ -10,6 +10,7 @@ import importlib
 import os
 import subprocess
 import sys
+import time
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import cache
@@ -114,7 +115,8 @@ async def _disturb(server: ServerProcess, module: ModuleType, progress: Callable
 
 async def _compare(program: Program, workflow: Any, names: dict[str, Any], client: AsyncClient) -> Finding:
     async def on_server(lane: str, *arguments: Any) -> Any:
-        while True:
+        deadline = time.monotonic() + 10 * RUN_SECONDS_MAX
+        while time.monotonic() < deadline:
             calls = len(CALLS.ordered)
             try:
                 async with asyncio.timeout(RUN_SECONDS_MAX) as limit:
@@ -124,6 +126,7 @@ async def _compare(program: Program, workflow: Any, names: dict[str, Any], clien
             except TimeoutError:
                 if not limit.expired() or len(CALLS.ordered) == calls:  # otherwise the machine may only be slow
                     raise
+        raise TimeoutError("the run does not end")
 
     for index, inputs in enumerate(program.inputs):
         # The part after the colon decides which tasks fail.

@@ -80,14 +80,14 @@ class Operator:
         for tries_left in reversed(range(TRIES)):
             began = time.monotonic()
             try:
-                found = await self._check(program, workflow, names, client)
+                found, is_final = await self._check(program, workflow, names, client), True
             except (ClientError, OSError, grpc.RpcError) as error:
                 found = comparison.finding_of(program, error)
-            is_final = not tries_left or time.monotonic() - began < UNDISTURBED_SECONDS_MAX
+                is_final = not tries_left or time.monotonic() - began < UNDISTURBED_SECONDS_MAX
             if found.is_fault:
                 state = found.verdict.value if is_final else "repeated, because it was slow"
                 print(f"seed {program.seed} is {state}: {found.details[-500:]}", file=sys.__stdout__, flush=True)
-            if is_final or not found.is_fault:
+            if is_final:
                 break
         return found
 
