@@ -55,7 +55,7 @@ def test_runs_of_other_versions_are_counted_separately(browser: Browser, shop: C
     workflow = browser.view("workflow", name=name)
     assert (workflow["before"], [change["sign"] for change in workflow["changes"]]) == ("0.0", ["-", "+"])
     assert browser.view("workflow", name=name, version="0.0")["changes"] == []
-    assert workflow["inUse"] == [{"version": "0.0", "open": 1, "schedules": [], "tasks": []}]
+    assert workflow["inUse"] == [{"version": "0.0", "open": 1, "failed": 0, "schedules": [], "tasks": []}]
 
 
 def compiled(entrypoint: Any) -> WfSpec:

@@ -39,7 +39,9 @@ class Program:
         return f"# seed {self.seed}, inputs {' and '.join(f'({it})' for it in self.inputs)}\n{self.tree}"
 
 
-def generate(seed: int, may_race: bool = True, is_repaired: bool = False) -> Program:
+def generate(
+    seed: int, concurrent_share: float = CONCURRENT_SHARE, may_race: bool = True, is_repaired: bool = False
+) -> Program:
     """Returns the program of a seed. Unless it `may_race`, its effects do not depend on the order of outcomes.
 
     If it `is_repaired` and concurrent, it begins with a group, mostly of child workflows, that an outage can end.
@@ -49,7 +51,7 @@ def generate(seed: int, may_race: bool = True, is_repaired: bool = False) -> Pro
     expressions = Expressions(draw, is_simple)
     statements = Statements(draw, expressions, is_simple)
     concurrency = Concurrency(draw, expressions, statements, is_repaired)
-    is_concurrent = not is_simple and draw.random() < (REPAIRED_CONCURRENT_SHARE if is_repaired else CONCURRENT_SHARE)
+    is_concurrent = not is_simple and draw.random() < (REPAIRED_CONCURRENT_SHARE if is_repaired else concurrent_share)
     may_alias = not is_simple and (may_race or not is_concurrent) and draw.random() < ALIASING_SHARE
     if is_concurrent:
         statements.compound += concurrency.rules

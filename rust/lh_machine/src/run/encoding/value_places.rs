@@ -37,14 +37,16 @@ pub enum MessageKind {
     Activations,
     Savepoint,
     PendingOutcome,
+    /// An entry of a map of UserTaskRuns.
+    UserTaskEntry,
     /// `VariableValue`
     Value,
 }
 
 use MessageKind::{
     Activations, ChildRun, EndedChild, MapIn, NodeRecord, NodeRun, PendingOutcome, PostedEvent, Reminder,
-    RunChildWfNodeRun, RunHistory, RunRecord, Savepoint, TaskAttempt, TaskRun, ThreadState, UserTaskEvent, UserTaskRun,
-    UserTaskState, Value, ValueIn, VariableChange, WfRun, WorkflowEvent,
+    RunChildWfNodeRun, RunHistory, RunRecord, Savepoint, TaskAttempt, TaskRun, ThreadState, UserTaskEntry,
+    UserTaskEvent, UserTaskRun, UserTaskState, Value, ValueIn, VariableChange, WfRun, WorkflowEvent,
 };
 
 /// `Failure` and `LHTaskException`.
@@ -73,6 +75,7 @@ impl MessageKind {
             (RunHistory, 7) => EndedChild,
             (RunHistory, 17) => Activations,
             (Activations, 11) => Savepoint,
+            (Activations, 136) => UserTaskEntry,
             (Activations, 2 | 31) | (Savepoint, 2) => PendingOutcome,
             // An OperationOutcome.
             (PendingOutcome, 1) => ValueIn(7),
@@ -87,7 +90,7 @@ impl MessageKind {
             (ThreadState, 3) | (ChildRun, 4) | (UserTaskState, 2) | (NodeRun, 12) => FAILURE,
             (NodeRecord, 1) => NodeRun,
             (NodeRecord | Reminder, 2) => TaskRun,
-            (NodeRecord, 20) => UserTaskRun,
+            (NodeRecord, 20) | (UserTaskEntry, 2) => UserTaskRun,
             (NodeRecord, 21) => UserTaskState,
             (NodeRecord, 22) => Reminder,
             // An ActivationRecord.
