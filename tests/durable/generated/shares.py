@@ -46,7 +46,7 @@ def findings_of(on_server: bool, disturbed_every: int, repairs: bool, seeds: ran
     logging.disable(logging.CRITICAL)  # tasks fail on purpose
     gc.set_threshold(50_000, 20, 100)  # syntax trees make the collector slow
     if repairs:
-        return on_new_server([generate(seed, False, is_repaired=True) for seed in seeds], repairs=True)
+        return on_new_server([generate(seed, may_race=False, is_repaired=True) for seed in seeds], repairs=True)
     programs = [generate(seed, may_race=not on_server) for seed in seeds]
     is_disturbed = disturbed_every > 0 and seeds.start // PROGRAMS_PER_SERVER % disturbed_every == 0
     if on_server:

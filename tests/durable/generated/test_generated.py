@@ -46,7 +46,7 @@ def test_programs_do_the_same_on_a_server_with_and_without_shortcuts() -> None:
 @pytest.mark.slow
 def test_a_repaired_run_does_what_cpython_does_without_the_failure() -> None:
     """`python -m tests.durable.generated --repairs` runs more of them."""
-    findings = on_new_server([generate(seed, False, is_repaired=True) for seed in range(16)], repairs=True)
+    findings = on_new_server([generate(seed, may_race=False, is_repaired=True) for seed in range(16)], repairs=True)
     assert not faults(findings)
     assert any(it.verdict is Verdict.EQUAL for it in findings)
 
@@ -57,7 +57,7 @@ def test_a_rescue_that_loses_its_step_is_found(monkeypatch: pytest.MonkeyPatch) 
         "littlehorse.client.asynchronous.run.planned_request", lambda plan, _: planned_request(plan, True)
     )
     monkeypatch.setattr("tests.durable.generated.repairs.TRIES", 1)
-    assert faults(on_new_server([generate(seed, False, is_repaired=True) for seed in range(8)], repairs=True))
+    assert faults(on_new_server([generate(seed, may_race=False, is_repaired=True) for seed in range(8)], repairs=True))
 
 
 @pytest.mark.slow
