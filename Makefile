@@ -78,7 +78,7 @@ run: build ## run the quickstart process on its own server, step by step
 check: ## lints, types and the quick tests: for every change
 	@MAKE="$(MAKE)" tools/parts.sh ready 'check-python&' verify check-rust
 
-test: ## test every feature (machine, server, SDK, the published clients), and show how long each part took
+test: ## test every part (machine, server, SDK, the published clients), and show how long each part took
 	@MAKE="$(MAKE)" tools/parts.sh ready 'test-rust&' test-python test-wire
 
 test-all: verify test test-rest ## all checks and tests

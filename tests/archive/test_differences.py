@@ -43,6 +43,7 @@ def text_of(ms: int) -> str:
     return f"{ms // 1000}.{ms % 1000:03}"
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_definitions_and_runs_are_compared(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """What has not changed is not named. Without `--until`, the second moment is the end of the archive."""

@@ -23,6 +23,7 @@ from tests.support.driver import eventually
 MOMENTS = 6
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_every_moment_of_a_split_is_restored(tmp_path: Path) -> None:
     """Each moment has the runs that were acknowledged before it, once, and none that was requested later."""

@@ -19,6 +19,7 @@ def test_moments_are_restored_as_they_were(tmp_path: Path) -> None:
     assert asyncio.run(restore_moments(tmp_path, RESTORES, kills=1, seconds=4)) > 0
 
 
+@pytest.mark.slow
 def test_mistakes_are_refused_in_words(tmp_path: Path) -> None:
     """Each message names the mistake, and a refused restore leaves no files."""
     server, script = server_on(tmp_path / "data"), Script()

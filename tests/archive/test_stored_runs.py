@@ -32,6 +32,7 @@ def runs_of(client: Client) -> list[WfRun]:
     return [client.stub.GetWfRun(id) for id in client.stub.SearchWfRun(SearchWfRunRequest()).results]
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("change", [cancel, delete])
 def test_a_command_reaches_all_records(

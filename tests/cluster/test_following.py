@@ -76,6 +76,7 @@ class Follower:
         self.numbers += [message.number for message in news.progress]
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("size", [3, 4])
 def test_a_run_is_followed_at_any_server(tmp_path: Path, size: int) -> None:

@@ -75,6 +75,7 @@ def test_an_address_without_a_server_is_reported(tmp_path: Path, monkeypatch: py
     assert [path.name for path in tmp_path.iterdir()] == ["LOCK"]
 
 
+@pytest.mark.slow
 def test_an_interrupted_copy_is_restarted(single_server: ServerProcess, tmp_path: Path) -> None:
     """The server was killed while it joined. It does not start without --join; with --join it starts from scratch."""
     (tmp_path / "join.unfinished" / "meta").mkdir(parents=True)

@@ -50,6 +50,7 @@ def has_task_def(server: ServerProcess, name: str) -> bool:
     return bool(found.id.name == name)
 
 
+@pytest.mark.slow
 def test_the_first_server_joins_again_after_the_loss_of_its_disk(servers: Cluster) -> None:
     """It is started by the same command while no other server runs: it waits for them, and refuses clients."""
     first, *others = servers.servers
@@ -101,6 +102,7 @@ def test_a_server_that_begins_another_cluster_is_stopped(tmp_path: Path) -> None
         cluster.close()
 
 
+@pytest.mark.slow
 def test_a_remembered_port_may_be_taken(tmp_path: Path) -> None:
     """Without --peer-listen, a server chooses a port for the others and keeps it. Another program may use it after a
     restart."""

@@ -89,6 +89,7 @@ class Worker:
         return True
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(240)
 def test_a_worker_with_one_address_gets_all_tasks(tmp_path: Path) -> None:
     """Each server leads a shard. Then one of the other servers is killed with the shard that it leads."""

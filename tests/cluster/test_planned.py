@@ -88,6 +88,7 @@ def test_the_server_that_leads_everything_is_removed(tmp_path: Path) -> None:
         wait_expelled(servers.servers[0])
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(240)
 def test_the_first_of_two_servers_is_removed(tmp_path: Path) -> None:
     """It is the only voter, so the second server first becomes one, and then leads all shards."""

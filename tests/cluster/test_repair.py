@@ -135,6 +135,7 @@ def recover(data_dir: Path, *flags: str, typed: str = "") -> subprocess.Complete
     return subprocess.run(command, input=typed, capture_output=True, text=True, timeout=2 * DEADLINE_SECONDS)
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(240)
 def test_the_last_server_continues_alone_after_recover(tmp_path: Path) -> None:
     """It keeps all its data, also unconfirmed writes. The old servers cannot rejoin it, but new ones can."""

@@ -94,6 +94,7 @@ def _found(stub: LittleHorseStub) -> list[str]:
         bookmark = page.bookmark
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(400)
 def test_four_servers_share_the_shards(tmp_path: Path) -> None:
     """Each shard has three copies. Any server answers any call, a worker at one server gets all tasks, and each search

@@ -22,6 +22,7 @@ def output_of(command: list[str], folder: Path) -> str:
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False).stdout
 
 
+@pytest.mark.slow
 def test_mypy_reports_exactly_the_mistakes(repository: Path) -> None:
     output = output_of([sys.executable, "-m", "mypy", "--output=json", str(PROGRAM)], repository)
     reports = [json.loads(line) for line in output.splitlines()]
@@ -31,6 +32,7 @@ def test_mypy_reports_exactly_the_mistakes(repository: Path) -> None:
     assert lines == marked("wrong"), output
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("node") is None, reason="pyright needs Node.js")
 def test_pyright_reports_exactly_the_mistakes(tmp_path: Path) -> None:
     package = find_spec("pyright")

@@ -48,6 +48,7 @@ class ScriptedServer:
         self.script.start("count")
 
 
+@pytest.mark.slow
 def test_a_backup_is_refused_in_words(scripted: ScriptedServer, tmp_path: Path) -> None:
     """What exists is never overwritten, and a refusal leaves nothing behind."""
     address = scripted.server.address
@@ -184,6 +185,7 @@ def test_a_restored_server_is_independent_of_its_original(scripted: ScriptedServ
     check_independence(scripted.script, tmp_path / "restored", run, old)
 
 
+@pytest.mark.slow
 def test_a_copied_directory_is_independent_of_its_original(scripted: ScriptedServer, tmp_path: Path) -> None:
     """The directory of a stopped server was copied without `lh`."""
     run, old = start_run_with_task(scripted.script)
@@ -197,6 +199,7 @@ def test_a_copied_directory_is_independent_of_its_original(scripted: ScriptedSer
     assert "were copied" not in scripted.server.log()
 
 
+@pytest.mark.slow
 def test_a_stopping_server_cancels_its_backup(scripted: ScriptedServer, tmp_path: Path) -> None:
     """No partial backup is left, and the backup does not delay the stop."""
     unfinished = tmp_path / "backup.unfinished"

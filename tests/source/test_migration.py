@@ -420,6 +420,7 @@ def items_of(statements: list[str]) -> set[str]:
     return found
 
 
+@pytest.mark.slow
 # Seed 16 moves one of two loops with the same body, and 30 changes the arguments within an expression.
 @pytest.mark.parametrize("seed", sorted({16, 30, *range(int(os.environ.get("LH_EDITS", "4")))}))
 def test_no_edit_repeats_skips_or_confuses_a_call(version: Version, client: Client, seed: int) -> None:

@@ -218,6 +218,7 @@ def test_the_spelling_chooses_words_and_order(shop: Lh) -> None:
     assert steps[0] == steps[1][::-1] != steps[1]
 
 
+@pytest.mark.slow
 def test_common_mistakes_get_advice(shop: Lh) -> None:
     """The server's messages are in the contract's words, and name no command."""
     shop("runs start parcel --id a --var item=tea --var grams=1 --var tags=[] --wait")

@@ -5,6 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from littlehorse.durable.compiler import CompiledWorkflow, compile_workflow
 from tests.durable.compiler.sources import HEADER, main_with, module_of
 
@@ -38,6 +40,7 @@ def test_the_graph_grows_linearly_with_the_source(tmp_path: Path) -> None:
     assert large.request.ByteSize() < 11 * small.request.ByteSize()
 
 
+@pytest.mark.slow
 def test_every_process_compiles_the_same_request() -> None:
     program = """if True:
         import hashlib

@@ -79,6 +79,7 @@ async def serve(run: AsyncRun, functions: Any, activations: int, pause: float = 
         )
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("lh_server")
 async def test_two_workers_take_turns(monkeypatch: pytest.MonkeyPatch) -> None:
     """03/E-1120, E-1121: each reads only the changes of the other one, and all rows if it cannot apply those."""

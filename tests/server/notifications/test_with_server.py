@@ -30,6 +30,7 @@ def hold_back_a_task(client: Client) -> None:
     client.start(workflow)
 
 
+@pytest.mark.slow
 def test_problems_reach_a_webhook(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     """A new cause of failures, tasks without a worker, and an unusually long wait: one message for each."""
     loop_thread = EventLoopThread()

@@ -127,6 +127,7 @@ class World:
         return len(expected)
 
 
+@pytest.mark.slow
 def test_every_page_is_that_of_looking_at_every_run(three_shards: ServerProcess, loop_thread: EventLoopThread) -> None:
     """07/W-1, W-7, S-3, S-5, S-9, V-9: while variables change, versions index other ones, and versions are deleted."""
     with Client(three_shards.address, loop_thread, "search-by-variables") as client:

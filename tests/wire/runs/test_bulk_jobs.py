@@ -128,6 +128,7 @@ def test_a_job_without_operation_is_refused(client: Client) -> None:
     assert code_of(client.stub.CreateBulkJob, CreateBulkJobRequest()) == grpc.StatusCode.INVALID_ARGUMENT
 
 
+@pytest.mark.slow
 @pytest.mark.once
 def test_a_job_continues_after_a_crash(fresh_server: ServerProcess, loop_thread: EventLoopThread) -> None:
     """07/B-8, B-11: killed while it runs; a running job cannot be deleted."""
