@@ -45,21 +45,22 @@ def test_ten_times_the_runs_need_no_more_rows(tmp_path: Path) -> None:
     server, loop, rows = CountingServer(tmp_path / "data", "--shards", "1"), EventLoopThread(), tmp_path / "rows"
     try:
         client = Client(server.start(), loop, "cost")
-        name, stored, found = client.deploy("order", by_kind), 0, []
-        pages = ServerClient(ServerTarget(server.address))
-        for count in (30, 300):
-            for number in range(count):
-                client.start(name, seconds=(-1, 0, 100_000)[number % 3])
-            stored += count
+        name, pages = client.deploy("order", by_kind), ServerClient(ServerTarget(server.address))
 
-            def shows_all(failed: int = stored // 3) -> bool:
-                return [it["count"] for it in overview.view(pages, Query({}))["exceptions"]] == [failed]
-
-            eventually(shows_all, "all runs are counted")
+        def rows_for(failed: int) -> int:
+            """Returns the rows that the page reads; 0 while it does not count all failures."""
             before = rows.stat().st_size
-            assert shows_all()
-            found.append(rows.stat().st_size - before)
-        assert 0 < found[1] <= found[0], found
+            counts = [it["count"] for it in overview.view(pages, Query({}))["exceptions"]]
+            return rows.stat().st_size - before if counts == [failed] else 0
+
+        for number in range(30):
+            client.start(name, seconds=(-1, 0, 100_000)[number % 3])
+        few = eventually(lambda: rows_for(10), "all runs are counted")
+        few = min(few, rows_for(10))
+        for number in range(300):
+            client.start(name, seconds=(-1, 0, 100_000)[number % 3])
+        assert few < 110, "reading each of the later failures must fail this test"
+        eventually(lambda: 0 < rows_for(110) <= few, "the counts have settled, and the page reads no more rows")
     finally:
         loop.close()
         server.kill()
