@@ -406,6 +406,12 @@ impl MachineVersion {
         self.0 >= 12
     }
 
+    /// Returns whether a standalone workflow fails with a child that it awaits outside of any `try`. Before version 13,
+    /// it could take its next shortcut instead (03/E-1590).
+    pub fn fails_with_children(self) -> bool {
+        self.0 >= 13
+    }
+
     /// Returns whether a prefill can mask the answers of its user task. Before version 13, it could not (03/E-1371).
     pub fn masks_prefills(self) -> bool {
         self.0 >= 13

@@ -187,8 +187,7 @@ class Plan:
             raise Unsupported
         # A rescue repeats the last shortcut. That must not assign a result again, or a correction would be lost.
         site = self._function.sites.get(path.start.pc)
-        name = exceptions.field(failure, "name")
-        is_rescuable = failure.function == "dict" and (name == constant("TASK_FAILURE") or name.function == "if")
+        is_rescuable = failure.function == "dict" and exceptions.field(failure, "name") == constant("TASK_FAILURE")
         if is_rescuable and site is not None and site.after is not None and site.after in path.visited:
             self._stops.add(site.after)
         arrival = Arrival(path, self._graph, "")

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     admin::{ActivationFailure, BranchStep, OperationOutcome, operation_outcome::Kind},
-    extensions::{GUARDED, RENEWING, REPEATED},
+    extensions::{self, GUARDED, RENEWING, REPEATED},
     internal::PendingOutcome,
     pb::{self, TaskStatus, node::Node, node_run::NodeType, variable_value::Value},
     run::{
@@ -138,7 +138,8 @@ pub(in crate::run) fn on_failed(
 /// Handles the failure of a NodeRun without an activation, if that is possible (03/E-1106, E-1190).
 fn catch(run: &mut Run, node_ref: NodeRunRef, failure: &pb::Failure, context: &mut Context<'_>) -> Shortcut {
     let is_server_error = || cause::of_node(run, node_ref, failure).classes.is_empty();
-    if !has_mark(run, node_ref, GUARDED) || run.spec.is_standalone && is_server_error() {
+    let is_unguarded = || context.machine_version.fails_with_children() && awaits_unguarded_child(run, node_ref);
+    if !has_mark(run, node_ref, GUARDED) || run.spec.is_standalone && (is_server_error() || is_unguarded()) {
         return Shortcut::Uncaught;
     }
     if !run.spec.is_standalone || !is_awaited(run, node_ref) {
@@ -146,6 +147,13 @@ fn catch(run: &mut Run, node_ref: NodeRunRef, failure: &pb::Failure, context: &m
     }
     let caught = cause::node_failure_value(run, node_ref, failure);
     shortcuts::take(run, node_ref, Some(caught), context)
+}
+
+/// Returns whether a NodeRun waits for a child whose start is outside of any `try`. The wait may be marked regardless.
+fn awaits_unguarded_child(run: &Run, node_ref: NodeRunRef) -> bool {
+    let Some(Node::WaitForChildWf(wait)) = run.node_of(node_ref).and_then(|it| it.node.as_ref()) else { return false };
+    let start = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, &wait.child_wf_run_source_node);
+    start.is_some_and(|node| !extensions::has_mark(node, GUARDED))
 }
 
 pub(super) fn set_handled(run: &mut Run, node_ref: NodeRunRef) {
