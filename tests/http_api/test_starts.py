@@ -125,6 +125,7 @@ def test_a_workflow_of_the_builder_gets_the_declared_types(api: httpx.Client) ->
         ({"order": {**ORDER, "lines": [{"item": "tea"}]}}, "/order/lines/0/price", "must be given"),
         ({"order": {**ORDER, "notes": ""}}, "/order", "has no field 'notes'; it has: number, day, lines, note, tags"),
         ({"order": {**ORDER, "note": 1}}, "/order/note", "must be text, or null"),
+        ({"count": None}, "/count", "must not be null"),
         ({"count": "2"}, "/count", "whole number"),
         ({"count": True}, "/count", "whole number"),
         ({"count": 1.5}, "/count", "whole number"),

@@ -20,8 +20,8 @@ from littlehorse.model import ExternalEventDef, ExternalEventDefId, VariableValu
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import Schema, or_null
 from littlehorse.values.readers.json_text import WrittenFloat, write_json
+from littlehorse.values.readers.schema_values import allows_null, screened, sent_value
 from littlehorse.values.readers.schema_values import is_wrapper as is_wrapper
-from littlehorse.values.readers.schema_values import screened, sent_value
 from littlehorse.values.readers.schema_values import unwrapped as unwrapped
 from littlehorse.web.api.connection import CallerConnection, Metadata
 from littlehorse.web.api.repetitions import differs, differs_by_schema
@@ -93,8 +93,13 @@ class WorkflowInterface:
         values, schemas = {}, self.input_schema["properties"]
         if self._workflow.task_schemas:  # released programs send the stored form of a union
             data = {name: self._workflow.unwrapped(name, content) for name, content in data.items()}
+        # The server takes null for the default. Only jobs and the senders of webhooks rely on that.
+        is_lenient = drops_unknown or self._workflow.task_schemas
+        optional = set() if is_lenient else schemas.keys() - self.input_schema["required"]
         for name, content in screened(data, [self.input_schema], self.input_schema, drops_unknown).items():
             try:
+                if content is None and name in optional and not allows_null(schemas[name], self.input_schema):
+                    raise ValueMismatch("must not be null; omit it to get its default")
                 values[name] = sent_value(content, schemas.get(name, {}), self.input_schema)
             except ValueMismatch as mismatch:
                 raise mismatch.inside(name) from None
