@@ -11,7 +11,7 @@ use protox::prost_reflect::prost_types::{
 /// its workflow (`python/littlehorse/worker/step_workers.py`), and reads give a NodeRun an `lhadmin.StepContext`,
 /// and a WfRun an `lhadmin.RunOutcome`. `lhadmin.EarlyActivation` describes the fields 1060, and
 /// `worker_fit.proto` the fields 1095.
-const ADDED_FIELDS: [(&str, &str, i32, Type); 11] = [
+const ADDED_FIELDS: [(&str, &str, i32, Type); 12] = [
     ("ScheduledTask", "traceparent", 1000, Type::String),
     ("ScheduledTask", "tracestate", 1001, Type::String),
     ("ScheduledTask", "expected_schemas", 1095, Type::String),
@@ -21,6 +21,7 @@ const ADDED_FIELDS: [(&str, &str, i32, Type); 11] = [
     ("PollTaskRequest", "takes_preview", 1060, Type::Bool),
     ("ScheduledTask", "activation_preview", 1060, Type::Bytes),
     ("ReportTaskRun", "early_activation", 1060, Type::Bytes),
+    ("PutCheckpointRequest", "serial", 1140, Type::Uint64), // 04/E-1601
     ("NodeRun", "step_context", 1000, Type::Bytes),
     ("WfRun", "outcome", 1000, Type::Bytes),
 ];

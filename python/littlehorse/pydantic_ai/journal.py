@@ -15,7 +15,6 @@ from __future__ import annotations
 import asyncio
 import json
 from collections import Counter
-from functools import partial
 from typing import Any, TypedDict
 
 import grpc
@@ -33,7 +32,6 @@ from littlehorse.text.run_ids import run_id_of, run_name
 from littlehorse.utils import sendable
 from littlehorse.worker import WorkerContext
 from littlehorse.worker.calling.masked_texts import MaskedTexts
-from littlehorse.worker.failover import UNREACHABLE_CODES, first_response
 from littlehorse.worker.reports import STORED_VALUE_MAX_BYTES, is_refused_for_its_size, truncate_text
 
 Record = dict[str, Any]
@@ -41,9 +39,6 @@ Entry = dict[str, Any]
 
 READS_AT_ONCE = 16
 """Number of checkpoints that are fetched at the same time."""
-
-RESEND_SECONDS = 0.2
-"""Delay before a checkpoint is sent again. The worker cancels the task if no server responds until its timeout."""
 
 _RUN_SUFFIX_LENGTH = 17
 """A hyphen and the digest of the run, in the guid of a task."""
@@ -80,7 +75,6 @@ class Journal:
 
     def __init__(self, context: WorkerContext) -> None:
         self._context = context
-        self._client = context._client
         self._masked = MaskedTexts(context._scheduled_task.variables)
         prompt = next(iter(context._scheduled_task.variables), VarNameAndVal())
         self._prompt, self._is_prompt_masked = json.dumps(prompt.value.str, ensure_ascii=False), prompt.masked
@@ -144,20 +138,14 @@ class Journal:
         )
         if (size := request.ByteSize()) > settings.REPORT_MAX_BYTES:
             raise ConversationTooLarge("one step", size)
-        while True:
-            try:
-                clients = [self._client, *self._context._attempt.other_clients()]
-                timeout = settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS
-                response = await first_response(
-                    partial(each.PutCheckpoint, request, timeout=timeout) for each in clients
-                )
-                break
-            except grpc.RpcError as error:
-                if is_refused_for_its_size(size, error):
-                    raise ConversationTooLarge("one step", size) from error
-                if error.code() not in UNREACHABLE_CODES or self._context.cancelled:
-                    raise
-            await asyncio.sleep(RESEND_SECONDS)
+        try:
+            response = await self._context._call_server(
+                lambda client, timeout: client.PutCheckpoint(request, timeout=timeout)
+            )
+        except grpc.RpcError as error:
+            if is_refused_for_its_size(size, error):
+                raise ConversationTooLarge("one step", size) from error
+            raise
         if response.flow_control_continue_type != PutCheckpointResponse.FlowControlContinue.CONTINUE_TASK:
             raise RuntimeError("The step was not recorded, because this attempt of the task has ended")
         self.tasks[-1]["checkpoints"] = response.created_checkpoint.id.checkpoint_number + 1
@@ -168,7 +156,7 @@ class Journal:
         ids = [CheckpointId(task_run=id, checkpoint_number=number) for number in range(task["checkpoints"])]
         for first in range(0, len(ids), READS_AT_ONCE):
             try:
-                found = await asyncio.gather(*map(self._client.GetCheckpoint, ids[first : first + READS_AT_ONCE]))
+                found = await asyncio.gather(*map(self._context._read_checkpoint, ids[first : first + READS_AT_ONCE]))
             except grpc.RpcError as error:
                 if error.code() is grpc.StatusCode.NOT_FOUND:
                     raise StepsMissing(f"The earlier steps were deleted with the run {task['run']}") from error
@@ -217,7 +205,7 @@ async def _count_checkpoints(context: WorkerContext, id: TaskRunId) -> int:
     count = 0
     try:
         while True:
-            await context._client.GetCheckpoint(CheckpointId(task_run=id, checkpoint_number=count))
+            await context._read_checkpoint(CheckpointId(task_run=id, checkpoint_number=count))
             count += 1
     except grpc.RpcError as error:
         if error.code() is not grpc.StatusCode.NOT_FOUND:

@@ -30,7 +30,7 @@ class StepContext(WorkerContext):
 
     def __init__(self, steps: Steps, step: Step) -> None:
         task = steps.context
-        super().__init__(task._scheduled_task, task._client, task._attempt)
+        super().__init__(task._scheduled_task, task._client, task._attempt, task.resources)
         self._steps = steps
         self._step = step
 

@@ -58,11 +58,17 @@ HAND_BACKS_MAX: int = 10
 BLOCKED_LOOP_SECONDS: float = 1
 """How long a task may block the event loop before a warning is logged."""
 
+STUCK_FUNCTION_SECONDS: float = 10
+"""How long a function may continue after the end of its attempt, to clean up, before its worker is unhealthy."""
+
 TASK_DEF_WAIT_SECONDS: float = 5
 """How long a starting worker waits until its TaskDef is registered."""
 
 TASK_DEF_RETRY_SECONDS: float = 0.25
 """Delay between two checks whether the TaskDef is registered."""
+
+CHECKPOINT_RETRY_SECONDS: float = 0.2
+"""Delay before a checkpoint is sent or read again while no server is available."""
 
 WATCH_INTERVAL_SECONDS: float = 0.2
 """Interval of checks for attempts that are not watched yet. The server is asked about those that take longer."""

@@ -2,25 +2,34 @@
 
 from __future__ import annotations
 
+import asyncio
 import inspect
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, get_type_hints
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Any, TypeVar, get_type_hints
 
 import grpc
+from google.protobuf.wrappers_pb2 import UInt64Value
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.model.object_id_pb2 import CheckpointId, NodeRunId, TaskRunId, WfRunId
 from littlehorse.model.service_pb2 import PutCheckpointRequest, PutCheckpointResponse, ScheduledTask
-from littlehorse.model.task_run_pb2 import VarNameAndVal
+from littlehorse.model.task_run_pb2 import Checkpoint, VarNameAndVal
 from littlehorse.model.type_definition_pb2 import TypeDefinition
 from littlehorse.values.converter.type_hints import from_typed_value, to_typed_value
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.task_log import TaskLog
+from littlehorse.worker.failover import UNREACHABLE_CODES, first_response
 from littlehorse.worker.reports import ReportTooLarge, is_refused_for_its_size
 
 if TYPE_CHECKING:
     from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub
+
+T = TypeVar("T")
+
+_SERIAL_TAG = b"\xa0\x47"
+"""Tag of the number in field 1140, which the server adds to `PutCheckpointRequest` (rust/lh_proto/build.rs)."""
 
 
 def _return_annotation(function: Callable[..., Any]) -> Any:
@@ -56,16 +65,25 @@ class WorkerContext(_Log):
 
     Parameters: `client` is an asyncio stub of the server that assigned the task; `attempt` connects the context to the
     worker. Unit tests of task functions need none.
+
+    Attributes:
+        resources: What the lifespan of the workers has yielded; None without one.
     """
 
     def __init__(
-        self, scheduled_task: ScheduledTask, client: LittleHorseAsyncStub, attempt: RunningAttempt | None = None
+        self,
+        scheduled_task: ScheduledTask,
+        client: LittleHorseAsyncStub,
+        attempt: RunningAttempt | None = None,
+        resources: Any = None,
     ) -> None:
         super().__init__(scheduled_task.variables)
         self._attempt = RunningAttempt(scheduled_task) if attempt is None else attempt
         self._scheduled_task = scheduled_task
         self._client = client
         self._checkpoints = 0
+        self._serial = scheduled_task.attempt_number << 32
+        self.resources = resources
 
     def log(self, entry: Any) -> None:
         """Adds a line that begins with the local time."""
@@ -137,7 +155,7 @@ class WorkerContext(_Log):
 
     @property
     def unique_idempotency_key(self) -> str:
-        """Identical for all attempts of this task, and different for every other task."""
+        """Identical for all attempts of this task, and different for every other task, also of a deleted run."""
         parts = [self.idempotency_key]
         wf_run_id = self.wf_run_id
         while True:
@@ -182,11 +200,11 @@ class WorkerContext(_Log):
         `callable` may be a coroutine function. A result that an earlier attempt stored is converted to the annotated
         return type of `callable`, or, without an annotation, to a plain dict, list or scalar. Raises RuntimeError if
         the server says that this attempt must end. A result that is too large for the server fails the attempt, without
-        a retry.
+        a retry. During an outage of the server, the call waits for as long as the attempt may continue.
         """
         if self._checkpoints < self._scheduled_task.total_observed_checkpoints:
             checkpoint_id = CheckpointId(task_run=self.task_run_id, checkpoint_number=self._checkpoints)
-            checkpoint = await self._client.GetCheckpoint(checkpoint_id)
+            checkpoint = await self._read_checkpoint(checkpoint_id)
             self._checkpoints += 1
             return from_typed_value(checkpoint.value, _return_annotation(callable))
 
@@ -204,12 +222,52 @@ class WorkerContext(_Log):
         try:
             if size > settings.REPORT_MAX_BYTES:
                 raise ReportTooLarge("The result of a checkpoint", size)
-            response = await self._client.PutCheckpoint(request)
+            async with self._storing:
+                may_continue = await self._store(request)
         except grpc.RpcError as error:
             if is_refused_for_its_size(size, error):
                 raise ReportTooLarge("The result of a checkpoint", size) from error
             raise
         self._checkpoints += 1
-        if response.flow_control_continue_type != PutCheckpointResponse.FlowControlContinue.CONTINUE_TASK:
+        if not may_continue:
             raise RuntimeError("Halting execution because the server told us to.")
         return result
+
+    async def _read_checkpoint(self, id: CheckpointId) -> Checkpoint:
+        return await self._call_server(lambda client, timeout: client.GetCheckpoint(id, timeout=timeout))
+
+    @cached_property
+    def _storing(self) -> asyncio.Lock:
+        """Keeps checkpoints in the order of their serial numbers."""
+        return asyncio.Lock()
+
+    async def _store(self, request: PutCheckpointRequest) -> bool:
+        """Stores a checkpoint once, even if a response is lost (04/E-1601). Returns whether the task may continue."""
+        self._serial += 1
+        request.MergeFromString(_SERIAL_TAG + UInt64Value(value=self._serial).SerializeToString()[1:])
+        id, was_sent = CheckpointId(task_run=self.task_run_id, checkpoint_number=self._checkpoints), False
+
+        async def put(client: LittleHorseAsyncStub, timeout: float) -> bool:
+            nonlocal was_sent
+            try:  # older servers ignore the serial number
+                if was_sent and (await client.GetCheckpoint(id, timeout=timeout)).value == request.value:
+                    return True
+            except grpc.RpcError as error:
+                if error.code() is not grpc.StatusCode.NOT_FOUND:
+                    raise
+            was_sent = True
+            response = await client.PutCheckpoint(request, timeout=timeout)
+            return response.flow_control_continue_type == PutCheckpointResponse.FlowControlContinue.CONTINUE_TASK
+
+        return await self._call_server(put)
+
+    async def _call_server(self, call: Callable[[LittleHorseAsyncStub, float], Awaitable[T]]) -> T:
+        """Repeats a call, which takes a client and a timeout, until a server responds or the attempt must stop."""
+        while True:
+            clients, timeout = [self._client, *self._attempt.other_clients()], settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS
+            try:
+                return await first_response(partial(call, each, timeout) for each in clients)
+            except grpc.RpcError as error:
+                if error.code() not in UNREACHABLE_CODES or self.cancelled:
+                    raise
+            await asyncio.sleep(settings.CHECKPOINT_RETRY_SECONDS)

@@ -445,6 +445,18 @@ impl MachineVersion {
         self.0 >= 12
     }
 
+    /// Returns whether the tasks of a new run differ from those of a deleted run with its id. Before version 14, they
+    /// had the same guids (04/E-1600).
+    pub fn separates_incarnations(self) -> bool {
+        self.0 >= 14
+    }
+
+    /// Returns whether a checkpoint that is sent again is stored once. Before version 14, its serial number was ignored,
+    /// as older programs do (04/E-1601).
+    pub fn ignores_repeated_checkpoints(self) -> bool {
+        self.0 >= 14
+    }
+
     /// Returns whether a tree of runs can be 80 deep. Before version 12, it could be 64 deep (03/E-1166).
     pub fn nests_deeper(self) -> bool {
         self.0 >= 12

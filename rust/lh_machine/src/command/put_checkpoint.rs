@@ -1,7 +1,7 @@
 //! Executes PutCheckpoint: stores an intermediate result of a running attempt for later attempts (04 section 12).
 
 use crate::{
-    Effects, Rejection, Reply, Stamp, State,
+    Effects, MachineVersion, Rejection, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     internal::{
         NodeRecord,
@@ -27,7 +27,7 @@ impl CommandBehavior for pb::PutCheckpointRequest {
     }
 
     /// Stores the checkpoint in a record of its own and restarts the attempt's timeout (04/TW-50). The response tells an
-    /// attempt that is not the last one, or not running, to stop (04/TW-64).
+    /// attempt that is not the last one, or not running, to stop (04/TW-64). A repetition has no effect (04/E-1601).
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         let id = self.task_run_id.as_ref();
         let unknown = || Rejection::invalid(format!("TaskRun {} does not exist.", id.map_or("", |id| &id.task_guid)));
@@ -42,6 +42,11 @@ impl CommandBehavior for pb::PutCheckpointRequest {
         let Some(number) = number else {
             return Ok(reply(FlowControlContinue::StopTask, None));
         };
+        let serial = if MachineVersion::from_stamp(stamp).ignores_repeated_checkpoints() { self.serial } else { 0 };
+        let latest = node.and_then(|node| at.find_state(node)).map_or(0, |task_state| task_state.checkpoint_serial);
+        if (1..=latest).contains(&serial) {
+            return Ok(reply(FlowControlContinue::ContinueTask, None));
+        }
         let checkpoint = pb::Checkpoint {
             id: Some(pb::CheckpointId { task_run: id.cloned(), checkpoint_number: number }),
             value: Some(self.value.clone().unwrap_or_default()),
@@ -55,6 +60,9 @@ impl CommandBehavior for pb::PutCheckpointRequest {
         let mut context = state.context(stamp, effects);
         let stored_key = key::checkpoint(tenant, wf_run_id, &task_run_id.task_guid, number);
         context.writes.insert(stored_key, Some(record::with_format(&checkpoint)));
+        if let Some((_, task_state)) = run.task_mut(at) {
+            task_state.checkpoint_serial = latest.max(serial);
+        }
         move_timeout(&mut run, at, self.task_attempt, stamp.now_ms);
         deadline::update_timer(&mut run, &mut context);
         state.put_run(run);

@@ -69,6 +69,7 @@ impl CommandBehavior for internal::RunWf {
             None => below,
         };
         let mut run = Box::new(start::new_run(tenant, id, spec, stamp.now_ms));
+        run.history.incarnation = start::new_incarnation(&context);
         run.history.trace = trace;
         run.history.unsampled_trace = trace::unsampled(self.unsampled_trace.as_deref(), stamp);
         run.adopt(below);

@@ -85,6 +85,7 @@ fn revert(
     let mut context = state.context_with_ancestors(tenant, wf_run_id, stamp, effects);
     let (mut is_undone, mut is_corrected) = (false, false);
     if let Some((task_run, task_state)) = run.task_mut(at)
+        && (task_run.id == claim.task_run_id || !context.machine_version.separates_incarnations())
         && task_run.attempts.len() as i64 - 1 == i64::from(claim.attempt_number)
         && let Some(attempt) = task_run.attempts.last_mut()
         && attempt.status() == TaskStatus::TaskRunning

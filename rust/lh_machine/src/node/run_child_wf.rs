@@ -141,6 +141,7 @@ pub(super) fn arrive(
     let triggering = run.node_run_id(node_ref);
     let trigger = pb::wf_run::ParentTriggerReference { triggering_node_run: Some(triggering), waiting_node_run: None };
     child.wf_run.parent_trigger = Some(trigger);
+    child.history.incarnation = start::new_incarnation(context);
     child.history.trace = trace::of_child(run, node_ref, context.now_ms);
     child.history.unsampled_trace.clone_from(&run.history.unsampled_trace);
     child.adopt(below);
@@ -235,7 +236,7 @@ fn text(
 /// of the position of the node, so that every replica generates the same id and no two ids are equal.
 pub(super) fn generate_id(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -> String {
     let digest = |start: u64| {
-        let text = format!("{}-{}-{}-{}", context.seed, run.guid_suffix, node_ref.thread, node_ref.position);
+        let text = format!("{}-{:016x}-{}-{}", context.seed, run.id_digest, node_ref.thread, node_ref.position);
         text.bytes().fold(start, |digest, byte| (digest ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3))
     };
     let (first, second) = (digest(0xcbf2_9ce4_8422_2325), digest(0x9e37_79b9_7f4a_7c15));

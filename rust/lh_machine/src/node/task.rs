@@ -62,7 +62,7 @@ pub(super) fn new_task_run(
     let task_run = pb::TaskRun {
         id: Some(pb::TaskRunId {
             wf_run_id: Some(run.id()),
-            task_guid: run.with_generation(at.guid(&run.guid_suffix, context.copy)),
+            task_guid: run.with_generation(at.guid(run.guid_suffix(), context.copy)),
         }),
         task_def_id: task_def.id.clone(),
         input_variables: inputs(run, at.node_run, node, task_def, context)?,

@@ -93,8 +93,8 @@ pub struct Run {
     pub armed_ms: i64,
     /// Time of its latest progress, in milliseconds since the epoch.
     pub advanced_ms: i64,
-    /// Suffix that makes task guids unique over all WfRuns (04/TW-76).
-    pub guid_suffix: String,
+    /// Digest of its id. Not stored.
+    pub id_digest: u64,
     /// ExternalEvents that were posted to it, and WorkflowEvents that it has thrown.
     pub events: events::RunEvents,
     /// NodeRuns that are registered as waiting at the shards of their correlation keys.
@@ -163,6 +163,11 @@ impl Run {
     /// Returns the run's id.
     pub fn id(&self) -> pb::WfRunId {
         self.wf_run.id.clone().unwrap_or_default()
+    }
+
+    /// Returns the number that makes its task guids unique over all WfRuns, deleted ones included (04/TW-76, E-1600).
+    pub fn guid_suffix(&self) -> u64 {
+        self.id_digest ^ self.history.incarnation
     }
 
     /// Returns a guid that differs from that of the same NodeRun before the run continued as new (03/E-1165).
@@ -344,16 +349,15 @@ pub fn milliseconds(timestamp: &prost_types::Timestamp) -> i64 {
     timestamp.seconds.saturating_mul(1000).saturating_add(i64::from(timestamp.nanos) / 1_000_000)
 }
 
-/// Returns the suffix of task guids: a 64-bit FNV-1a digest of the run's ids, so that a guid
-/// alone identifies a TaskRun (04/TW-76).
-pub fn guid_suffix(id: &pb::WfRunId) -> String {
+/// Returns a 64-bit FNV-1a digest of the ids of a run and its ancestors.
+pub fn id_digest(id: &pb::WfRunId) -> u64 {
     let mut digest: u64 = 0xcbf2_9ce4_8422_2325;
     for part in crate::key::path(id) {
         for byte in part.bytes().chain([b'_']) {
             digest = (digest ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
         }
     }
-    format!("{digest:016x}")
+    digest
 }
 
 #[cfg(test)]

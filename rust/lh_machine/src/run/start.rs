@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
-    Run, StoreState, TrackedMap, TreeRecord, VariableRef, activation, advance, guid_suffix, scope::RunScope,
+    Run, StoreState, TrackedMap, TreeRecord, VariableRef, activation, advance, id_digest, scope::RunScope,
     thread_limit, timestamp,
 };
 use crate::{
@@ -72,7 +72,7 @@ pub fn new_run(tenant: &str, id: pb::WfRunId, spec: Arc<CompiledWfSpec>, now_ms:
     Run {
         key: key::run(tenant, &id),
         tenant: tenant.into(),
-        guid_suffix: guid_suffix(&id),
+        id_digest: id_digest(&id),
         spec,
         wf_run,
         nodes: TrackedMap::default(),
@@ -96,6 +96,17 @@ pub fn new_run(tenant: &str, id: pb::WfRunId, spec: Arc<CompiledWfSpec>, now_ms:
         migration: None,
         stored: StoreState::default(),
     }
+}
+
+/// Returns the number that distinguishes a new run from earlier ones with its id (04/E-1600).
+///
+/// An earlier run of the same batch has the same seed, but it has advanced the queues if it had a task. Seeds below 256
+/// give 0, so that scripts can name tasks by the ids of their runs.
+pub fn new_incarnation(context: &Context<'_>) -> u64 {
+    if !context.machine_version.separates_incarnations() {
+        return 0;
+    }
+    (context.seed >> 8).wrapping_mul((context.queues.sequence() << 1) | 1)
 }
 
 /// Starts a ThreadRun, or queues it if the limit of active threads is reached. Returns its final number.

@@ -43,13 +43,13 @@ impl TaskRunRef {
 
     /// Returns the guid of the TaskRun. `suffix` is the digest of its run. `copy` distinguishes copies of a server's
     /// data: the same reference may denote another task there, which a worker of the original must not be able to name.
-    pub fn guid(&self, suffix: &str, copy: u32) -> String {
+    pub fn guid(&self, suffix: u64, copy: u32) -> String {
         let NodeRunRef { thread, position } = self.node_run;
         // Enough for the short numbers of most runs.
-        let mut guid = String::with_capacity(suffix.len() + 16);
+        let mut guid = String::with_capacity(32);
         let written = match self.reminder {
-            Some(event) => write!(guid, "ut-{thread}-{position}-{event}-{suffix}"),
-            None => write!(guid, "{thread}-{position}-{suffix}"),
+            Some(event) => write!(guid, "ut-{thread}-{position}-{event}-{suffix:016x}"),
+            None => write!(guid, "{thread}-{position}-{suffix:016x}"),
         };
         written.unwrap_or_else(|_| unreachable!("a String takes everything"));
         if copy == 0 { guid } else { format!("{guid}{copy:08x}") }

@@ -118,7 +118,12 @@ impl CommandGenerator {
                 let at = numbers.below(self.claimed.len() as u64) as usize;
                 let (id, task_attempt) = self.claimed[at].clone();
                 let value = Some(language::literal("int:1"));
-                Kind::PutCheckpoint(pb::PutCheckpointRequest { task_run_id: Some(id), task_attempt, value, logs: None })
+                Kind::PutCheckpoint(pb::PutCheckpointRequest {
+                    task_run_id: Some(id),
+                    task_attempt,
+                    value,
+                    ..Default::default()
+                })
             }
             0..=2 => {
                 self.runs += 1;

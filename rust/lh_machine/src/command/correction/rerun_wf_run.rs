@@ -23,7 +23,7 @@ use crate::{
             moment::{self, Moment},
             rename::rename,
         },
-        timestamp,
+        start, timestamp,
     },
     trace,
 };
@@ -55,6 +55,7 @@ impl CommandBehavior for internal::RerunWfRun {
         let id = self.wf_run_id.as_ref().ok_or_else(|| Rejection::invalid("Missing required field wf_run_id."))?;
         let (old_key, new_id) = (key::run(tenant, id), new_id(self));
         let new_key = key::run(tenant, &new_id);
+        let incarnation = start::new_incarnation(&state.context(stamp, effects));
         let missing = || Rejection::missing("WfRun", &key::path(id).join("_"));
         let old = state.run(&old_key).filter(|run| !run.is_being_deleted()).ok_or_else(missing)?;
         if !state.has_tree(&new_key) {
@@ -68,11 +69,11 @@ impl CommandBehavior for internal::RerunWfRun {
         let values =
             accept_variables(self, state, tenant, old, (step.thread, &moment), MachineVersion::from_stamp(stamp))?;
         let damaged = |text: String| Rejection::new(RejectionCode::Internal, text);
-        let record =
-            rename(&moment.record, id, &new_id).ok_or_else(|| damaged("The run cannot be copied.".to_owned()))?;
+        let record = rename(&moment.record, (id, old.history.incarnation), (&new_id, incarnation));
+        let record = record.ok_or_else(|| damaged("The run cannot be copied.".to_owned()))?;
         let mut run = Box::new(state.bind(&new_key, record, 0).map_err(|error| damaged(error.0))?);
         run.stored = StoreState::default();
-        run.reported_status = None;
+        (run.reported_status, run.history.incarnation) = (None, incarnation);
         run.history.trace = trace::of_rerun(self.trace.as_deref(), old, &new_key, stamp);
         run.history.unsampled_trace = trace::unsampled(self.unsampled_trace.as_deref(), stamp);
         if MachineVersion::from_stamp(stamp).withdraws_attempts() {

@@ -74,6 +74,7 @@ pub fn next_generation(mut old: Box<Run>, renewal: Renewal, context: &mut Contex
     let mut run = Box::new(start::new_run(&old.tenant, old.id(), spec.clone(), context.now_ms));
     (run.wf_run.start_time, run.wf_run.parent_trigger) = (old.wf_run.start_time, old.wf_run.parent_trigger.take());
     (run.history.generation, run.reported_status) = (old.history.generation + 1, old.reported_status);
+    run.history.incarnation = old.history.incarnation;
     run.adopt(std::mem::take(&mut old.children));
     pass_events(&old, renewal.unread, &mut run, context);
     let entrypoint = (&spec, spec.wf_spec.entrypoint_thread_name.as_str());

@@ -14,7 +14,7 @@ use crate::run::{
         large_values,
         redundant_fields::{self, SharedIds},
     },
-    guid_suffix,
+    id_digest,
     migration::MigrationState,
 };
 use crate::{
@@ -215,7 +215,7 @@ pub fn into_run(
         key,
         tenant: tenant.into(),
         spec,
-        guid_suffix: wf_run.id.as_ref().map(guid_suffix).unwrap_or_default(),
+        id_digest: wf_run.id.as_ref().map(id_digest).unwrap_or_default(),
         wf_run,
         nodes: nodes.into_iter().filter_map(|node| Some((node_key(&node)?, Box::new(node)))).collect(),
         variables: variables.into_iter().filter_map(|variable| Some((variable_key(&variable)?, variable))).collect(),

@@ -89,7 +89,7 @@ pub(crate) fn new_auxiliary(tenant: &str, id: &pb::WfRunId, children: Children) 
         deadlines: Vec::new(),
         armed_ms: 0,
         advanced_ms: 0,
-        guid_suffix: String::new(),
+        id_digest: 0,
         events: RunEvents::default(),
         registrations: BTreeMap::new(),
         kind: TreeRecord::EarlyEvents,

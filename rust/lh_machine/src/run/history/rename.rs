@@ -8,7 +8,7 @@ use prost::{
 };
 use prost_types::{DescriptorProto, FileDescriptorSet};
 
-use crate::{internal::RunRecord, pb, run::guid_suffix};
+use crate::{internal::RunRecord, pb, run::id_digest};
 
 const RUN_RECORD: &str = ".lhinternal.RunRecord";
 const RUN_ID: &str = ".littlehorse.WfRunId";
@@ -37,13 +37,12 @@ fn add_types(types: &mut BTreeMap<String, BTreeMap<u32, String>>, scope: &str, m
     types.insert(name, fields.map(|field| (field.number() as u32, field.type_name().to_owned())).collect());
 }
 
-/// Returns the record with `to` in place of the id of its run, also in the guids of its TaskRuns. Ids of child runs
-/// remain.
-pub fn rename(record: &RunRecord, from: &pb::WfRunId, to: &pb::WfRunId) -> Option<RunRecord> {
-    let replacement = IdReplacement {
-        ids: (from.encode_to_vec(), to.encode_to_vec()),
-        suffixes: (guid_suffix(from), guid_suffix(to)),
-    };
+/// Returns the record with `to` in place of the id of its run, also in the guids of its TaskRuns. Each id comes with
+/// its incarnation. Ids of child runs remain.
+pub fn rename(record: &RunRecord, from: (&pb::WfRunId, u64), to: (&pb::WfRunId, u64)) -> Option<RunRecord> {
+    let suffix = |(id, incarnation): (&pb::WfRunId, u64)| format!("{:016x}", id_digest(id) ^ incarnation);
+    let replacement =
+        IdReplacement { ids: (from.0.encode_to_vec(), to.0.encode_to_vec()), suffixes: (suffix(from), suffix(to)) };
     RunRecord::decode(&*replacement.copy(RUN_RECORD, &record.encode_to_vec())?).ok()
 }
 
@@ -102,7 +101,7 @@ mod tests {
     fn record(id: &str) -> RunRecord {
         let id = pb::WfRunId { id: id.to_owned(), parent_wf_run_id: None };
         let child = pb::WfRunId { id: "child".to_owned(), parent_wf_run_id: Some(Box::new(id.clone())) };
-        let guid = TaskRunRef::node(NodeRunRef::new(0, 1)).guid(&guid_suffix(&id), 0);
+        let guid = TaskRunRef::node(NodeRunRef::new(0, 1)).guid(id_digest(&id), 0);
         let task_run_id = pb::TaskRunId { wf_run_id: Some(id.clone()), task_guid: guid };
         let node_run = pb::NodeRun {
             id: Some(pb::NodeRunId { wf_run_id: Some(id.clone()), thread_run_number: 0, position: 1 }),
@@ -126,7 +125,7 @@ mod tests {
     fn only_references_to_the_run_itself_change() {
         let (from, to) = (record("a-run"), record("another"));
         let id = |record: &RunRecord| record.wf_run.as_ref().unwrap().id.clone().unwrap();
-        let mut renamed = rename(&from, &id(&from), &id(&to)).unwrap();
+        let mut renamed = rename(&from, (&id(&from), 0), (&id(&to), 0)).unwrap();
         assert_eq!(renamed.variables[0].value, from.variables[0].value, "the child belongs to the old run");
         renamed.variables[0].value.clone_from(&to.variables[0].value);
         assert_eq!(renamed, to);

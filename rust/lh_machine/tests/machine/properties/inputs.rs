@@ -48,7 +48,12 @@ impl InputGenerator {
             16 if !self.claimed.is_empty() => {
                 let (id, task_attempt) = random.pick(&self.claimed);
                 let value = Some(int(1));
-                Kind::PutCheckpoint(pb::PutCheckpointRequest { task_run_id: Some(id), task_attempt, value, logs: None })
+                Kind::PutCheckpoint(pb::PutCheckpointRequest {
+                    task_run_id: Some(id),
+                    task_attempt,
+                    value,
+                    ..Default::default()
+                })
             }
             _ => intervene(random, model),
         }

@@ -78,6 +78,7 @@ pub fn command(words: &[&str]) -> Option<Kind> {
         }),
         "checkpoint" => {
             return Some(Kind::PutCheckpoint(pb::PutCheckpointRequest {
+                serial: 0,
                 task_run_id: Some(task_run_id(words[1], words[2])),
                 task_attempt: words[3].parse().unwrap(),
                 value: Some(language::literal(words[4])),

@@ -277,9 +277,10 @@ pub fn wf_run_id(text: &str) -> pb::WfRunId {
 /// Returns the id of a TaskRun. `node` is `thread-position`, or a complete guid.
 pub fn task_run_id(run: &str, node: &str) -> pb::TaskRunId {
     let id = wf_run_id(run);
-    let suffix = lh_machine::run::guid_suffix(&id);
+    let suffix = lh_machine::run::id_digest(&id);
     let hyphens = if node.starts_with("ut-") { 3 } else { 1 };
-    let task_guid = if node.matches('-').count() == hyphens { format!("{node}-{suffix}") } else { node.to_owned() };
+    let task_guid =
+        if node.matches('-').count() == hyphens { format!("{node}-{suffix:016x}") } else { node.to_owned() };
     pb::TaskRunId { wf_run_id: Some(id), task_guid }
 }
 
