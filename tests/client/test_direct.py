@@ -188,23 +188,26 @@ def test_cancelling_a_task_cancels_its_call(server: FakeServer) -> None:
 
 
 def test_a_forked_process_has_its_own_connection(server: FakeServer) -> None:
-    """As under Gunicorn with `--preload`. The child does not inherit the thread of the extension."""
+    """09/E-1602: as under Gunicorn with `--preload`, and under uWSGI. A child lacks the thread of the extension."""
     program = """
-import os
+import ctypes, os, signal
 from littlehorse.client import Client
 client = Client()
 def start(name):
     for number in range(3):
         client.start("any", key=f"{name}{number}")
 start("before")
-if (child := os.fork()) == 0:
-    start("child")
-    os._exit(0)
-assert os.waitpid(child, 0)[1] == 0
+for name, fork in ("child", os.fork), ("in-c", ctypes.PyDLL(None).fork):
+    if (child := fork()) == 0:
+        signal.alarm(60)
+        start(name)
+        os._exit(0)
+    assert os.waitpid(child, 0)[1] == 0
 start("after")
 """
     subprocess.run([sys.executable, "-c", program], check=True, timeout=SECONDS)
-    assert server.started == [f"{name}{number}" for name in ("before", "child", "after") for number in range(3)]
+    names = ("before", "child", "in-c", "after")
+    assert server.started == [f"{name}{number}" for name in names for number in range(3)]
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")

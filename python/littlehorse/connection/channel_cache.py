@@ -81,6 +81,7 @@ class ChannelCache:
     def __init__(self) -> None:
         self._channels: dict[_Key, Any] = {}
         self._lock = threading.RLock()
+        self._process_id = os.getpid()
         _caches.add(self)
 
     def __reduce__(self) -> tuple[type[ChannelCache], tuple[()]]:
@@ -96,6 +97,7 @@ class ChannelCache:
         changed; None means that they are unknown. Calls in progress continue on the previous channel.
         """
         key = _Key(id, is_async, _running_loop() if is_async else None)
+        self.forget_inherited()
         with self._lock:
             channel: _SharedChannel | None = self._channels.get(key)
             if channel is None or channel.is_closed or certificate_times not in (None, channel.certificate_times):
@@ -110,6 +112,7 @@ class ChannelCache:
         self._remove(lambda key: key.is_async and key.loop is not current and not (key.loop and key.loop.is_running()))
 
     def _remove(self, is_selected: Callable[[_Key], bool]) -> list[Any]:
+        self.forget_inherited()
         with self._lock:
             return [self._channels.pop(key) for key in list(self._channels) if is_selected(key)]
 
@@ -125,10 +128,14 @@ class ChannelCache:
         for channel in self._remove(lambda key: key.is_async and key.loop is loop):
             await channel.close()
 
-    def on_fork(self) -> None:
-        """Empties the cache in a new process, where the thread that held the lock may not exist."""
-        _inherited.extend(self._channels.values())
-        self._channels, self._lock = {}, threading.RLock()
+    def forget_inherited(self) -> None:
+        """Empties the cache in a new process, where the thread that held the lock may not exist.
+
+        Each use checks this, because a program that forks in C, such as uWSGI, does not call Python's hooks.
+        """
+        if self._process_id != os.getpid():
+            _inherited.append(self._channels)
+            self._channels, self._lock, self._process_id = {}, threading.RLock(), os.getpid()
 
 
 _caches: weakref.WeakSet[ChannelCache] = weakref.WeakSet()
@@ -139,7 +146,7 @@ _inherited: list[Any] = []
 
 def _on_fork() -> None:
     for cache in _caches:
-        cache.on_fork()
+        cache.forget_inherited()
 
 
 if hasattr(os, "register_at_fork"):  # not on Windows

@@ -59,7 +59,8 @@ def with_direct_context(call: partial[Any], signature: inspect.Signature, task: 
     id = TaskRunId(wf_run_id=WfRunId(id="direct"), task_guid=uuid.uuid4().hex)
     scheduled = ScheduledTask(task_run_id=id, task_def_id=TaskDefId(name=task))
     scheduled.created_at.GetCurrentTime()
-    return partial(call, **{name: _DirectContext(scheduled, cast(Any, None))})
+    resources = mailbox.resources if (mailbox := current_mailbox.get()) else None
+    return partial(call, **{name: _DirectContext(scheduled, cast(Any, None), resources=resources)})
 
 
 @dataclass(frozen=True)
@@ -87,8 +88,8 @@ class Continued(SystemExit):
 class Mailbox:
     """What has been sent to a direct run and its children, and what they have emitted and started."""
 
-    def __init__(self, objects: Iterable[object] = ()) -> None:
-        self.objects = list(objects)
+    def __init__(self, objects: Iterable[object] = (), resources: Any = None) -> None:
+        self.objects, self.resources = list(objects), resources
         self.emitted: list[tuple[str, Any]] = []
         self.started: list[DirectRun[Any]] = []
         self.handlers: dict[str, tuple[Callable[[Any], object], contextvars.Context]] = {}
@@ -218,7 +219,8 @@ def start_directly(call: Callable[[], Coroutine[Any, Any, Any]], key: str | None
     if key is not None and key in mailboxes():
         return key
     mailbox = current_mailbox.get() or Mailbox()
-    mailbox.started.append(run := contextvars.Context().run(DirectRun, call(), key=key, objects=mailbox.objects))
+    run = contextvars.Context().run(DirectRun, call(), key=key, objects=mailbox.objects, resources=mailbox.resources)
+    mailbox.started.append(run)
     return run.id
 
 
@@ -235,12 +237,20 @@ class DirectRun(Generic[R]):
         call: The call of the workflow.
         key: The key under which other direct runs can send events to it.
         objects: The instances for tasks that are methods, if the workflow calls them through their classes.
+        resources: What tasks get as `context.resources`, in place of the value of a lifespan.
     """
 
-    def __init__(self, call: Coroutine[Any, Any, R], *, key: Key | None = None, objects: Iterable[object] = ()) -> None:
+    def __init__(
+        self,
+        call: Coroutine[Any, Any, R],
+        *,
+        key: Key | None = None,
+        objects: Iterable[object] = (),
+        resources: Any = None,
+    ) -> None:
         self.id = uuid.uuid4().hex if key is None else id_of_key(key)
         loop, context = asyncio.get_running_loop(), contextvars.copy_context()
-        self._mailbox = mailbox = _mailboxes[loop, self.id] = Mailbox(objects)
+        self._mailbox = mailbox = _mailboxes[loop, self.id] = Mailbox(objects, resources)
         context.run(current_mailbox.set, mailbox)
         context.run(current_call.set, (self.id, "", None))
         self._task = loop.create_task(call, context=context)

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Self
 if TYPE_CHECKING:
     from littlehorse.durable.deployment import AnyDefinition
     from littlehorse.worker import Workers
+    from littlehorse.worker.workers import Lifespan
 
 _MEMORY = Path("/dev/shm")
 """File system in memory on Linux. Syncing takes no time there, and the data of a test need not be durable."""
@@ -103,11 +104,12 @@ class Server:
         """Returns the log of the server."""
         return self._log.read_text(errors="replace")
 
-    def workers(self, *definitions: AnyDefinition | object) -> Workers:
+    def workers(self, *definitions: AnyDefinition | object, lifespan: Lifespan | None = None) -> Workers:
         """Deploys decorated workflows and tasks, and returns their workers for an `async with` block.
 
         A listed task replaces the one with its name that a workflow uses, for example with a fake. Like clients, it
-        connects to the server of the environment, which the fixture `lh_server` sets; see `settings`.
+        connects to the server of the environment, which the fixture `lh_server` sets; see `settings`. Tasks get
+        the value of `lifespan` as `context.resources`.
         """
         from littlehorse.config import LHConfig  # gRPC is slow to import
         from littlehorse.durable.deployment import Deployment
@@ -132,7 +134,7 @@ class Server:
                     raise
                 return self
 
-        return ReadyWorkers(deployment.task_functions())
+        return ReadyWorkers(deployment.task_functions(), lifespan=lifespan)
 
     def forget_everything(self) -> None:
         """Deletes all runs, events, schedules and definitions, leaving the server as good as new."""

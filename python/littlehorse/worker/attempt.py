@@ -6,6 +6,7 @@ import asyncio
 import enum
 import math
 import time
+from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
@@ -18,6 +19,10 @@ if TYPE_CHECKING:
     from littlehorse.worker.progress import ProgressSender, TaskProgressStream
 
 _log = Log("worker.connection", former="LHConnection")
+
+
+current_attempt: ContextVar[RunningAttempt | None] = ContextVar("current_attempt", default=None)
+"""The attempt whose function, hook or subtask is running."""
 
 
 class Cancellation(enum.Enum):
@@ -55,14 +60,15 @@ class RunningAttempt:
         claimed_after, received: The server has assigned the attempt between these times.
         lease_end: Time at which the function must have stopped; an estimate until `has_lease` is true.
         heartbeat_end: The same for lack of confirmed heartbeats; infinite if the attempt needs none.
+        ended: Time at which its function returned, or at which it was cancelled as ENDED; infinite until then.
         work: The asyncio task that a cancellation interrupts; None while the function cannot be interrupted.
         is_interrupted: Whether a cancellation has reached the function. Only then is its exception no failure.
         sent_progress: The stream of its progress; None if the function has reported none.
     """
 
     __slots__ = (
-        "_progress_sender", "_watch", "cancellation", "claimed_after", "has_begun", "has_lease", "heartbeat_end",
-        "is_in_thread", "is_interrupted", "lease_end", "received", "sent_progress", "task", "work",
+        "_progress_sender", "_watch", "cancellation", "claimed_after", "ended", "has_begun", "has_lease",
+        "heartbeat_end", "is_in_thread", "is_interrupted", "lease_end", "received", "sent_progress", "task", "work",
     )  # fmt: skip
 
     def __init__(
@@ -71,7 +77,7 @@ class RunningAttempt:
         self.task = task
         self.cancellation: Cancellation | None = None
         self.claimed_after = self.received = time.monotonic()
-        self.lease_end = self.heartbeat_end = math.inf
+        self.lease_end = self.heartbeat_end = self.ended = math.inf
         self.has_lease = self.has_begun = self.is_in_thread = self.is_interrupted = False
         self.work: asyncio.Task[Any] | None = None
         self._watch = watch
@@ -84,6 +90,14 @@ class RunningAttempt:
         if now >= self.heartbeat_end and self._watch is not None and self._watch.session is not None:
             self._watch.session.read_receipts()  # the event loop may be blocked
         return now >= self.lease_end or now >= self.heartbeat_end
+
+    def has_ended(self) -> bool:
+        """Returns whether a server would no longer accept its result."""
+        return self.cancellation is Cancellation.ENDED or time.monotonic() >= self.lease_end
+
+    def has_ended_long_ago(self) -> bool:
+        """Returns whether its code has had the time to clean up, so that any which still runs is stuck."""
+        return time.monotonic() >= self.ended + settings.STUCK_FUNCTION_SECONDS
 
     def may_be_open(self) -> bool:
         """Returns whether a server may still wait for the report. An estimate of the lease may be too short."""
@@ -134,6 +148,8 @@ class RunningAttempt:
         if _RANKS[reason] <= _RANKS[self.cancellation]:
             return
         self.cancellation = reason
+        if reason is Cancellation.ENDED:
+            self.ended = time.monotonic()
         if self.work is not None:
             self.is_interrupted = True
             self.work.cancel()

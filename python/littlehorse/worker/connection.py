@@ -7,7 +7,7 @@ import contextlib
 import random
 import time
 from collections.abc import Awaitable, Callable, Iterable
-from concurrent.futures import Executor, ThreadPoolExecutor
+from concurrent.futures import Executor
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -24,6 +24,7 @@ from littlehorse.worker.attempt import Cancellation, RunningAttempt
 from littlehorse.worker.attempt_watch import AttemptWatch
 from littlehorse.worker.calling.activations import ActivationHost, ActivationPreview, CannotExecute, preview_of
 from littlehorse.worker.calling.misfits import Misfits
+from littlehorse.worker.calling.task_threads import TaskThreads
 from littlehorse.worker.execution import add_activation, run_activation, run_task, send_report
 from littlehorse.worker.failover import first_response
 from littlehorse.worker.hand_back import limit_hand_backs, report_of_cancelled
@@ -81,7 +82,7 @@ class LHConnection:
         self._progress: ProgressSender | None = None
         self._watch = AttemptWatch(server, config, f"watch {task.task_name}", self._running, others)
         self._is_handing_back = self._is_closed = False
-        self._executor: ThreadPoolExecutor | None = None
+        self._executor: TaskThreads | None = None
         self._activations = ActivationHost(task.activate, config, self._servers, task.hooks) if task.activate else None
         self._client: LittleHorseAsyncStub | None = None
         self._transport: Transport | None = None
@@ -111,8 +112,7 @@ class LHConnection:
     def _threads(self) -> Executor:
         """Returns the thread pool for plain functions. It has one thread for each task that may run."""
         if self._executor is None:
-            name = f"lh-task-{self._task.task_name}"
-            self._executor = ThreadPoolExecutor(self._concurrency, thread_name_prefix=name)
+            self._executor = TaskThreads(self._concurrency, f"lh-task-{self._task.task_name}")
         return self._executor
 
     async def start(self) -> None:
@@ -166,7 +166,7 @@ class LHConnection:
             if self._watch.session is not None:
                 self._watch.session.release()
             if self._executor is not None:
-                self._executor.shutdown(wait=False, cancel_futures=True)
+                self._executor.shutdown(wait=False)
             if self._activations is not None:
                 self._end_early_activations()
                 self._activations.threads.close()
@@ -235,8 +235,11 @@ class LHConnection:
 
     def _awaited_attempts(self) -> list[RunningAttempt]:
         """Returns the running attempts whose results the server would still accept."""
-        running, now = self._running.values(), time.monotonic()
-        return [each for each in running if each.cancellation is not Cancellation.ENDED and now < each.lease_end]
+        return [each for each in self._running.values() if not each.has_ended()]
+
+    def stuck_functions(self) -> int:
+        """Returns the number of functions that continue long after their attempts. May be called from any thread."""
+        return sum(each.has_ended_long_ago() for each in list(self._running.values()))
 
     async def _sleep(self, seconds: float) -> None:
         """Sleeps until the time is over or `stop()` is called."""
@@ -320,6 +323,8 @@ class LHConnection:
         finally:
             attempt.work = None
             del self._running[work]
+            if not attempt.is_in_thread:
+                attempt.ended = time.monotonic()
             if self._prefetch is not None and began is not None:
                 self._prefetch.end_turn(began)
             self._slots.release()

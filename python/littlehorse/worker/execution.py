@@ -23,7 +23,7 @@ from littlehorse.model.task_run_pb2 import LHTaskException
 from littlehorse.model.type_definition_pb2 import TypeDefinition
 from littlehorse.utils import sendable
 from littlehorse.values.converter.type_hints import to_typed_value
-from littlehorse.worker.attempt import RunningAttempt
+from littlehorse.worker.attempt import Cancellation, RunningAttempt
 from littlehorse.worker.calling.activations import ActivationHost, ActivationPreview, CallFailed, CannotExecute
 from littlehorse.worker.calling.exception_details import describe, masked_details
 from littlehorse.worker.calling.masked_texts import MaskedTexts
@@ -64,7 +64,7 @@ async def run_task(
         caller.adapt_inputs(scheduled_task)
     if task.inputs.may_need_newer_function(variables := scheduled_task.variables):
         await task.inputs.require_parameters(scheduled_task, client)
-    context = WorkerContext(scheduled_task, client, attempt) if task.has_context() else None
+    context = WorkerContext(scheduled_task, client, attempt, task.resources) if task.has_context() else None
     log = TaskLog(variables) if context is None else context._log
     if task.log_level is not None:
         log.level, log.package, log.owner = task.log_level, task.package, asyncio.current_task()
@@ -203,7 +203,7 @@ async def send_report(
     """Sends a report with `send` and retries after errors, at most REPORT_TASK_FAIL_RETRIES times (PY-36).
 
     A report that is too large for the server is sent without its result. During an outage, a report is repeated for as
-    long as a server that returns would accept it (03/E-1334).
+    long as a server that returns would accept it (03/E-1334). A refusal is final if the attempt has ended.
     """
     attempts_left = settings.REPORT_TASK_FAIL_RETRIES
     while True:
@@ -219,7 +219,7 @@ async def send_report(
             is_outage = isinstance(error, grpc.RpcError) and error.code() in UNREACHABLE_CODES
             if not (is_outage and attempt.may_be_open()):
                 attempts_left -= 1
-            if attempts_left <= 0:
+            if attempts_left <= 0 or (attempt.cancellation is Cancellation.ENDED and not is_outage):
                 log.error("the server did not accept the report: %s", error)
                 return
             log.warning("sending the report failed, trying again: %s", error)

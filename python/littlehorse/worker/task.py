@@ -65,6 +65,8 @@ class LHTask:
             collect_records()
         self.workflow = ""
         """The workflow whose built-in steps it executes; empty if it takes every task of its TaskDef."""
+        self.resources: Any = None
+        """What the lifespan of its workers has yielded."""
         signature = resolved_signature(callable)
         parameters = list(signature.parameters.values())
         _check_parameters(parameters)
@@ -133,7 +135,9 @@ class LHTask:
         self, arguments: list[Any], threads: Callable[[], Executor], attempt: RunningAttempt | None = None
     ) -> Any:
         """Calls the function: a coroutine function in the event loop, all others from a thread of `threads`."""
-        return await self._function.call(arguments, threads, attempt or RunningAttempt(ScheduledTask()))
+        attempt = attempt or RunningAttempt(ScheduledTask())
+        shown = self.inputs.by_name(arguments, attempt.task.variables) if self.hooks else {}
+        return await self._function.call(arguments, threads, attempt, shown)
 
 
 def check_declaration(function: Callable[..., Any], task_def: TaskDef) -> None:

@@ -21,6 +21,7 @@ from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.type_hints import value_reader
 from littlehorse.values.passing.conditions import has_conditions, require_conditions
 from littlehorse.worker.calling.activations import CannotExecute
+from littlehorse.worker.calling.masked_texts import MASK, MaskedTexts
 from littlehorse.worker.task_definition import input_name
 
 if TYPE_CHECKING:
@@ -82,6 +83,12 @@ class TaskArguments:
         for position in range(count, len(self._parameters)):
             arguments.append(self._default(position))
         return arguments if self._positions is None else [arguments[position] for position in self._positions]
+
+    def by_name(self, arguments: Sequence[Any], variables: Sequence[VarNameAndVal]) -> dict[str, Any]:
+        """Returns the result of `read` by parameter, with MASK for each value that is masked or has a masked field."""
+        masked = {at for at, each in enumerate(variables) if each.masked or MaskedTexts([each]).texts != []}
+        pairs = zip(self._positions or range(len(self._parameters)), arguments, strict=False)  # a context may follow
+        return {self._parameters[at].name: MASK if at in masked else argument for at, argument in pairs}
 
     def may_need_newer_function(self, variables: Sequence[VarNameAndVal]) -> bool:
         """Returns whether a task has an input that the function cannot take, and that is not known to be a default."""

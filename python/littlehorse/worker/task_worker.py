@@ -17,10 +17,11 @@ from littlehorse.model.object_id_pb2 import TaskDefId
 from littlehorse.model.service_pb2 import RegisterTaskWorkerRequest, RegisterTaskWorkerResponse, ScheduledTask
 from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.worker.blocked_loop import detect_blocking
+from littlehorse.worker.calling.event_loop import contain_exits, require_real_threads
 from littlehorse.worker.calling.forks import isolate_forks
 from littlehorse.worker.connection import LHConnection, describe
 from littlehorse.worker.failover import first_response
-from littlehorse.worker.health import LHLivenessController, LHTaskWorkerHealth
+from littlehorse.worker.health import LHLivenessController, LHTaskWorkerHealth, TaskWorkerHealthReason
 from littlehorse.worker.step_workers import for_workflow
 from littlehorse.worker.task import LHTask
 from littlehorse.worker.task_registration import register_task_def
@@ -48,8 +49,7 @@ class LHTaskWorker:
         self._log_level = config.task_log_level
         self._log = Log("worker", former="LHTaskWorker").of(task_def_name)
         self._liveness = LHLivenessController()
-        self.problem = ""
-        """Explains why `health()` is not healthy."""
+        self._problem = ""
         self.registered = asyncio.Event()
         """Set after the first successful heartbeat."""
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -61,8 +61,23 @@ class LHTaskWorker:
         self._heartbeat_timeout: float = 0
 
     def health(self) -> LHTaskWorkerHealth:
-        """Returns the health according to the latest heartbeat. A worker that could not start is unhealthy."""
+        """Returns the health according to the latest heartbeat.
+
+        A worker is also unhealthy if it could not start, or while a function is stuck after the end of its attempt.
+        """
+        if self._stuck_functions():
+            return LHTaskWorkerHealth(False, TaskWorkerHealthReason.UNHEALTHY)
         return self._liveness.health()
+
+    def _stuck_functions(self) -> int:
+        return sum(connection.stuck_functions() for connection in list(self._connection_tasks.values()))
+
+    @property
+    def problem(self) -> str:
+        """Explains why `health()` is not healthy."""
+        if stuck := self._stuck_functions():
+            return f"its function still runs for {stuck} attempt{'s' * (stuck > 1)} that the server has ended"
+        return self._problem
 
     @property
     def is_running(self) -> bool:
@@ -81,12 +96,15 @@ class LHTaskWorker:
 
         Unfinished tasks are then cancelled and returned to the server, so that another worker starts them again. A
         function that continues in spite of that is awaited until its attempt times out. Raises grpc.RpcError if the
-        TaskDef cannot be fetched, and the exceptions of LHTask if the function does not match it.
+        TaskDef cannot be fetched, the exceptions of LHTask if the function does not match it, and RuntimeError under
+        gevent.
         """
         self._loop = asyncio.get_running_loop()
         self._log.info("starting")
         isolate_forks()
+        contain_exits(self._loop)
         try:
+            require_real_threads()
             task_def = await self._fetch_task_def()
             if task_def is None:
                 return
@@ -113,7 +131,7 @@ class LHTaskWorker:
         """Logs a problem that prevents this worker from working, and marks the worker as unhealthy."""
         self._liveness.notify_worker_failure()
         self._log.error("%s", problem, exc_info=error)
-        self.problem = problem
+        self._problem = problem
 
     def _create_task(self, task_def: TaskDef) -> LHTask:
         return LHTask(self._callable, task_def, log_level=self._log_level)
@@ -187,7 +205,7 @@ class LHTaskWorker:
                 continue
             retry_after = settings.RECONNECT_MIN_SECONDS
             self._liveness.notify_success_call(reply)
-            self.problem = ""
+            self._problem = ""
             self.registered.set()
             if self.is_running:
                 self._connect(reply, task)

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack
 from types import TracebackType
 from typing import Any, Protocol, Self
 
 from littlehorse.config import LHConfig
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK
+from littlehorse.worker.calling.event_loop import require_real_threads
 from littlehorse.worker.calling.heartbeat_timeout import checked_heartbeat_timeout, heartbeat_timeout_of
-from littlehorse.worker.calling.hooks import Hook, check_hooks
+from littlehorse.worker.calling.hooks import Hook, check_hooks, check_manager_function
 from littlehorse.worker.calling.processes import ProcessPool
 from littlehorse.worker.health import LHTaskWorkerHealth, TaskWorkerHealthReason
 from littlehorse.worker.serving.former_children import FormerChildren
@@ -23,6 +25,9 @@ from littlehorse.worker.serving.retrying_workers import (
 from littlehorse.worker.step_workers import TaskFunctions, built_in_steps_of
 from littlehorse.worker.task_definition import DeclaredTask, implementation_of, task_methods
 from littlehorse.worker.task_worker import LHTaskWorker
+
+Lifespan = Callable[["Workers"], AbstractContextManager[Any] | AbstractAsyncContextManager[Any]]
+"""Returns a context manager that surrounds all tasks of workers. Tasks get its value as `context.resources`."""
 
 
 class Definition(Protocol):
@@ -49,6 +54,16 @@ def functions_of(definitions: Iterable[Definition | object]) -> dict[str, Callab
                 places = " and ".join(f"{each.__module__}.{each.__qualname__}" for each in (first, task))
                 raise ValueError(f"{places} are both named {name}: give one of them another name with name=...")
     return functions
+
+
+def _concurrency_limits(names: Collection[str], given: int | Mapping[str, int] | None) -> dict[str, int]:
+    """Returns the limit of each function that has one. Raises ValueError."""
+    limits = dict.fromkeys(names, given) if isinstance(given, int) else dict(given or {})
+    if unknown := limits.keys() - names:
+        raise ValueError(f"concurrency names {sorted(unknown)}, for which there is no function")
+    if invalid := {name: limit for name, limit in limits.items() if limit < 1}:
+        raise ValueError(f"concurrency is {invalid}: give 1 or more")
+    return limits
 
 
 def _heartbeat_timeouts(
@@ -91,8 +106,10 @@ class Workers:
     manager, which wraps the function in its thread or process; the first is the outermost. `heartbeat_timeout` is the
     number of seconds after which the attempts of a dead worker time out, or 0 for none. A single number replaces the
     default of 15 for functions that can be cancelled. By name, it replaces the option of `@task`, and may be given to a
-    function in a thread that checks `context.cancelled`. Raises ValueError for a function that cannot be a task, and
-    for a name that no TaskDef can have.
+    function in a thread that checks `context.cancelled`. `lifespan` takes these workers and returns a context manager,
+    which is entered before the first task and left after the last one; its value is `context.resources`. Raises
+    ValueError for a function that cannot be a task and for a name that no TaskDef can have, and RuntimeError under
+    gevent.
     """
 
     def __init__(
@@ -106,18 +123,19 @@ class Workers:
         concurrency: int | Mapping[str, int] | None = None,
         hooks: Iterable[Hook] = (),
         heartbeat_timeout: float | Mapping[str, float] | None = None,
+        lifespan: Lifespan | None = None,
     ) -> None:
+        require_real_threads()
         if not isinstance(functions, Mapping):
             functions = functions_of(functions)
         if unknown := set(in_processes) - functions.keys():
             raise ValueError(f"in_processes names {sorted(unknown)}, for which there is no function")
-        limits = dict.fromkeys(functions, concurrency) if isinstance(concurrency, int) else dict(concurrency or {})
-        if unknown := limits.keys() - functions.keys():
-            raise ValueError(f"concurrency names {sorted(unknown)}, for which there is no function")
-        if invalid := {name: limit for name, limit in limits.items() if limit < 1}:
-            raise ValueError(f"concurrency is {invalid}: give 1 or more")
+        limits = _concurrency_limits(functions, concurrency)
         timeouts = _heartbeat_timeouts(functions, in_processes, heartbeat_timeout)
         checked_hooks = check_hooks(hooks)
+        self._lifespan = None if lifespan is None else check_manager_function(lifespan, "lifespan")
+        self._resources: Any = None
+        self._exits = AsyncExitStack()
         self._own_config = LHConfig() if config is None else None
         self._processes = ProcessPool()
         effective_config = config or self._own_config
@@ -136,6 +154,7 @@ class Workers:
                 self._processes if name in in_processes else None,
                 timeouts.get(name, 0),
                 workflow,
+                lambda: self._resources,
             )
 
         steps = built_in_steps_of(functions)
@@ -167,6 +186,12 @@ class Workers:
         return workers
 
     async def __aenter__(self) -> Self:
+        if self._lifespan is not None:
+            manager = self._lifespan(self)
+            if isinstance(manager, AbstractAsyncContextManager):
+                self._resources = await self._exits.enter_async_context(manager)
+            else:
+                self._resources = self._exits.enter_context(manager)
         self._running = [asyncio.create_task(worker.start()) for worker in self._all]
         self._serving_children = asyncio.create_task(self._former_children.serve(self._start_for_child))
         return self
@@ -181,9 +206,12 @@ class Workers:
             # Each worker has logged its errors.
             await asyncio.gather(*self._running, self._serving_children, return_exceptions=True)
         finally:
-            self._processes.end()
-            if self._own_config is not None:
-                await self._own_config.aclose()
+            try:
+                self._processes.end()
+                if self._own_config is not None:
+                    await self._own_config.aclose()
+            finally:
+                await self._exits.aclose()  # without the error, so that it cleans up even if it has no `finally`
 
     async def ready(self) -> None:
         """Returns when every worker is registered. Raises the error of a worker that can never work."""
@@ -203,7 +231,7 @@ class Workers:
             registration.cancel()
 
     def health(self) -> LHTaskWorkerHealth:
-        """Returns a healthy state if all workers are registered and their latest heartbeats succeeded."""
+        """Returns a healthy state if all workers are registered, their heartbeats succeed and no function is stuck."""
         healths = [worker.health() for worker in self._workers.values() if worker.is_needed]
         healthy = LHTaskWorkerHealth(True, TaskWorkerHealthReason.HEALTHY)
         return next((health for health in healths if not health.healthy), healthy)

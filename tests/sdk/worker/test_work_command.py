@@ -182,7 +182,7 @@ def test_the_hooks_for_django_replace_broken_connections(
     has_hooks: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """09/PY-38b: the recipe of docs/workers.md. Without it, the task after a lost connection fails."""
-    [recipe] = [block.text for block in blocks((ROOT / "docs/workers.md").read_text()) if "django" in block.text]
+    [recipe] = [block.text for block in blocks((ROOT / "docs/workers.md").read_text()) if "close_old" in block.text]
     settings = "DATABASES = {'default': {'ENGINE': 'django.db.backends.sqlite3', 'NAME': 'shop.db'}}"
     write(
         tmp_path, {"settings.py": settings, "jobs.py": recipe + DJANGO_TASKS + ("" if has_hooks else "del TASK_HOOKS")}

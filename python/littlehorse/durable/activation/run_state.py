@@ -132,7 +132,7 @@ class RunState:
             self.chain_bytes += _CHANGE_BYTES + len(text)
         else:
             self.whole_bytes, self.chain_bytes, self.must_write_whole = len(text), 0, False
-        self.id = _ids.randbytes(12)
+        self.id = (_ids.getrandbits(96) ^ os.getpid()).to_bytes(12)  # a fork in C does not seed it again
         stored = _PLAIN + text if len(text) <= _PLAIN_BYTES_MAX else _COMPRESSED + zlib.compress(text, 1)
         return StateChange(id=self.id, base=base, rows=stored)
 

@@ -22,7 +22,7 @@ from littlehorse.logs import current_task
 from littlehorse.model.service_pb2 import ReportTaskRun, ScheduledTask
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.activation_threads import ActivationThreads
-from littlehorse.worker.calling.hooks import Hook, call_with_hooks
+from littlehorse.worker.calling.hooks import Hook, call_with_hooks, task_info
 from littlehorse.worker.failover import first_response
 
 T = TypeVar("T")
@@ -87,7 +87,7 @@ class ActivationCall:
     def _call_in_hooks(self, call: Callable[[], Any]) -> Any:
         current_task.set(self.task)
         with continue_trace(headers) if (headers := task_headers(self.task)) else nullcontext():
-            return call_with_hooks(self.host.hooks, self.task, call) if self.host.hooks else call()
+            return call_with_hooks(self.host.hooks, task_info(self.task, {}), call) if self.host.hooks else call()
 
 
 class ActivationPreview(Protocol):

@@ -16,7 +16,7 @@ import signal
 import sys
 import threading
 import traceback
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import partial
 from multiprocessing.connection import Connection
 from pathlib import Path
@@ -31,7 +31,6 @@ from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.worker.calling.exception_details import describe
 from littlehorse.worker.calling.forks import STOP_SIGNALS, isolate_forks
-from littlehorse.worker.calling.hooks import Hook, call_with_hooks
 from littlehorse.worker.calling.task_log import TaskLog, collect_records, current_log
 
 BEGIN, SKIP = b"begin", b"skip"
@@ -57,21 +56,19 @@ for _kind in _MESSAGES.values():
     copyreg.pickle(_kind, _as_bytes)
 
 
-def pack_request(call: Callable[[], Any], hooks: Sequence[Hook], task: ScheduledTask) -> bytes:
+def pack_request(call: Callable[[], Any], task: ScheduledTask) -> bytes:
     """Returns the request for a call. The inputs of the task are omitted, because `call` contains them."""
     ids = ScheduledTask(task_run_id=task.task_run_id, task_def_id=task.task_def_id, attempt_number=task.attempt_number)
-    return pickle.dumps(partial(_run, call, hooks, ids, task_headers(task), current_log.get()))
+    return pickle.dumps(partial(_run, call, ids, task_headers(task), current_log.get()))
 
 
-def _run(
-    call: Callable[[], Any], hooks: Sequence[Hook], task: ScheduledTask, trace: dict[str, str], log: TaskLog | None
-) -> Any:
+def _run(call: Callable[[], Any], task: ScheduledTask, trace: dict[str, str], log: TaskLog | None) -> Any:
     current_task.set(task)
     if log is not None:
         collect_records()
         current_log.set(log)
     with continue_trace(trace), decimal.localcontext():
-        return call_with_hooks(hooks, task, call)
+        return call()
 
 
 def serve(pipe: Connection) -> None:

@@ -127,15 +127,13 @@ class ProcessPool:
         # Linux kills a process of the pool when the thread that started it ends, so one lasting thread starts them all.
         self._starter: concurrent.futures.ThreadPoolExecutor | None = None
 
-    def call(
-        self, call: Callable[[], Any], hooks: Sequence[Hook], attempt: RunningAttempt, loop: asyncio.AbstractEventLoop
-    ) -> Any:
+    def call(self, call: Callable[[], Any], attempt: RunningAttempt, loop: asyncio.AbstractEventLoop) -> Any:
         """Returns the result of `call` in a process, or raises its exception. Blocks the calling thread.
 
         Raises AttemptCancelled if the attempt was cancelled while it waited, or its process was killed, and
         BrokenProcessPool if the process has crashed.
         """
-        request, arrived = pool_process.pack_request(call, hooks, attempt.task), time.monotonic()
+        request, arrived = pool_process.pack_request(call, attempt.task), time.monotonic()
         has_waited = self._wait_for_turn(attempt)
         with self._use_process(attempt) as process:
             process.send(request)

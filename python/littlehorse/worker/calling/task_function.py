@@ -7,14 +7,14 @@ import contextvars
 import decimal
 import inspect
 import types
-from collections.abc import Awaitable, Callable, Generator, Sequence
+from collections.abc import Awaitable, Callable, Generator, Mapping, Sequence
 from concurrent.futures import Executor
 from functools import partial
 from inspect import Parameter
 from typing import TYPE_CHECKING, Any
 
-from littlehorse.worker.attempt import AttemptCancelled, RunningAttempt
-from littlehorse.worker.calling.hooks import Hook, await_with_hooks, call_with_hooks
+from littlehorse.worker.attempt import AttemptCancelled, RunningAttempt, current_attempt
+from littlehorse.worker.calling.hooks import Hook, await_with_hooks, call_with_hooks, task_info
 
 if TYPE_CHECKING:
     from littlehorse.worker.calling.processes import ProcessPool
@@ -39,13 +39,22 @@ class TaskFunction:
         self._loop_hooks = hooks if self.is_coroutine_function or wraps_coroutine else ()
         self._plain_hooks = () if self._loop_hooks else hooks
 
-    def call(self, arguments: list[Any], threads: Callable[[], Executor], attempt: RunningAttempt) -> Awaitable[Any]:
-        """Calls the function, unless its attempt is cancelled before: that raises AttemptCancelled."""
-        if self._loop_hooks:
-            return await_with_hooks(self._loop_hooks, attempt.task, partial(self._call, arguments, threads, attempt))
-        return self._call(arguments, threads, attempt)
+    def call(
+        self, arguments: list[Any], threads: Callable[[], Executor], attempt: RunningAttempt, shown: Mapping[str, Any]
+    ) -> Awaitable[Any]:
+        """Calls the function, unless its attempt is cancelled before: that raises AttemptCancelled.
 
-    async def _call(self, arguments: list[Any], threads: Callable[[], Executor], attempt: RunningAttempt) -> Any:
+        `shown` has the arguments as the hooks see them.
+        """
+        current_attempt.set(attempt)
+        if self._loop_hooks:
+            call = partial(self._call, arguments, threads, attempt, shown)
+            return await_with_hooks(self._loop_hooks, task_info(attempt.task, shown), call)
+        return self._call(arguments, threads, attempt, shown)
+
+    async def _call(
+        self, arguments: list[Any], threads: Callable[[], Executor], attempt: RunningAttempt, shown: Mapping[str, Any]
+    ) -> Any:
         work, shared_context = attempt.work, decimal.getcontext()
         decimal.setcontext(shared_context.copy())  # all copies of the context variables have the same object
         try:
@@ -56,9 +65,10 @@ class TaskFunction:
                 return await _within_lease(self._function(*arguments), attempt)
             attempt.work = None  # cancelling the wait would leave the function running
             loop, variables = asyncio.get_running_loop(), contextvars.copy_context()
-            result = await loop.run_in_executor(
-                threads(), variables.run, self._call_in_thread, arguments, attempt, loop
-            )
+            call = partial(_call_plain, self._function, arguments)
+            if self._plain_hooks:
+                call = partial(call_with_hooks, self._plain_hooks, task_info(attempt.task, shown), call)
+            result = await loop.run_in_executor(threads(), variables.run, self._call_in_thread, call, attempt, loop)
             if not inspect.isawaitable(result):
                 return result
             if inspect.iscoroutine(result) and attempt.must_stop():
@@ -70,14 +80,13 @@ class TaskFunction:
             attempt.work = None  # a function that has ended must not be handed back because its hooks were interrupted
             decimal.setcontext(shared_context)
 
-    def _call_in_thread(self, arguments: list[Any], attempt: RunningAttempt, loop: asyncio.AbstractEventLoop) -> Any:
-        call = partial(_call_plain, self._function, arguments)
+    def _call_in_thread(self, call: Callable[[], Any], attempt: RunningAttempt, loop: asyncio.AbstractEventLoop) -> Any:
         if self._processes is not None:
-            return self._processes.call(call, self._plain_hooks, attempt, loop)
+            return self._processes.call(call, attempt, loop)
         attempt.begin()
         attempt.is_in_thread = True
         try:
-            return call_with_hooks(self._plain_hooks, attempt.task, call) if self._plain_hooks else call()
+            return call()
         finally:
             attempt.is_in_thread = False
 

@@ -45,6 +45,7 @@ class RetryingWorker(LHTaskWorker):
         processes: ProcessPool | None,
         heartbeat_timeout: float,
         workflow: str,
+        resources: Callable[[], Any],
     ) -> None:
         require_name(name)
         if processes is not None:
@@ -59,13 +60,14 @@ class RetryingWorker(LHTaskWorker):
         self._heartbeat_timeout = heartbeat_timeout
         self._hooks = hooks
         self._workflow = workflow
+        self._resources = resources
         self._log = self._log.of(name, workflow)
         self._processes = processes
         self._liveness.notify_worker_failure()  # until the first successful heartbeat
 
     def _create_task(self, task_def: TaskDef) -> LHTask:
         task = LHTask(self._callable, task_def, self._hooks, self._processes, self._log_level)
-        task.workflow = self._workflow
+        task.workflow, task.resources = self._workflow, self._resources()
         return task
 
     def _drain_seconds(self) -> float:
@@ -112,8 +114,8 @@ class RetryingWorker(LHTaskWorker):
         return None
 
     async def _on_waiting(self, problem: str, code: grpc.StatusCode) -> None:
-        if problem != self.problem:  # logged once for each reason, not for each attempt
-            self.problem = problem
+        if problem != self._problem:  # logged once for each reason, not for each attempt
+            self._problem = problem
             self._log.warning("waiting for its server and its TaskDef: %s", problem)
 
 

@@ -180,6 +180,7 @@ def _create_workers(
             concurrency=limits,
             hooks=getattr(module, "TASK_HOOKS", ()),
             heartbeat_timeout=arguments.heartbeat_timeout,
+            lifespan=getattr(module, "TASK_LIFESPAN", None),
         )
     _complete_logging()
     return workers, names
@@ -213,12 +214,16 @@ def _complete_logging() -> None:
 async def _work(workers: Workers, greeting: str, reloader: Reloader | None) -> bool:
     """Runs the workers; returns whether a changed file has ended them. Raises the error of one that can never work."""
     from littlehorse.exceptions import TaskSchemaMismatchException
+    from littlehorse.worker.calling.task_threads import TaskThreads
 
+    asyncio.get_running_loop().set_default_executor(TaskThreads(None, "asyncio"))  # for `asyncio.to_thread`
     is_signalled, has_ended = _handle_stop_signals(), threading.Event()
     ends: list[asyncio.Task[object]] = [asyncio.create_task(is_signalled.wait())]
-    if reloader is not None:
-        ends.append(asyncio.create_task(_wait_for_change(reloader, has_ended)))
-    async with workers:
+    async with contextlib.AsyncExitStack() as stack:
+        with with_user_location("TASK_LIFESPAN"):
+            await stack.enter_async_context(workers)
+        if reloader is not None:
+            ends.append(asyncio.create_task(_wait_for_change(reloader, has_ended)))
         ready = asyncio.create_task(workers.ready())
         try:
             await asyncio.wait([ready, *ends], return_when=asyncio.FIRST_COMPLETED)
