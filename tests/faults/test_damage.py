@@ -12,6 +12,8 @@ from pathlib import Path
 import grpc
 import pytest
 
+from tests.cluster.growth.servers import status_at
+from tests.faults.backups import lh
 from tests.faults.data_dirs import (
     DataDirs,
     doctor,
@@ -253,6 +255,22 @@ def read_all(script: Script) -> dict[str, object]:
         with contextlib.suppress(grpc.RpcError):
             got[f"count-{number}"] = script.wf_run(f"count-{number}").SerializeToString(deterministic=True)
     return got
+
+
+def test_damage_that_a_backup_meets_is_recorded(data_dirs: DataDirs, tmp_path: Path) -> None:
+    """03/E-1780: otherwise all backups of a cluster fail until the daily pass finds it."""
+    server = server_on(tmp_path / "data")
+    shutil.copytree(data_dirs["late"], server.data_dir)
+    try:
+        server.start()
+        table = tables(server.data_dir)[-1]
+        flip(table, table.stat().st_size // 10)
+        assert "is damaged" in lh("backup", tmp_path / "backup", address=server.address).stderr
+        status = status_at(server.address)
+        assert status.is_damaged
+        assert f"the store in {table.parent} is damaged" in "".join(status.health.problems)
+    finally:
+        server.kill()
 
 
 def test_a_damaged_table_is_never_served(data_dirs: DataDirs, tmp_path: Path) -> None:

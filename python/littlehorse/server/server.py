@@ -146,7 +146,7 @@ class Server:
                 has_space=self._has_disk_space,
             )
             self._backups = BackupRunner(
-                directory, self._engine, self._replicas.all_stores, lambda: self._cluster.slot_table().shards
+                directory, self._engine, self._replicas.all_stores, lambda: self._cluster.slot_table().shards, stores
             )
             self._copy_provider = CopyProvider(directory, self._engine, stores.keep_shards, self._shards_in_copies)
             self._scrubber = StoreScrubber(stores)

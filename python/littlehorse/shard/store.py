@@ -410,6 +410,11 @@ class Store:
                 self.damage = str(damaged).replace(str(path.parent), str(self.path))
             raise
 
+    def tables(self) -> list[Path]:
+        """Returns the files of the complete tables; none if the store is closed."""
+        with self._maintenance.use() as is_open:
+            return [self.path / file["name"].lstrip("/") for file in self._rocks.live_files()] if is_open else []
+
     def has_unlisted_tables(self) -> bool:
         """Returns whether the directory has tables that are not in the store's list of tables."""
         return bool(self._unlisted_tables())

@@ -23,7 +23,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
 
@@ -35,6 +35,7 @@ from littlehorse.server.cluster.membership.groups import GroupStatus, parse_grou
 from littlehorse.server.engine import Engine, stored_identity, write_member_identity
 from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import CopyError, RpcError
+from littlehorse.server.storage.damage import is_damage
 from littlehorse.server.storage.data_copy import (
     checkpoint_stores,
     copy_stores,
@@ -70,15 +71,21 @@ class BackupRunner:
     """Makes backups of a running server, one at a time."""
 
     def __init__(
-        self, directory: DataDir, engine: Engine, stores: StoresForBackup, shards_in_use: Callable[[], int]
+        self,
+        directory: DataDir,
+        engine: Engine,
+        stores: StoresForBackup,
+        shards_in_use: Callable[[], int],
+        replicas: Iterable[Store] = (),
     ) -> None:
         """`stores` provides those of all shards in the order of `directory.stores`; it gets a function that raises if
-        the server stops. `shards_in_use` returns the number of run shards in the slot table. Deletes the leftover
-        checkpoint of a killed server."""
+        the server stops. `shards_in_use` returns the number of run shards in the slot table. `replicas` are the stores
+        of this server. Deletes the leftover checkpoint of a killed server."""
         self._directory = directory
         self._engine = engine
         self._stores = stores
         self._shards_in_use = shards_in_use
+        self._replicas = replicas
         self._checkpoint = directory.path / "checkpoint"
         self._upload = directory.path / "upload.unfinished"
         self._lock = threading.Lock()
@@ -135,9 +142,23 @@ class BackupRunner:
             except (OSError, CopyError) as error:
                 failure = error if isinstance(error, CopyError) else CopyError(_describe_error(error))
                 logger.warning("the backup to %s failed: %s", place, failure)
+                if is_damage(str(failure)):
+                    self._verify_replicas()
                 raise failure from error
         logger.info("saved a backup of %.1f MiB in %s", size / (1 << 20), place)
         return size
+
+    def _verify_replicas(self) -> None:
+        """Has the stores record the damage that their copy has shown, so that the server reports it and heals."""
+        for store in self._replicas:
+            for table in store.tables():
+                if store.damage is not None or self._stopping.is_set():
+                    break
+                try:
+                    store.verify_checkpoint_file(table)
+                except OSError as error:
+                    if table.exists():
+                        logger.error("%s", error)
 
     def upload(self, address: str, kept_until_ms: int) -> bucket_copy.UploadedBackup:
         """Writes a backup to a bucket. Raises CopyError."""
