@@ -1,7 +1,7 @@
 # All tasks of this repository; `make` alone lists them. Stamp files in .venv/ make repeated calls fast.
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
-.PHONY: help build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python test-rust test-python test-wire test-rust-slow test-python-slow test-wheel test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds repair-seeds edit-seeds kill-walk kill-soak limit-soak worker-soak cluster-soak cluster-flood growth-soak backups docs status clean
+.PHONY: help build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python test-rust test-python test-wire test-rust-slow test-python-slow test-wheel test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds repair-seeds edit-seeds kill-walk kill-soak limit-soak worker-soak cluster-soak cluster-flood growth-soak nemesis-soak backups docs status clean
 
 # Python stores its compiled code even if the environment disables that. Otherwise each test server compiles all of it.
 unexport PYTHONDONTWRITEBYTECODE
@@ -146,6 +146,9 @@ cluster-flood: build ## kill leaders under a million tasks, then check every res
 
 growth-soak: build ## splits, moves, kills, restores, full disks and lost shards under load (GROWTH_ARGS="--splits 5 --seed 1")
 	$(PY) -m tests.cluster.growth $(GROWTH_ARGS)
+
+nemesis-soak: build $(STAMPS)/checker ## frozen servers, bad disks, links and clocks during splits, moves and backups (NEMESIS_ARGS="--faults 300 --seed 1")
+	$(PY) -m tests.cluster.nemesis $(NEMESIS_ARGS)
 
 backups: build ## back up a server under load, restore and start each backup (BACKUP_ARGS="--backups 100")
 	$(PY) -m tests.faults.backups $(BACKUP_ARGS)

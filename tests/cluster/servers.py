@@ -73,7 +73,7 @@ class Cluster:
         """Returns the number in the cluster of the server at this index, which must be running."""
         return int(self.call_admin(self.servers[at])["server"])
 
-    def add(self, through: ServerProcess | None = None) -> int:
+    def add(self, through: ServerProcess | str | None = None) -> int:
         """Adds a server to the cluster; returns its index."""
         self.servers.append(self._new(f"127.0.0.1:{free_port()}"))
         self.join(self.servers[-1], through)
@@ -125,10 +125,10 @@ class Cluster:
 
         eventually(are_spread, "each server has its share", JOIN_SECONDS, STATUS_PAUSE)
 
-    def join(self, server: ServerProcess, through: ServerProcess | None = None) -> None:
-        """Starts a new server as a member. It calls `through`, or else the first server that runs."""
+    def join(self, server: ServerProcess, through: ServerProcess | str | None = None) -> None:
+        """Starts a new server as a member. It calls `through` (a server or addresses), or the first one that runs."""
         member = through or next(other for other in self.servers if other is not server and is_running(other))
-        server.arguments += ("--join", member.address)
+        server.arguments += ("--join", member if isinstance(member, str) else member.address)
         server.start()
 
     def replace(self, at: int) -> int:

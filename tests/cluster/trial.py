@@ -88,6 +88,7 @@ class Trial:
         """Runs the whole trial; raises AssertionError if a server misbehaves or a fault has not happened."""
         with cluster(self._folder, self._size, self._plan.shards, self._links, self._copies) as servers:
             try:
+                self._prepare(servers)
                 servers.start_first()
                 self._recorder.record("serving")
                 define(servers.servers[0].address, self._recorder)
@@ -117,6 +118,9 @@ class Trial:
             process.acknowledged for process in self._load_processes
         )
         return self.outcome
+
+    def _prepare(self, servers: Cluster) -> None:
+        """Changes the servers before their first start."""
 
     def _report(self, what: str) -> None:
         acknowledged = sum(process.acknowledged for process in self._load_processes)

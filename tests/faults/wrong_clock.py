@@ -13,10 +13,11 @@ class WrongClock:
     """The clock of a server that is started after this; `compiler` builds the preloaded library that sets it."""
 
     def __init__(self, server: ServerProcess, folder: Path, compiler: str) -> None:
-        library, self._ahead = folder / "wrong_clock.so", folder / "ahead"
+        library, self._ahead = folder / "wrong_clock.so", folder / f"{server.data_dir.name}.ahead"
         source = Path(__file__).with_name("wrong_clock.c")
         subprocess.run([compiler, "-shared", "-fPIC", "-o", str(library), str(source), "-ldl"], check=True)
-        server.environment = {"LD_PRELOAD": str(library), "WRONG_CLOCK": str(self._ahead)}
+        libraries = f"{server.environment.get('LD_PRELOAD', '')} {library}".strip()
+        server.environment = server.environment | {"LD_PRELOAD": libraries, "WRONG_CLOCK": str(self._ahead)}
 
     @staticmethod
     def compiler() -> str | None:

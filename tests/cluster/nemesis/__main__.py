@@ -1,0 +1,51 @@
+"""Makes the servers of a cluster sick under load: `python -m tests.cluster.nemesis --faults 300 --seed 1`.
+
+```text
+soak.py      rounds and figures   faults.py   what makes a server sick   customers.py  the shipped client, its checks
+overload.py  no fault, more load  changes.py  splits, moves, backups     payments.py   what `lh work` runs
+scene.py     servers and status
+```
+"""
+
+import argparse
+import dataclasses
+import logging
+import os
+import shutil
+import sys
+import tempfile
+from pathlib import Path
+
+from tests.cluster.nemesis.overload import Overload
+from tests.cluster.nemesis.soak import Nemesis, Settings
+from tests.support.driver import ROOT
+
+
+def main() -> int:
+    """Prints the outcome; returns the exit code. The data and logs of a failed soak are kept."""
+    parser = argparse.ArgumentParser(prog="tests.cluster.nemesis")
+    for name, default in dataclasses.asdict(Settings()).items():
+        parser.add_argument(f"--{name}", type=type(default), default=default, help="(%(default)s)")
+    parser.add_argument("--overload", type=float, metavar="SECONDS", help="no faults: count the changes of leaders")
+    parser.add_argument("--busy", type=int, default=2 * (os.cpu_count() or 1), help="processes beside the overload")
+    parser.add_argument("--checker", type=Path, default=ROOT / "target/sim/lh_sim", help="the built history checker")
+    chosen = vars(parser.parse_args())
+    seconds, busy, checker = chosen.pop("overload"), chosen.pop("busy"), chosen.pop("checker")
+    # Clients warn of every server that they leave.
+    logging.disable(logging.WARNING)
+    folder, settings = Path(tempfile.mkdtemp(prefix="lh-nemesis-")), Settings(**chosen)
+    print(f"data and logs are in {folder}", flush=True)
+    soak = Overload(folder, settings, seconds, busy) if seconds else Nemesis(folder, settings)
+    soak.run()
+    soak.check_history(checker)
+    soak.violations += [f"too slow: {round}" for round in soak.rounds if round.is_too_slow]
+    if isinstance(soak, Overload) and soak.needless_handovers:
+        soak.violations.append(f"{soak.needless_handovers} needless changes of a leader")
+    print(soak.summary())
+    if not soak.violations:
+        shutil.rmtree(folder)
+    return int(bool(soak.violations))
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,60 @@
+"""Runs a short nemesis soak, and shows that its checks find faults. `make nemesis-soak` also judges the times."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from littlehorse.client import RunFailed
+from tests import programs
+from tests.cluster.nemesis.customers import faults_of_payments, faults_of_search
+from tests.cluster.nemesis.faults import FAULTS
+from tests.cluster.nemesis.soak import Nemesis, Settings, schedule
+from tests.cluster.test_cluster import CHECKER
+
+FAILED = RunFailed("timed out", "ERROR", "TIMEOUT", None)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_sick_servers_lose_and_repeat_nothing(tmp_path: Path) -> None:
+    """Faults 4, 11 and 12, during a split and a move."""
+    programs.build("lh_sim")
+    soak = Nemesis(tmp_path, Settings(faults=3, only="freeze,flip-log,clock", pairs=1, longest=4))
+    soak.run()
+    soak.check_history(CHECKER)
+    print(soak.summary())
+    assert soak.violations == []
+    assert [soak.counts[name] for name in ("faults", "splits", "moves")] == [3, 1, 1]
+
+
+def test_a_seed_has_every_fault_and_change() -> None:
+    """Splits are limited, and go on until the end."""
+    rounds = list(schedule(Settings(faults=300)))
+    assert rounds == list(schedule(Settings(faults=300))) != list(schedule(Settings(faults=300, seed=2)))
+    assert sum(len(it.faults) for it in rounds) == 300
+    assert {it.faults for it in rounds} > {(kind,) for kind in FAULTS}
+    splits = [number for number, it in enumerate(rounds) if it.change == "split"]
+    assert (len(splits), splits[-1] > 0.8 * len(rounds)) == (Settings.splits, True)
+
+
+@pytest.mark.parametrize(
+    ("result", "notes", "fault"),
+    [
+        ("a", "began a,returned a", ""),
+        (FAILED, "", ""),
+        ("b", "began a,began b,returned b", "charged 2 times"),
+        (FAILED, "began a,returned a", "lost its result"),
+        (FAILED, "began a", "lost its result"),
+        ("b", "began a,returned a", "lost its result"),
+        ("a", "", "lost its result"),
+    ],
+)
+def test_doubled_and_lost_payments_are_found(result: str | RunFailed, notes: str, fault: str) -> None:
+    found = "".join(faults_of_payments({"order": result}, [f"order {it}" for it in notes.split(",") if it]))
+    assert fault in found if fault else not found
+
+
+def test_a_wrong_search_is_found() -> None:
+    assert [len(list(faults_of_search(found, "ab"))) for found in ("ba", "a", "abb", "abc")] == [0, 1, 1, 1]
