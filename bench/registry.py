@@ -152,6 +152,7 @@ CASES: dict[str, Case] = {
     ),
     "peers": Case(native.peers, SPEED, is_quick=False),
     "python_steps": Case(python.steps, (Figure("steps_ratio", "", True), Figure("steps_per_s", "steps/s", True))),
+    "python_checks": Case(python.checks, (Figure("steps_ratio", "", True),), is_quick=False),
     "python_jobs": Case(python.jobs, (Figure("submitted_ratio", "", True), Figure("done_ratio", "", True))),
     "growth": Case(growth.growth, (Figure("step_cost_ratio", ""), Figure("stored_cost_ratio", "")), is_quick=False),
     "unit_costs": Case(unit_costs.unit_costs, (Figure("worst_growth", ""),), is_quick=False),

@@ -48,12 +48,24 @@ def jobs(setting: Setting) -> Summary:
         return _compare("jobs", Application("celery", python, redis, redis), setting)
 
 
+def checks(setting: Setting) -> Summary:
+    """Compares those chains with the same ones without schemas, on a second server."""
+    data, log = setting.out / "unchecked-data", setting.out / "unchecked.log"
+    with running_server(data, setting.shards, log, setting.lh) as server:
+        return _compare(
+            "steps", Application("unchecked", _own_python(setting), server.address, server.address), setting
+        )
+
+
+def _own_python(setting: Setting) -> Path:
+    return setting.lh.with_name("python") if setting.lh else Path(sys.executable)
+
+
 @contextlib.contextmanager
 def own_application(setting: Setting) -> Iterator[Application]:
     """Starts this server. The SDK is that of the same build."""
-    python = setting.lh.with_name("python") if setting.lh else Path(sys.executable)
     with running_server(setting.out / "peers-data", setting.shards, setting.out / "peers.log", setting.lh) as server:
-        yield Application("own", python, server.address, server.address)
+        yield Application("own", _own_python(setting), server.address, server.address)
 
 
 def _compare(load: str, peer: Application, setting: Setting) -> Summary:
