@@ -16,7 +16,8 @@ from tests.http_api.conftest import ok
 
 # Waiting would only cost time, and an unknown tenant would end most requests before their operation.
 FIXED = '[parameters]\n"query.wait" = 0\n"header.Tenant-Id" = "default"\n'
-# A request that fits the document can still have the key of another request, or a bookmark of no search.
+# A request that fits the document can still have the key of another request, or a bookmark of no search. Only the
+# operations with a bookmark may answer 400.
 MAY_NOT_FIT = """
 [checks.positive_data_acceptance]
 expected-statuses = ["2xx", "401", "403", "404", "409", "422"]

@@ -122,4 +122,4 @@ def test_workflows_and_their_runs_are_listed(api: httpx.Client) -> None:
     bookmark = ok(api.get("/runs?limit=1"))["next_bookmark"]
     for query in (f"bookmark={bookmark}", "workflow=parcel&status=RUNNING"):
         assert ok(api.get(f"/runs?{query}"))["runs"][0]["run"] == older
-    assert "none" in problem(api.get("/runs?workflow=none"), 400)
+    assert "none" in problem(api.get("/runs?workflow=none"), 404)

@@ -164,6 +164,20 @@ def test_a_key_cannot_be_used_for_another_request(api: httpx.Client, shop: Serve
     assert "Idempotency-Key" in problem(api.post(start, json={}, headers={"Idempotency-Key": ""}), 400)
 
 
+def test_a_wrong_value_is_no_repetition(api: httpx.Client) -> None:
+    """03/E-1760: the key of a run does not spare a value its check."""
+    key, body = {"Idempotency-Key": "checked-again"}, {"method": {"kind": "card", "number": "4"}}
+    assert [api.post("/workflows/pay/runs", json=body, headers=key).status_code for _ in range(2)] == [201, 200]
+    refused = api.post("/workflows/pay/runs", json=body | {"reference": False}, headers=key)
+    assert "reference must be a whole number, or text" in problem(refused, 422)
+
+
+def test_a_search_finds_a_name_in_any_spelling(api: httpx.Client) -> None:
+    """07/V-20"""
+    run = ok(api.post(CHECKOUT, json={"customer": "O\u2019Neill", "order": ORDER}), 201)["run"]
+    assert [each["run"] for each in ok(api.get(CHECKOUT, params={"var.customer": "o'neill"}))["runs"]] == [run]
+
+
 def test_a_limit_refuses_a_start(api: httpx.Client) -> None:
     """It is not taken for a repetition."""
     statuses = [api.post("/workflows/single/runs", headers={"Idempotency-Key": key}).status_code for key in "ab"]

@@ -60,3 +60,36 @@ async def copied(items: list[str]) -> list[str]:
 @workflow
 async def due() -> datetime:
     return datetime(2030, 1, 1, tzinfo=UTC) + timedelta(days=1)
+
+
+@workflow
+async def forwarded(parcels: dict[str, list[Parcel]]) -> dict[str, list[Parcel]]:
+    return parcels
+
+
+@workflow
+async def packed_twice(parcel: Parcel) -> dict[str, list[Parcel]]:
+    return {"a": [Parcel(net_grams=each) for each in (parcel.net_grams, 6)]}
+
+
+@task
+async def stamps() -> dict[int, list[datetime]]:
+    return {1: [datetime(2030, 1, 1, tzinfo=UTC)]}
+
+
+@task
+async def scans() -> list[bytes]:
+    return [b"hi"]
+
+
+@workflow
+async def stamped() -> dict[int, list[datetime]]:
+    return await stamps()
+
+
+@workflow
+async def scanned() -> list[bytes]:
+    return await scans()
+
+
+WORKFLOWS = [ship, repack, copied, due, forwarded, packed_twice, stamped, scanned]

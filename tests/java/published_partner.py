@@ -58,7 +58,10 @@ async def main() -> None:
     print((await run("repack", parcel=parcel))["netGrams"])
     print(*await run("copied", items=["tea"]), sep=", ")
     print(*await run("basket", items=["tea"]), sep=", ")
-    print((await run("due")).date(), flush=True)
+    print((await run("due")).date())
+    print(await run("forwarded", parcels={"a": [{"netGrams": 5}, {"netGrams": 6}]}))
+    print(await run("packed-twice", parcel=parcel))
+    print(await run("stamped"), await run("scanned"), flush=True)
     os._exit(not workers)  # the workers never end
 
 

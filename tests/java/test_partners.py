@@ -21,7 +21,7 @@ HERE = Path(__file__).parent
 def test_ordinary_values_pass_in_both_directions(
     language: str, request: pytest.FixtureRequest, repository: Path, tmp_path: Path
 ) -> None:
-    """03/E-1247, E-1248: lists, maps, records, decimals and Structs, as inputs, arguments and results."""
+    """03/E-1247, E-1248, E-1761: lists, maps, records, decimals and Structs, as inputs, arguments and results."""
     command = [str(repository / ".venv-wire/bin/python"), "-I", str(HERE / "published_partner.py")]
     if language == "Java":
         command = ["java", *QUICK, "-cp", f"{request.getfixturevalue('packages')}/*", str(HERE / "Partner.java")]
@@ -39,6 +39,10 @@ def test_ordinary_values_pass_in_both_directions(
             request.addfinalizer(partner.kill)
             assert partner.stdout.readline() == "registered\n"
 
-        with served(server, programs.ship, programs.repack, programs.copied, programs.due, prepare=start):
+        with served(server, *programs.WORKFLOWS, prepare=start):
             printed, _ = partners[0].communicate("\n", timeout=100)
-    assert printed.splitlines() == ["23 None, 1.123456789012345678, 16", "10", "tea, tea", "tea, tea", "2030-01-02"]
+    expected = ["23 None, 1.123456789012345678, 16", "10", "tea, tea", "tea, tea", "2030-01-02"]
+    if language == "Python":  # it reads no native array or map
+        expected += ["{'a': [{'net_grams': 5}, {'net_grams': 6}]}"] * 2
+        expected += ["{'1': ['2030-01-01T00:00:00+00:00']} ['aGk=']"]
+    assert printed.splitlines() == expected

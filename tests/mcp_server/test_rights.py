@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+from dataclasses import dataclass
 from pathlib import Path
 
 import grpc
@@ -13,6 +14,7 @@ import pytest
 from mcp import Client
 from mcp.client.streamable_http import streamable_http_client
 
+from littlehorse import durable
 from littlehorse.model import RunWfRequest, WfRun, WfRunId, WfSpec, WfSpecId
 from tests.cli.conftest import CannedServer, canned
 from tests.client.workflows import deploy
@@ -76,6 +78,17 @@ def test_a_start_without_answer_can_be_repeated(canned: CannedServer) -> None:
     test()
 
 
+@dataclass
+class Consent:
+    approved: bool
+
+
+@durable.workflow(masked=["consent"])
+async def discreet() -> None:
+    consent = await durable.ask(Consent, group="office")
+    await durable.emit("consented", consent.approved)
+
+
 def test_only_its_user_can_use_a_certificate(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Over HTTP, requests of other local users lack the printed token. The answers to a form are in the user's name."""
     authority = Authority(tmp_path / "certificates")
@@ -90,6 +103,7 @@ def test_only_its_user_can_use_a_certificate(tmp_path: Path, monkeypatch: pytest
     for name, value in settings.items():
         monkeypatch.setenv(name, value)
     deploy()
+    durable.deploy(discreet)
     with serving(lines=2) as output:
         url, token = re.search(r"at (http\S+)\n.*Bearer (\S+)", output).groups()
         assert httpx.post(url, json={}).status_code == 401
@@ -99,12 +113,13 @@ def test_only_its_user_can_use_a_certificate(tmp_path: Path, monkeypatch: pytest
                 httpx2.AsyncClient(headers={"Authorization": f"Bearer {token}"}, timeout=60) as http,
                 Client(streamable_http_client(url, http_client=http)) as client,
             ):
-                (task,) = (await call(client, "holiday"))["user_tasks"]
-                answer = {"user_task": task["user_task"], "answers": {"approved": True}}
-                answered = await call(client, "answer_user_task", **answer)
-                assert (answered["status"], answered["user"]) == ("DONE", "ann")
-                answer["answers"] = {"approved": False}
-                assert "already been completed" in await error_of(client, "answer_user_task", **answer)
+                for workflow in ("holiday", "discreet"):  # masked answers cannot be compared with late ones
+                    (task,) = (await call(client, workflow))["user_tasks"]
+                    answer = {"user_task": task["user_task"], "answers": {"approved": True}}
+                    answered = await call(client, "answer_user_task", **answer)
+                    assert (answered["status"], answered["user"]) == ("DONE", "ann")
+                    answer["answers"] = {"approved": False}
+                    assert "already been completed" in await error_of(client, "answer_user_task", **answer)
 
         asyncio.run(approve())
     server.kill()

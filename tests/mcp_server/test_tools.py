@@ -146,6 +146,9 @@ async def test_an_approval_is_answered(client: Client) -> None:
 @with_assistant(wait_seconds=0.1)
 async def test_a_tool_does_not_wait_for_ever(client: Client) -> None:
     """Then it returns what the run waits for, and another tool waits on. Searches find the run by its variables."""
+    named = await call(client, "payment", reference="O\u2019Neill")
+    found = await call(client, "search_runs", workflow="payment", variables={"reference": "o'neill"})  # 07/V-20
+    assert [run["run"] for run in found["runs"]] == [named["run"]]
     waiting = await call(client, "payment", reference="A-1")
     assert (waiting["status"], waiting["reasons"]) == ("RUNNING", ["it waits for event paid with key A-1"])
     assert (await call(client, "wait_for_run", run=waiting["run"]))["status"] == "RUNNING"

@@ -42,7 +42,8 @@ ADMIN_RPCS: dict[str, tuple[str, str] | None] = {
 # Those without a path for a Struct, most of which Rust handles.
 WATCH_RPCS: dict[str, tuple[str, str] | None] = {
     **dict.fromkeys(("FollowWfRun", "GetPermitWait", "GetWfRunHistory", "GetWfRunMoment"), ("ACL_WORKFLOW", "READ")),
-    "AwaitWfRun": ("ACL_WORKFLOW", "READ"),
+    **dict.fromkeys(("AwaitWfRun", "ListKeyWaiters"), ("ACL_WORKFLOW", "READ")),
+    "CompleteTaskInputs": ("ACL_TASK", "RUN"),
     **dict.fromkeys(("GetInboxTask", "SearchInbox"), ("ACL_USER_TASK", "READ")),
     "ChangeInboxTask": ("ACL_USER_TASK", "RUN"),
     **dict.fromkeys(("GetWfSpecCode", "ListChildWorkflows", "ReadRows", "StageRows"), ("ACL_TASK", "RUN")),

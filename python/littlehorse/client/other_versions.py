@@ -57,11 +57,11 @@ class Receiver:
         advice = "Migrate the run first, or leave the field at its default"
         return cls(_named(own, name), _named(theirs, name) if is_same_class else None, version.id, advice)
 
-    def adapt(self, values: Mapping[str, VariableValue]) -> None:
+    def adapt(self, values: Mapping[str, VariableValue], keeps_aliases: bool = False) -> None:
         """Gives fields the version's names. Raises InvalidRequest for a value that the version would drop."""
         if self._schemas is None:
             return
-        renaming = Renaming(*self._schemas)  # it collects what is dropped, so threads cannot share it
+        renaming = Renaming(*self._schemas, keeps_aliases)  # it collects what is dropped, so threads cannot share it
         for name, value in values.items():
             renaming.apply(value, *(it["properties"].get(name, {}) for it in (renaming.writer, renaming.reader)))
             if renaming.dropped:

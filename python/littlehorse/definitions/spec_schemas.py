@@ -3,6 +3,7 @@
 | Key | Value |
 |---|---|
 | `inputs`, `result` | an object with the parameters, and the result |
+| `attributes` | for the Structs in the containers of the result: their attributes, by StructDef and field |
 | `variables` | the annotated locals, by name |
 | `tasks`, `children` | the `inputs` and the `result` that this version expects, by name; tasks may be `external` |
 | `raised` in a task | the attributes that the version may read of its exceptions, by class |

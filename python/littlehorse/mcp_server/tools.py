@@ -34,6 +34,7 @@ from littlehorse.client.keys import user_task_id_of
 from littlehorse.client.values import timestamp
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import InboxTask
+from littlehorse.connection.any_spelling import with_any_spelling
 from littlehorse.mcp_server.catalog import KEY
 from littlehorse.mcp_server.run_state import describe, wait_for_end
 from littlehorse.model import CompleteUserTaskRunRequest, SearchWfRunRequest, VariableMatch, WfRunId
@@ -123,7 +124,7 @@ class Tools:
             request.variable_filters.extend(
                 VariableMatch(var_name=name, value=value) for name, value in declared.read_values(variables).items()
             )
-        page = await self._connection.call(self._connection.rpcs.SearchWfRun, request)
+        page = await self._connection.call(self._connection.rpcs.SearchWfRun, with_any_spelling(request))
         state: State = {"runs": await asyncio.gather(*map(self._summary, page.results))}
         return {**state, "next_bookmark": base64.b64encode(page.bookmark).decode()} if page.bookmark else state
 

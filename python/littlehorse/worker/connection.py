@@ -22,7 +22,13 @@ from littlehorse.model.service_pb2 import PollTaskRequest, PollTaskResponse, Rep
 from littlehorse.model.task_run_pb2 import TaskRun
 from littlehorse.worker.attempt import Cancellation, RunningAttempt
 from littlehorse.worker.attempt_watch import AttemptWatch
-from littlehorse.worker.calling.activations import ActivationHost, ActivationPreview, CannotExecute, preview_of
+from littlehorse.worker.calling.activations import (
+    ActivationHost,
+    ActivationPreview,
+    CannotExecute,
+    call_admin,
+    preview_of,
+)
 from littlehorse.worker.calling.misfits import Misfits
 from littlehorse.worker.calling.task_threads import TaskThreads
 from littlehorse.worker.execution import add_activation, run_activation, run_task, send_report
@@ -83,6 +89,7 @@ class LHConnection:
         self._watch = AttemptWatch(server, config, f"watch {task.task_name}", self._running, others)
         self._is_handing_back = self._is_closed = False
         self._executor: TaskThreads | None = None
+        self._call_admin = partial(call_admin, config, self._servers)
         self._activations = ActivationHost(task.activate, config, self._servers, task.hooks) if task.activate else None
         self._client: LittleHorseAsyncStub | None = None
         self._transport: Transport | None = None
@@ -310,7 +317,7 @@ class LHConnection:
             if self._activations is not None and len(attempt.task.variables) > len(self._task.task_def.input_vars):
                 report = await run_activation(attempt, self._activations)
             else:
-                report = await run_task(self._task, attempt, self._client, self._threads)
+                report = await run_task(self._task, attempt, self._client, self._threads, self._call_admin)
         except CannotExecute as error:
             attempt.work = None  # nothing is left to cancel
             report = await self._misfits.decline(attempt.task, error)

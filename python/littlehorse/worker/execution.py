@@ -9,7 +9,7 @@ import traceback
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Executor
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import grpc
 
@@ -47,11 +47,19 @@ if TYPE_CHECKING:
 
 _log = Log("worker", former="LHTaskWorker")
 _ANY_TYPE = TypeDefinition()
+_LASTING_CODES = grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.INVALID_ARGUMENT
+"""Refusals that another attempt would get, too."""
 _CALLERS = (str(Path(__file__).parent), str(Path(concurrent.futures.__file__).parent))
+
+CallAdmin = Callable[[ScheduledTask, str, Any], Awaitable[Any]]
 
 
 async def run_task(
-    task: LHTask, attempt: RunningAttempt, client: LittleHorseAsyncStub, threads: Callable[[], Executor]
+    task: LHTask,
+    attempt: RunningAttempt,
+    client: LittleHorseAsyncStub,
+    threads: Callable[[], Executor],
+    call_admin: CallAdmin | None = None,
 ) -> ReportTaskRun:
     """Executes an attempt and returns its report.
 
@@ -62,6 +70,7 @@ async def run_task(
     current_task.set(scheduled_task)
     if caller := task.schemas and task.schemas.caller_of(scheduled_task):
         caller.adapt_inputs(scheduled_task)
+        call_admin = None if caller.renames_inputs else call_admin  # the stored inputs must keep the caller's names
     if task.inputs.may_need_newer_function(variables := scheduled_task.variables):
         await task.inputs.require_parameters(scheduled_task, client)
     context = WorkerContext(scheduled_task, client, attempt, task.resources) if task.has_context() else None
@@ -71,9 +80,9 @@ async def run_task(
         current_log.set(log)
     if headers := task_headers(scheduled_task):
         with continue_trace(headers):
-            report = await _execute(task, attempt, context, threads)
+            report = await _execute(task, attempt, context, threads, call_admin)
     else:
-        report = await _execute(task, attempt, context, threads)
+        report = await _execute(task, attempt, context, threads, call_admin)
     if caller and report.HasField("output"):
         caller.adapt_result(report.output)
     if not log.is_empty:
@@ -111,7 +120,11 @@ async def add_activation(attempt: RunningAttempt, report: ReportTaskRun, preview
 
 
 async def _execute(
-    task: LHTask, attempt: RunningAttempt, context: WorkerContext | None, threads: Callable[[], Executor]
+    task: LHTask,
+    attempt: RunningAttempt,
+    context: WorkerContext | None,
+    threads: Callable[[], Executor],
+    call_admin: CallAdmin | None,
 ) -> ReportTaskRun:
     """Returns the report with status and result (PY-34)."""
     scheduled_task = attempt.task
@@ -119,6 +132,8 @@ async def _execute(
         arguments = task.arguments(scheduled_task, context)
     except Exception:  # conversions can raise anything, and every error must be reported
         return _failure(scheduled_task, TaskStatus.TASK_INPUT_VAR_SUB_ERROR, LHErrorType.VAR_SUB_ERROR)
+    if task.inputs.with_factories and call_admin:
+        await _store_defaults(task, scheduled_task, arguments, call_admin)
 
     try:
         result = await task.call(arguments, threads, attempt)
@@ -146,6 +161,29 @@ async def _execute(
         return _failure(scheduled_task, TaskStatus.TASK_OUTPUT_SERDE_ERROR, LHErrorType.VAR_SUB_ERROR)
     report.status = TASK_SUCCESS
     return report
+
+
+async def _store_defaults(task: LHTask, scheduled: ScheduledTask, arguments: list[Any], call_admin: CallAdmin) -> None:
+    """Stores the computed defaults in the arguments for later attempts (03/E-1762). Raises CallFailed."""
+    warning = "another attempt would get other defaults for the omitted fields of its inputs: %s"
+    try:
+        values = task.inputs.completed(scheduled.variables, arguments)
+    except Exception as error:  # the code of a class may raise anything, and its message may quote a masked value
+        _log.about(scheduled).warning(warning, f"they cannot be stored unchanged ({type(error).__name__})")
+        return
+    if not values:
+        return
+    from littlehorse.connection.admin.task_schema_pb2 import CompleteTaskInputsRequest  # most workers never need it
+
+    request = CompleteTaskInputsRequest(
+        task_run_id=scheduled.task_run_id, attempt_number=scheduled.attempt_number, values=values
+    )
+    try:
+        await call_admin(scheduled, "CompleteTaskInputs", request)
+    except CallFailed as error:
+        if not (isinstance(error.__cause__, grpc.RpcError) and error.__cause__.code() in _LASTING_CODES):
+            raise
+        _log.about(scheduled).warning(warning, error)
 
 
 def _with_details(task: ScheduledTask, report: ReportTaskRun, error: BaseException) -> ReportTaskRun:

@@ -17,9 +17,11 @@ from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.model.task_run_pb2 import VarNameAndVal
 from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.utils import extract_value
-from littlehorse.values.converter import ValueMismatch
+from littlehorse.values.converter import ValueMismatch, codec_for
 from littlehorse.values.converter.type_hints import value_reader
 from littlehorse.values.passing.conditions import has_conditions, require_conditions
+from littlehorse.values.passing.factories import with_varying_defaults
+from littlehorse.values.schemas.builder import is_completed_by_reader
 from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.calling.masked_texts import MASK, MaskedTexts
 from littlehorse.worker.task_definition import input_name
@@ -57,6 +59,8 @@ class TaskArguments:
         self._readers = [_reader(parameter, checks_conditions) for parameter in ordered]
         self.names = {input_name(each): it.name for each, it in zip(ordered, task_def.input_vars, strict=False)}
         """The TaskDef's names of the inputs, by those of the function."""
+        self.with_factories = [at for at, each in enumerate(ordered) if is_completed_by_reader(each.annotation)]
+        """The positions of the inputs whose classes may compute a default."""
         self._task_def = task_def
         # Number of parameters that were compared with the TaskDef. It may gain further inputs while the worker runs.
         self._checked = min(len(parameters), len(task_def.input_vars))
@@ -89,6 +93,21 @@ class TaskArguments:
         masked = {at for at, each in enumerate(variables) if each.masked or MaskedTexts([each]).texts != []}
         pairs = zip(self._positions or range(len(self._parameters)), arguments, strict=False)  # a context may follow
         return {self._parameters[at].name: MASK if at in masked else argument for at, argument in pairs}
+
+    def completed(self, variables: Sequence[VarNameAndVal], arguments: Sequence[Any]) -> dict[str, VariableValue]:
+        """Returns the inputs that need further fields to give these results of `read` again (03/E-1762).
+
+        Raises ValueError if no fields do that, and whatever the code of a class raises.
+        """
+        found = {}
+        for at in (each for each in self.with_factories if each < self._matching(variables)):
+            value = arguments[at if self._positions is None else self._positions.index(at)]
+            codec = codec_for(self._parameters[at].annotation)
+            if (completed := with_varying_defaults(variables[at].value, value, codec)) is not None:
+                if self._readers[at](completed) != value:
+                    raise ValueError("a default does not arrive unchanged")
+                found[variables[at].var_name] = completed
+        return found
 
     def may_need_newer_function(self, variables: Sequence[VarNameAndVal]) -> bool:
         """Returns whether a task has an input that the function cannot take, and that is not known to be a default."""

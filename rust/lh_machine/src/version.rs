@@ -434,6 +434,22 @@ impl MachineVersion {
         self.0 >= 13
     }
 
+    /// Returns whether a wrong value is refused even if its run or its event exists. Before version 14, the sender got
+    /// `ALREADY_EXISTS` (03/E-1760).
+    pub fn checks_repeated_values(self) -> bool {
+        self.0 >= 14
+    }
+
+    /// Returns whether a run returns a container of Structs as JSON. Before version 14, it kept its form (03/E-1761).
+    pub fn returns_structs_as_json(self) -> bool {
+        self.0 >= 14
+    }
+
+    /// Returns whether a worker can complete the inputs of a task. Before version 14, it could not (03/E-1762).
+    pub fn completes_task_inputs(self) -> bool {
+        self.0 >= 14
+    }
+
     /// Returns whether a required input that is omitted gets the default in its schema. Before version 13, the start
     /// was refused (03/E-1404).
     pub fn supplies_required_defaults(self) -> bool {

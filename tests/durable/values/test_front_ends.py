@@ -83,10 +83,10 @@ def test_null_is_typed_as_a_word(sender: Sender, ends: FrontEnds) -> None:
 
 
 def test_a_wrong_value_is_no_repetition(ends: FrontEnds) -> None:
-    """The server reports a used key before it checks the values."""
+    """03/E-1760: in a job."""
     for _ in range(2):
         ends.post("workflows/task-board/runs", '{"prices": [1.5], "room": 1}', {"Idempotency-Key": "once"})
-    with pytest.raises(InvalidRequest, match="another room"):
+    with pytest.raises(InvalidRequest, match="room must be"):
         ends.post("workflows/task-board/runs", '{"prices": [1.5], "room": {}}', {"Idempotency-Key": "once"})
 
 

@@ -18,6 +18,7 @@ from littlehorse.connection.refusals import reason_of
 from littlehorse.definitions.spec_schemas import schemas_of, set_schemas
 from littlehorse.model import (
     GetLatestWfSpecRequest,
+    PutExternalEventRequest,
     TaskDefId,
     WfRunId,
 )
@@ -74,6 +75,18 @@ def test_wrong_values_end_no_run(sender: Sender) -> None:
     assert 'verdict: it must be one of "clean", "fraud"' in refusal(sender.correct, run, "verdict", '"ok"')
     sender.post(run, "decision", '"approve"')
     assert sender.result(run) == "fraud approve"
+
+
+def test_a_wrong_value_is_refused_even_with_a_used_id(sender: Sender) -> None:
+    """03/E-1760: its sender would take the earlier run or event for its own."""
+    run = sender.start("measured", words='["tea"]')
+    assert "Invalid value of words" in refusal(sender.start, "measured", run, words="[false]")
+    event = {"wf_run_id": {"id": sender.start("decide-by-number")}, "external_event_def_id": {"name": "decision"}}
+    sender.stub.PutExternalEvent(first := PutExternalEventRequest(**event, guid="a", content={"int": 5}))
+    wrong = PutExternalEventRequest(**event, guid="a", content={"bool": False})
+    assert "Invalid value of content" in refusal(sender.stub.PutExternalEvent, wrong)
+    with pytest.raises(grpc.RpcError, match="already exists"):
+        sender.stub.PutExternalEvent(first)
 
 
 def test_an_event_without_a_run_must_fit_one_of_its_workflows(sender: Sender) -> None:

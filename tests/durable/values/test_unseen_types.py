@@ -14,9 +14,15 @@ import grpc
 import pytest
 from pydantic import BaseModel, Field, condecimal
 
+from littlehorse import create_workflow_spec
 from littlehorse.client import InvalidRequest, RunFailed
+from littlehorse.connection.admin.client import rpc_on
+from littlehorse.connection.admin.task_schema_pb2 import CompleteTaskInputsRequest
 from littlehorse.durable import ask, on_request, receive, task, workflow
+from littlehorse.model import ListTaskRunsRequest, VariableValue
 from littlehorse.testing import Server
+from littlehorse.worker import WorkerContext
+from littlehorse.workflow import Workflow
 from tests.durable.values.entrances import Sender, sending
 from tests.durable.values.front_ends import front_ends
 from tests.support.driver import eventually
@@ -59,6 +65,34 @@ async def keys_of(batch: Batch) -> str:
 @task
 async def key_of(payment: Payment) -> str:
     return payment.key
+
+
+@dataclass
+class Account:
+    token: str = field(default_factory=lambda: "from the environment")
+
+
+class Transfer(BaseModel):
+    id: uuid.UUID = Field(default_factory=uuid.uuid4)
+    payments: dict[str, Payment]
+    account: Account
+
+
+attempts: dict[str, list[str]] = {}
+
+
+@task
+async def transfer_all(transfers: list[Transfer], last: Payment | int, context: WorkerContext) -> int:
+    seen = attempts.setdefault(context.wf_run_id.id, [])
+    seen.append(repr((transfers, last)))
+    if len(seen) == 1:
+        raise ConnectionError
+    return len(set(seen))
+
+
+@workflow
+async def scored() -> int:
+    return (await receive("assessed", Risk, key="claim")).risk_score
 
 
 @workflow
@@ -117,7 +151,8 @@ async def balanced(balances: Balances) -> str:
 
 @pytest.fixture(scope="module")
 def sender(lh_server_of_session: Server) -> Iterator[Sender]:
-    with sending(lh_server_of_session, [paid_twice, asked_twice, paid_out, bounded, billed, balanced], []) as sender:
+    definitions = [paid_twice, asked_twice, paid_out, bounded, billed, balanced, transfer_all, scored]
+    with sending(lh_server_of_session, definitions, []) as sender:
         yield sender
 
 
@@ -126,6 +161,23 @@ def test_a_factory_is_called_once(sender: Sender) -> None:
     runs = [sender.start("paid-twice", batch='{"payments": [{}]}'), sender.start("asked-twice")]
     sender.answer(runs[1])
     assert [len(set(sender.result(run))) for run in runs] == [1, 1]
+
+
+def test_all_attempts_get_the_same_computed_defaults(sender: Sender) -> None:
+    """03/E-1762: in a job and in a task of the builder. A default that is always the same is not stored."""
+    transfers, last = [{"payments": {"b": {}, "a": {"key": "given"}}, "account": {}}], {"value": {}}
+    built = Workflow("built", lambda it: it.complete(it.execute("transfer-all", transfers, last, retries=1)))
+    create_workflow_spec(built, sender.config)
+    given = [VariableValue(array={"items": [{"json_obj": json.dumps(transfers[0])}]}), VariableValue(json_obj="{}")]
+    runs = [sender.start("built"), sender.client.run_task(transfer_all, *given, retries=1).id]
+    assert [sender.result(run) for run in runs] == [1, 1]
+    assert len({attempts[run][0] for run in runs}) == 2
+    [stored] = sender.stub.ListTaskRuns(ListTaskRunsRequest(wf_run_id={"id": runs[0]})).results
+    assert "environment" not in str(stored)
+    assert "given" in str(stored)
+    late = CompleteTaskInputsRequest(task_run_id=stored.id, attempt_number=1, values={"last": given[1]})
+    with pytest.raises(grpc.RpcError, match="no running attempt"):
+        rpc_on(sender.config.channel(), "CompleteTaskInputs")(late)
 
 
 def test_an_enum_looks_up_its_own_members(sender: Sender) -> None:
@@ -190,6 +242,17 @@ def test_a_correction_has_no_mistyped_field(sender: Sender, tmp_path: Path) -> N
         ends.lh("variables", "set", run, "risk", '{"risk_score": 9}')
     sender.post(run, "go", "true")
     assert sender.result(run).startswith("9 ")
+
+
+def test_an_event_from_lh_has_no_mistyped_field(sender: Sender, tmp_path: Path) -> None:
+    """03/E-1763: to a run or to a key, unless the sender insists."""
+    run = sender.start("scored")
+    with front_ends(sender, [0], tmp_path) as ends:
+        for command in (("events", "send", run, "assessed"), ("correlated-events", "send", "claim", "assessed")):
+            with pytest.raises(InvalidRequest, match="has no field 'risk_scor'"):
+                ends.lh(*command, '{"risk_scor": 9}')
+        ends.lh(*command, '{"risk_score": 9, "source": "bank"}', "--type", "JSON_OBJ")
+    assert sender.result(run) == 9
 
 
 def test_the_containers_of_a_model_keep_their_digits(sender: Sender) -> None:

@@ -16,6 +16,7 @@ from littlehorse.model import ScheduleWfRequest
 from littlehorse.testing import async_until
 from littlehorse.worker import Workers
 from tests.durable.versions.releases import Shop
+from tests.sdk.worker.test_work_command import lh_work
 from tests.support.driver import DEADLINE_SECONDS
 
 pytestmark = [pytest.mark.anyio, pytest.mark.usefixtures("lh_server")]
@@ -68,6 +69,16 @@ async def test_a_harmful_edit_needs_force(shop: Shop, lh: Lh, caplog: pytest.Log
     listed = await lh("workflows", "versions")
     assert f"charge-{shop.number} (no worker)" in listed
     assert f"stock-{shop.number}" in listed
+
+
+@pytest.mark.slow
+async def test_the_worker_of_lh_dev_only_warns(shop: Shop, lh: Lh) -> None:
+    """03/E-1313"""
+    await lh("deploy", shop.write())
+    await lh("runs", "start", shop.workflow, "--var", "cents=100")
+    path = Path(shop.write(RENAMED))
+    with lh_work(path.parent, path.name, "--deploy") as work:
+        assert "result.flagged" in work.log.read_text()
 
 
 async def test_schedules_count(shop: Shop, lh: Lh) -> None:

@@ -15,7 +15,7 @@ from littlehorse.connection.admin.client import rpc_on
 from littlehorse.durable import DeploymentError, deploy
 from littlehorse.durable.deployment import Deployment
 from littlehorse.exceptions import SerdeException
-from littlehorse.model import TaskDefId
+from littlehorse.model import CorrelatedEventId, TaskDefId
 from littlehorse.testing import async_until
 from littlehorse.worker import Workers
 from tests.durable.versions.releases import Shop
@@ -207,6 +207,45 @@ async def test_an_event_loses_no_field_and_an_omitted_input_gets_the_new_default
         await run.send_event(again, price(500))
         explicit = await client.start(new.name, inputs={"turn": 1, "note": None})
         assert await results(run, explicit) == ["hi 2 3", "None 2 3"]
+
+
+KEYED = """
+from dataclasses import dataclass, field
+from littlehorse.durable import receive, workflow
+
+@dataclass
+class Price:
+    cents: int
+
+@workflow
+async def invoice_N(number: str) -> str:
+    return str(await receive("paid-N", Price, key=number))
+"""
+
+
+@pytest.mark.slow
+async def test_an_event_for_a_key_loses_no_field(bank: Bank, client: AsyncClient) -> None:
+    """09/E-1764: only the runs that wait for the key count, and each reads its own names."""
+    renamed = {"    cents: int\n": '    amount: int = field(metadata={"formerly": "cents"})\n    unit: str = "EUR"\n'}
+    deploy(old := bank.release({}, KEYED)["invoice"])
+    first = await client.start(old, "a")
+    deploy(new := bank.release(renamed, KEYED)["invoice"])
+    runs, paid = [first, await client.start(new, "b"), await client.start(new, "c")], f"paid-{bank.number}"
+    old_price, price = (each.function.__globals__["Price"] for each in (old, new))
+
+    async def all_wait() -> bool:
+        ids = (CorrelatedEventId(key=key, external_event_def_id={"name": paid}) for key in "abc")
+        return all(rpc_on(config.channel(), "ListKeyWaiters")(id).results for id in ids)
+
+    with LHConfig() as config:
+        async with Workers([new]):
+            await async_until(all_wait)
+            with pytest.raises(InvalidRequest, match=r"version 0\.0 of invoice.* has no field unit"):
+                await client.send_event(paid, "a", price(500, "JPY"))
+            for key, content in (("a", price(1)), ("b", price(2, "JPY")), ("c", old_price(3))):
+                await client.send_event(paid, key, content)
+            expected = ["Price(cents=1)", "Price(amount=2, unit='JPY')", "Price(amount=3, unit='EUR')"]
+            assert await results(*runs) == expected
 
 
 @pytest.mark.slow

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+from typing import Any
 
 import grpc
 from google.protobuf.empty_pb2 import Empty
@@ -16,6 +17,7 @@ from littlehorse.cli.lookup import find, if_permitted
 from littlehorse.cli.parser import whole_number
 from littlehorse.client.keys import id_of_event
 from littlehorse.connection.event_ids import SENT_BEFORE, event_metadata
+from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -143,7 +145,9 @@ def _content(connection: Connection, arguments: argparse.Namespace) -> VariableV
     definition: ExternalEventDef = connection.call("GetExternalEventDef", ExternalEventDefId(name=arguments.event))
     declared = TypeDefinition()
     is_open = arguments.value == "null" or not definition.HasField("type_information")
-    if is_open and not arguments.type and (value := _by_schema(connection, arguments)):
+    has_fields = arguments.value.lstrip().startswith(("{", "["))
+    schema = _schema(connection, arguments) if (is_open or has_fields) and not arguments.type else None
+    if schema and (value := _by_schema(arguments, schema)) and is_open:
         return value
     if definition.HasField("type_information"):
         if not definition.type_information.HasField("return_type"):
@@ -159,17 +163,24 @@ def _content(connection: Connection, arguments: argparse.Namespace) -> VariableV
     return parse_value(arguments.value, declared, arguments.event, role="event", struct_defs=connection.struct_def)
 
 
-def _by_schema(connection: Connection, arguments: argparse.Namespace) -> VariableValue | None:
-    """Returns VALUE as the run expects it; None if no version says that."""
-    run = getattr(arguments, "wf_run", None)
-    schema = run and fetch_event_schema(connection.call, parse_wf_run_id(run), arguments.event)
-    if run is None and arguments.value != "null":
-        schema = fetch_common_event_schema(connection.call, arguments.event)
-    if not schema:
-        return None
-    from littlehorse.values.readers.schema_values import sent_value, typed_content  # slow to import
+def _schema(connection: Connection, arguments: argparse.Namespace) -> dict[str, Any] | None:
+    """Returns what the run expects; None if no version says that."""
+    if run := getattr(arguments, "wf_run", None):
+        return fetch_event_schema(connection.call, parse_wf_run_id(run), arguments.event)
+    return None if arguments.value == "null" else fetch_common_event_schema(connection.call, arguments.event)
 
+
+def _by_schema(arguments: argparse.Namespace, schema: dict[str, Any]) -> VariableValue:
+    """Returns VALUE as JSON. Refuses a field that the receiver would drop (03/E-1763)."""
+    from littlehorse.values.readers.schema_values import require_known_fields, sent_value, typed_content  # slow
+
+    refusal = f"{quoted(arguments.value)} is not a value for event {arguments.event!r}"
     try:
-        return sent_value(typed_content(arguments.value, schema, schema), schema, schema)
+        value = sent_value(typed_content(arguments.value, schema, schema), schema, schema)
     except ValueError as error:
-        raise CliError(f"{quoted(arguments.value)} is not a value for event {arguments.event!r}: {error}.") from error
+        raise CliError(f"{refusal}: {error}.") from error
+    try:  # the schema of a request has only its content
+        return value if arguments.event.startswith(REQUEST_PREFIX) else require_known_fields(value, schema)
+    except ValueError as error:
+        kind = "JSON_ARR" if value.json_arr else "JSON_OBJ"
+        raise CliError(f"{refusal}: {error}. To send it anyway, add --type {kind}.") from error

@@ -13,6 +13,7 @@ from littlehorse.client.asynchronous.completion import AsyncCompletionWait
 from littlehorse.client.asynchronous.prepared import AsyncJobStart, AsyncNamedStart, AsyncPreparedStart
 from littlehorse.client.asynchronous.run import AsyncRun
 from littlehorse.client.asynchronous.schedule import AsyncSchedule
+from littlehorse.client.asynchronous.sending import adapt_to_waiters
 from littlehorse.client.asynchronous.starts import AsyncJobStarter, AsyncWorkflowStarter
 from littlehorse.client.asynchronous.user_task import AsyncForms, AsyncUserTask
 from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
@@ -23,7 +24,7 @@ from littlehorse.client.job_call import NOT_GIVEN, JobCall, PlainFunction, Task
 from littlehorse.client.job_registry import JobRegistry
 from littlehorse.client.job_workflow import register_if_missing
 from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text, new_id, user_task_id_of
-from littlehorse.client.other_versions import is_same_schedule
+from littlehorse.client.other_versions import is_same_schedule, record_type
 from littlehorse.client.values import (
     inputs_as_declared,
     timestamp,
@@ -457,8 +458,9 @@ class AsyncClient:
         A run of a Python workflow receives each event of a key once, in order. Otherwise, a key takes one event.
         The result is false if the key has that one already, or one with this `event_id`; the call then has no effect.
         Its attribute `is_taken` says whether a run has taken the event: if not, it stays until one waits for it. Raises
-        InvalidRequest for an unknown event, one that is not correlated, or an id that was used for other content, and
-        ClientError if the key is full. To send an event to a known run, see `Run.send_event`.
+        InvalidRequest for an unknown event, one that is not correlated, an id that was used for other content, or a
+        field that a waiting run would lose, and ClientError if the key is full.
+        To send an event to a known run, see `Run.send_event`.
 
         Args:
             name: Name of the event, as in `receive(name, key=...)` or `wait_for_event(name, correlation_id=...)`.
@@ -472,11 +474,13 @@ class AsyncClient:
         request = PutCorrelatedEventRequest(
             key=key_text(key), external_event_def_id=definition, content=to_request_value(content, name)
         )
+        id = CorrelatedEventId(key=request.key, external_event_def_id=definition)
+        if record := record_type(content):
+            await adapt_to_waiters(self._connection, id, request.content, record)
         put = partial(rpcs.PutCorrelatedEvent, metadata=event_metadata(id_of_event(event_id)))
         try:
             return SentEvent.to_key(await self._connection.call(put, request), is_new=True)
         except Conflict as conflict:  # PutCorrelatedEvent returns this status for a duplicate only (05/E-46, E-87)
-            id = CorrelatedEventId(key=request.key, external_event_def_id=definition)
             return SentEvent.after_conflict(conflict, await self._connection.read(rpcs.GetCorrelatedEvent, id))
 
     async def put_limit(self, limit: Limit) -> None:

@@ -37,7 +37,7 @@ from littlehorse.values.passing.contents import form_name
 from littlehorse.values.passing.losses import Unstorable
 from littlehorse.values.passing.types import Kind, Type
 from littlehorse.values.readers.schema_values import field_type, json_types
-from littlehorse.values.schemas import any_schema, function_schemas, record_schema_of, schema_of
+from littlehorse.values.schemas import any_schema, attributes_of_structs, function_schemas, record_schema_of, schema_of
 from littlehorse.worker.task_definition import input_name
 
 _SCALARS = {Kind.BOOL: "BOOL", Kind.INT: "INT", Kind.FLOAT: "DOUBLE", Kind.STR: "STR"}
@@ -186,6 +186,8 @@ class Interfaces:
         The variables that are guessed to be `decimals` get a format for searches, which refuses no value (03/E-1551).
         """
         schemas = function_schemas(definition.signature, input_name) | {"tasks": {}, "children": {}}
+        if attributes := attributes_of_structs(definition.signature.return_annotation):
+            schemas["attributes"] = attributes
         for name in masked_defaults(definition):
             schemas["inputs"]["properties"][input_name(definition.signature.parameters[name])].pop("default", None)
         for each in sorted(self._freezer.definitions.values(), key=lambda it: it.name):

@@ -8,12 +8,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from inspect import Parameter, Signature
-from typing import Any
+from typing import Any, get_args
 
+from littlehorse.lh_struct import fields_of, get_struct_def_name, is_lh_struct
 from littlehorse.values.converter import codec_for
 from littlehorse.values.converter.json_schema import AS_SENT, FORMAT_BOUNDS, WRAPPED, Schema
+from littlehorse.values.converter.reflection import members_of
 from littlehorse.values.converter.unions import UnionCodec
 from littlehorse.values.passing.passage import is_checked
+from littlehorse.values.passing.unions import unions_in
 from littlehorse.values.schemas.builder import SchemaBuilder
 
 NameOf = Callable[[Parameter], str]
@@ -74,6 +77,18 @@ def function_schemas(
         "inputs": parameters_schema(signature.parameters.values(), name_of, has_defaults),
         "result": schema_of(result, has_defaults) | _wrapping(result),
     }
+
+
+def attributes_of_structs(annotation: Any) -> dict[str, dict[str, str]]:
+    """Returns the attributes of the Structs inside the containers of a result, by StructDef and field (03/E-1761)."""
+    found, pending = dict[str, dict[str, str]](), [annotation]
+    is_container = any(get_args(each) for each in members_of(annotation))
+    while pending and is_container:
+        for cls in (it for members in unions_in(pending.pop()) for it in members):
+            if isinstance(cls, type) and is_lh_struct(cls) and get_struct_def_name(cls) not in found:
+                found[get_struct_def_name(cls)] = {each.name: each.python_name for each in fields_of(cls)}
+                pending += (each.python_type for each in fields_of(cls))
+    return found
 
 
 def _wrapping(annotation: Any) -> Schema:

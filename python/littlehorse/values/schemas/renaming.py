@@ -6,16 +6,17 @@ import json
 from typing import Any
 
 from littlehorse.model.type_definition_pb2 import VariableValue
-from littlehorse.values.converter.json_schema import WRAPPED, Schema
+from littlehorse.values.converter.json_schema import ALIASES, WRAPPED, Schema
 from littlehorse.values.converter.unions import WRAPPER
 from littlehorse.values.schemas.comparison import Comparison, item_of, members_of, paired_fields
 
 
 class Renaming(Comparison):
-    """Renames fields in values of the writer."""
+    """Renames fields in values of the writer. With `keeps_aliases`, a name that the reader also knows stays."""
 
-    def __init__(self, writer: Schema, reader: Schema) -> None:
+    def __init__(self, writer: Schema, reader: Schema, keeps_aliases: bool = False) -> None:
         super().__init__(writer, reader)
+        self._keeps_aliases = keeps_aliases
         self.dropped: set[str] = set()
         """The fields so far that the reader does not know, and that had another value than their default."""
 
@@ -48,8 +49,12 @@ class Renaming(Comparison):
         pairs = paired_fields(ours, theirs)
         unknown = (ours.get("properties", {}).keys() & data.keys()) - pairs.keys() if "properties" in theirs else ()
         self.dropped.update(name for name in unknown if data[name] != _field(ours, name).get("default", ...))
-        names = ((name, pairs.get(name, name)) for name in map(str, data))
-        return {new: self.renamed(data[name], _field(ours, name), _field(theirs, new)) for name, new in names}
+        renamed = {}
+        for name in map(str, data):
+            field = _field(theirs, new := pairs.get(name, name))
+            is_kept = self._keeps_aliases and [name] in field.get(ALIASES, ())
+            renamed[name if is_kept else new] = self.renamed(data[name], _field(ours, name), field)
+        return renamed
 
     def _members(self, data: Any, writer: Schema, reader: Schema) -> tuple[Schema, Schema]:
         """Returns the alternative by which a list or an object was written, and the one by which it is read."""

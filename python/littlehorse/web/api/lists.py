@@ -6,6 +6,7 @@ from starlette.responses import Response
 
 from littlehorse.client.catalog.catalog import Catalog
 from littlehorse.client.catalog.descriptions import summary
+from littlehorse.model import GetLatestWfSpecRequest
 from littlehorse.web.api import response_schemas as schemas
 from littlehorse.web.api.operation import Call, Operation
 from littlehorse.web.api.responses import json_response
@@ -19,7 +20,9 @@ async def _list_workflows(call: Call) -> Response:
 
 
 async def _list_runs(call: Call) -> Response:
-    page = await call.connection.call_admin("ListWfRuns", search_request(call.query.get("workflow", ""), call.query))
+    if workflow := call.query.get("workflow", ""):  # an unknown one is 404, as in a path
+        await call.connection.call(call.connection.rpcs.GetLatestWfSpec, GetLatestWfSpecRequest(name=workflow))
+    page = await call.connection.call_admin("ListWfRuns", search_request(workflow, call.query))
     return json_response({"runs": [summary(row.wf_run) for row in page.rows], **schemas.next_page(page.bookmark)})
 
 
@@ -42,6 +45,9 @@ OPERATIONS = [
         "List the runs of all workflows, the newest first, as of about a second ago",
         _list_runs,
         {200: ("A page of runs, without results and reasons", schemas.page_of("runs", schemas.reference("Run")))},
-        query={"workflow": schemas.described(schemas.NAME, "Only runs of this workflow"), **SEARCH_QUERY},
+        query={
+            "workflow": schemas.described(schemas.NAME, "Only runs of this workflow; 404 if there is none"),
+            **SEARCH_QUERY,
+        },
     ),
 ]

@@ -23,6 +23,7 @@ from littlehorse.client.failures import failure_of
 from littlehorse.client.run_events import ENDED_ID, STREAM_HEADERS, event_stream
 from littlehorse.client.waiting import ENDS, poll_delay
 from littlehorse.connection.admin.admin_pb2 import CancelWfRunRequest
+from littlehorse.connection.any_spelling import with_any_spelling
 from littlehorse.model import COMPLETED, SearchWfRunRequest, VariableMatch, WfRun, WfRunId
 from littlehorse.runs.story import describe_run, wait_reasons
 from littlehorse.runs.story.run_data import fetch_failed_steps
@@ -148,7 +149,7 @@ async def _search(call: Call) -> Response:
     async def search(workflow: WorkflowInterface) -> Any:
         request = search_request(workflow.id.name, query)
         request.variable_filters.extend(_match(workflow, it, query[it]) for it in query if it.startswith(_VARIABLE))
-        return await connection.call(connection.rpcs.SearchWfRun, request)
+        return await connection.call(connection.rpcs.SearchWfRun, with_any_spelling(request))
 
     page = await call.services.workflows.use(connection, call.path["workflow"], search)
     runs = await asyncio.gather(*(_summary_if_present(connection, id) for id in page.results))

@@ -46,6 +46,22 @@ class CallFailed(CannotExecute):
     """A call to the server has failed, so the next attempt of this worker may succeed."""
 
 
+async def call_admin(
+    config: LHConfig, servers: Callable[[], Sequence[str]], task: ScheduledTask, name: str, request: Message
+) -> Any:
+    """Calls an administrative RPC for a task, on any of the servers. It must be safe to repeat. Raises CallFailed."""
+    from littlehorse.connection.admin.client import rpc_on  # most workers need no administrative messages
+
+    def call(server: str) -> Awaitable[Any]:
+        method = rpc_on(config.channel(server, name=task.task_def_id.name, async_channel=True), name)
+        return method(request, timeout=settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS)  # type: ignore[no-any-return]
+
+    try:
+        return await first_response([partial(call, server) for server in servers()], settings.FAILOVER_SECONDS)
+    except grpc.RpcError as error:
+        raise CallFailed(f"{name} has failed with {error.code().name}: {error.details()}") from error
+
+
 @dataclass(frozen=True)
 class ActivationCall:
     """One attempt of an activation, with the means to reach its servers and a thread."""
@@ -63,18 +79,7 @@ class ActivationCall:
 
     async def rpc(self, name: str, request: Message) -> Any:
         """Calls an administrative RPC that is safe to repeat. Raises CallFailed."""
-        from littlehorse.connection.admin.client import rpc_on  # most workers need no administrative messages
-
-        def call(server: str) -> Awaitable[Any]:
-            method = rpc_on(self.config.channel(server, name=self.task.task_def_id.name, async_channel=True), name)
-            return method(request, timeout=settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS)  # type: ignore[no-any-return]
-
-        try:
-            return await first_response(
-                [partial(call, server) for server in self.host.servers()], settings.FAILOVER_SECONDS
-            )
-        except grpc.RpcError as error:
-            raise CallFailed(f"{name} has failed with {error.code().name}: {error.details()}") from error
+        return await call_admin(self.config, self.host.servers, self.task, name, request)
 
     def in_thread(self, function: Callable[..., T], *arguments: Any) -> asyncio.Future[T]:
         """Calls a function in a thread. After a cancellation it continues, but its result is never reported."""

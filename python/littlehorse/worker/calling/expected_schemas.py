@@ -54,6 +54,7 @@ class Caller:
                 f"its parameters have other names than {' and '.join(unclear)}, so they may be mixed up"
             )
         self._inputs = _renaming(expected["inputs"], own["inputs"], inputs)
+        self.renames_inputs = self._inputs is not None
         self._result = _renaming(own["result"], expected["result"], result)
 
     def adapt_inputs(self, task: ScheduledTask) -> None:

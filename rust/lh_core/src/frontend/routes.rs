@@ -32,6 +32,7 @@ pub enum HotRpc {
     CancelUserTaskRun,
     CancelWfRun,
     ChangeInboxTask,
+    CompleteTaskInputs,
     CompleteUserTaskRun,
     CountTaskRun,
     DeleteCorrelatedEvent,
@@ -48,6 +49,7 @@ pub enum HotRpc {
     GetTaskWorkerGroup,
     GetWfRunHistory,
     GetWfRunMoment,
+    ListKeyWaiters,
     ListLimitUse,
     PutCheckpoint,
     PutCorrelatedEvent,
@@ -133,7 +135,7 @@ impl Route {
     /// Returns whether the RPC reports about a task that a worker has received. Such calls are accepted during shutdown
     /// and above a quota: otherwise finished work would be executed again.
     pub fn is_task_report(&self) -> bool {
-        matches!(self.handler, Hot(HotRpc::ReportTask | HotRpc::PutCheckpoint | HotRpc::StageRows))
+        matches!(self.handler, Hot(HotRpc::ReportTask | HotRpc::PutCheckpoint | HotRpc::StageRows | CompleteTaskInputs))
     }
 
     /// Returns whether requests contain the id of a TaskRun instead of the name of its TaskDef.
@@ -305,7 +307,7 @@ pub const ROUTES: [Route; 108] = [
 
 /// The RPCs at [`ADMIN_PATH`]. Long-running ones access files of the server, or decide which servers get them, so they
 /// need all rights.
-pub const ADMIN_ROUTES: [Route; 67] = [
+pub const ADMIN_ROUTES: [Route; 69] = [
     row("AcknowledgeCause", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("AwaitWfRun", READ, Hot(AwaitWfRun), grant(AclWorkflow, Read)),
     row("Backup", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
@@ -313,6 +315,7 @@ pub const ADMIN_ROUTES: [Route; 67] = [
     row("ChangeInboxTask", ADMIN_WRITE, Hot(ChangeInboxTask), grant(AclUserTask, Run)),
     row("ChangeRepair", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("ClusterStatus", READ, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
+    row("CompleteTaskInputs", DATA_WRITE, Hot(CompleteTaskInputs), grant(AclTask, Run)),
     row("CopyForMember", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("CountWfRuns", READ, Cold, grant(AclWorkflow, Read)),
     row("CreateRepair", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
@@ -339,6 +342,7 @@ pub const ADMIN_ROUTES: [Route; 67] = [
     row("Join", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("ListBackups", READ, Cold, grant(AclAllResources, AclAction::AllActions)),
     row("ListChildWorkflows", READ, Cold, grant(AclTask, Run)),
+    row("ListKeyWaiters", READ, Hot(ListKeyWaiters), grant(AclWorkflow, Read)),
     row("ListLimitUse", READ, Hot(ListLimitUse), grant(AclTask, Read)),
     row("ListLimits", READ, Cold, grant(AclTask, Read)),
     row("ListNotificationChannels", READ, Cold, grant(AclAllResources, Read)),
@@ -511,6 +515,7 @@ mod tests {
             "CancelWfRun",
             "ChangeInboxTask",
             "ChangeRepair",
+            "CompleteTaskInputs",
             "CreateRepair",
             "DeleteLimit",
             "DeleteNotificationChannel",

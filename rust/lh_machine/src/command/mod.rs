@@ -80,6 +80,7 @@ pub fn behavior(kind: &Kind) -> &dyn CommandBehavior {
         Kind::PutExternalEvent(command) => command,
         Kind::PutCheckpoint(command) => command,
         Kind::StageRows(command) => command,
+        Kind::CompleteTaskInputs(command) => command,
         Kind::UserTask(command) => command,
         Kind::Inbox(command) => command,
         Kind::PutCorrelatedEvent(command) => command,

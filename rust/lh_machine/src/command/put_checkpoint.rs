@@ -1,7 +1,9 @@
 //! Executes PutCheckpoint: stores an intermediate result of a running attempt for later attempts (04 section 12).
+//! CompleteTaskInputs does the same for the defaults that it has computed (03/E-1762).
 
 use crate::{
-    Effects, MachineVersion, Rejection, Reply, Stamp, State,
+    Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
+    admin::CompleteTaskInputsRequest,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     internal::{
         NodeRecord,
@@ -11,7 +13,8 @@ use crate::{
     missing_records::{run_record, spilled_task},
     pb::{self, TaskStatus, put_checkpoint_response::FlowControlContinue},
     request_size,
-    run::{Run, TaskRunRef, deadline, encoding::record, task_run_ref, timestamp},
+    run::{Run, TaskRunRef, deadline, encoding::record, size_limit, task_run_ref, timestamp},
+    value,
 };
 use prost::Message;
 
@@ -68,6 +71,51 @@ impl CommandBehavior for pb::PutCheckpointRequest {
         state.put_run(run);
         state.add_pending_bytes(bytes);
         Ok(reply(FlowControlContinue::ContinueTask, Some(checkpoint)))
+    }
+}
+
+impl CommandBehavior for CompleteTaskInputsRequest {
+    fn properties(&self) -> CommandProperties<'_> {
+        CommandProperties::new("CompleteTaskInputs", AdmissionClass::ExistingWork).deferrable()
+    }
+
+    fn records(&self, _state: &State, tenant: &str, _claims_before: usize) -> Vec<Vec<u8>> {
+        run_record(tenant, self.task_run_id.as_ref()).into_iter().collect()
+    }
+
+    /// Replaces the values of the inputs, which keep their masks.
+    fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, _: &mut Effects) -> Result<Reply, Rejection> {
+        let version = MachineVersion::from_stamp(stamp);
+        if !version.completes_task_inputs() {
+            let text = "The inputs of a task can be completed once all servers of the cluster are upgraded.";
+            return Err(Rejection::new(RejectionCode::Unimplemented, text));
+        }
+        let not_running = || Rejection::new(RejectionCode::FailedPrecondition, "The request names no running attempt.");
+        let id = self.task_run_id.as_ref().ok_or_else(not_running)?;
+        let at = TaskRunRef::parse(&id.task_guid).ok_or_else(not_running)?;
+        let run_key = run_record(tenant, Some(id)).ok_or_else(not_running)?;
+        let node =
+            state.run(&run_key).filter(|run| !run.is_being_deleted()).and_then(|run| run.nodes.get(&at.node_run));
+        let node = node.filter(|it| next_number(it, at, id, self.attempt_number).flatten().is_some());
+        let mut completed = node.and_then(|it| at.find(it)).ok_or_else(not_running)?.clone();
+        for (name, given) in &self.values {
+            let input = completed.input_variables.iter_mut().find(|it| it.var_name == *name);
+            let input = input.ok_or_else(|| Rejection::invalid(format!("The task has no input {name}.")))?;
+            // The error of the conversion may quote a masked value.
+            let accepted = value::ingress::accept_untyped(given.clone(), &state.definitions.of(tenant))
+                .map_err(|_| Rejection::invalid(format!("The input {name} cannot be read.")))?;
+            value::check_named(name, &accepted).map_err(Rejection::invalid)?;
+            input.value = Some(accepted);
+        }
+        let bytes = completed.encoded_len();
+        size_limit::check_inputs(&completed, bytes, version).map_err(|it| Rejection::invalid(it.message))?;
+        let mut run = state.take_run(&run_key).ok_or_else(not_running)?;
+        run.add_grown_bytes(bytes);
+        if let Some((task_run, _)) = run.task_mut(at) {
+            *task_run = completed;
+        }
+        state.put_run(run);
+        Ok(Reply::Done)
     }
 }
 

@@ -55,7 +55,15 @@ impl CommandBehavior for pb::PutExternalEventRequest {
         let version = MachineVersion::from_stamp(stamp);
         require_depth(wf_run_id, version)?;
         let run_key = key::run(tenant, wf_run_id);
-        check_new(state, &run_key, &id, self)?;
+        if let Err(rejection) = check_new(state, &run_key, &id, self) {
+            // Content that the run's only version refuses repeats no event (03/E-1760).
+            let run = state.run(&run_key).filter(|run| run.wf_run.old_wf_spec_versions.is_empty());
+            if let Some(run) = run.filter(|_| version.checks_repeated_values()) {
+                let content = self.content.clone().unwrap_or_default();
+                entrances::event(std::iter::once(&run.spec), name, content, None, version)?;
+            }
+            return Err(rejection);
+        }
         let content = content(
             state,
             tenant,

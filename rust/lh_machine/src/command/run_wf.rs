@@ -150,6 +150,11 @@ fn check(
         return Err(Rejection::new(RejectionCode::Unavailable, text));
     }
     if state.has_run(&run_key) && !mutants::is_on(Mutant::StartTwice) {
+        // Inputs that the run's own version refuses repeat no start. Another version may have taken them (03/E-1760).
+        let is_own_version = |run: &Run| run.spec.id == spec.id && run.wf_run.old_wf_spec_versions.is_empty();
+        if version.checks_repeated_values() && state.run(&run_key).is_some_and(is_own_version) {
+            entrances::inputs(&spec, request.variables.clone(), &state.definitions, tenant, version)?;
+        }
         return Err(Rejection::new(
             RejectionCode::AlreadyExists,
             format!("WfRun with id {} already exists!", run_id.id),

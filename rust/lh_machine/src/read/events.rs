@@ -53,10 +53,7 @@ pub(super) fn correlated_event(
     id: &pb::CorrelatedEventId,
     fetched: &FetchedRecords,
 ) -> Result<Vec<u8>, ReadInterrupt> {
-    let record_key = correlated_event::record_key(tenant, id);
-    let in_memory = |record: &Run| record.kind.correlation().cloned();
-    let correlation =
-        auxiliary_record(state, record_key, fetched, in_memory, |stored| stored.correlation)?.unwrap_or_default();
+    let correlation = correlation_of(state, tenant, id, fetched)?;
     let name = id.external_event_def_id.as_ref().map_or("", |id| &id.name);
     let mut event = correlation.event.ok_or_else(|| not_found("CorrelatedEvent", &format!("{}/{name}", id.key)))?;
     let mut sent = correlation.sent.iter();
@@ -64,6 +61,31 @@ pub(super) fn correlated_event(
         .external_events
         .retain(|_| !sent.next().is_some_and(|sent| state.outbox.contains_key(&(sent.target_shard, sent.sequence))));
     Ok(public_correlated_event(&state.definitions, tenant, event).encode_to_vec())
+}
+
+/// Returns the first runs that wait for a key.
+pub(super) fn key_waiters(
+    state: &State,
+    tenant: &str,
+    id: &pb::CorrelatedEventId,
+    fetched: &FetchedRecords,
+) -> Result<Vec<u8>, ReadInterrupt> {
+    /// Maximum number of runs, each of which the caller reads.
+    const WAITERS_MAX: usize = 100;
+    let waiting = correlation_of(state, tenant, id, fetched)?.waiting;
+    let results = waiting.into_iter().filter_map(|it| it.wf_run_id).take(WAITERS_MAX).collect();
+    Ok(pb::WfRunIdList { results, bookmark: None }.encode_to_vec())
+}
+
+fn correlation_of(
+    state: &State,
+    tenant: &str,
+    id: &pb::CorrelatedEventId,
+    fetched: &FetchedRecords,
+) -> Result<crate::internal::Correlation, ReadInterrupt> {
+    let record_key = correlated_event::record_key(tenant, id);
+    let in_memory = |record: &Run| record.kind.correlation().cloned();
+    Ok(auxiliary_record(state, record_key, fetched, in_memory, |stored| stored.correlation)?.unwrap_or_default())
 }
 
 /// Returns the WfSpec that decides which events of a record are masked; `None` if the record is not a run.

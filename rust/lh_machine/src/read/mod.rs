@@ -45,6 +45,8 @@ pub enum Read {
     ExternalEvent(pb::ExternalEventId),
     /// GetCorrelatedEvent.
     CorrelatedEvent(pb::CorrelatedEventId),
+    /// ListKeyWaiters.
+    KeyWaiters(pb::CorrelatedEventId),
     /// GetScheduledWfRun.
     ScheduledWfRun(pb::ScheduledWfRunId),
     /// The latest refused start of a schedule, as `internal.StartRefused`; empty = there was none.
@@ -103,6 +105,7 @@ impl Read {
             Self::TaskAttempt(id) => id.task_run_id.as_ref().and_then(|id| id.wf_run_id.as_ref()),
             Self::Rows(request) => request.task_run_id.as_ref().and_then(|id| id.wf_run_id.as_ref()),
             Self::CorrelatedEvent(_)
+            | Self::KeyWaiters(_)
             | Self::ScheduledWfRun(_)
             | Self::RefusedStart(_)
             | Self::CountTaskRun(_)
@@ -154,6 +157,7 @@ pub fn read(state: &State, tenant: &str, read: &Read, fetched: &FetchedRecords, 
         Read::Variables(request) => list::variables(state, tenant, request, fetched),
         Read::ExternalEvent(id) => events::external_event(state, tenant, id, fetched),
         Read::CorrelatedEvent(id) => events::correlated_event(state, tenant, id, fetched),
+        Read::KeyWaiters(id) => events::key_waiters(state, tenant, id, fetched),
         Read::ScheduledWfRun(id) => get::scheduled_wf_run(state, tenant, id, fetched),
         Read::RefusedStart(id) => get::refused_start(state, tenant, id, fetched),
         Read::WorkflowEvent(id) => events::workflow_event(state, tenant, id, fetched),

@@ -357,7 +357,11 @@ pub fn run_result(
         wire::container_as_json(&output)
     };
     let schema = spec.schemas().and_then(|it| it.result.as_ref());
-    schema.map_or_else(of_task, |it| wire::result_of(&it.root, &output)).unwrap_or(output)
+    let of_structs = || {
+        let is_converted = context.machine_version.returns_structs_as_json() && run.id().parent_wf_run_id.is_none();
+        wire::structs_as_json(&output, &spec.schemas().filter(|_| is_converted)?.attributes)
+    };
+    schema.map_or_else(of_task, |it| wire::result_of(&it.root, &output).or_else(of_structs)).unwrap_or(output)
 }
 
 /// Returns the task whose output the first thread returns without giving it a type (03/E-1385).

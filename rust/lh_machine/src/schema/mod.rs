@@ -32,6 +32,8 @@ pub struct Schemas {
     task_results: BTreeMap<String, TaskResult>,
     events: BTreeMap<String, Schema>,
     forms: BTreeMap<String, Schema>,
+    /// For the Structs in the result: the names that their fields have in JSON, by StructDef and field.
+    attributes: Json,
 }
 
 #[derive(Debug)]
@@ -67,6 +69,7 @@ impl Schemas {
             task_results,
             events: named("events")?,
             forms: named("forms")?,
+            attributes: json["attributes"].clone(),
         })
     }
 

@@ -14,7 +14,7 @@ use super::{
 use crate::{
     MachineVersion,
     node::instant,
-    pb::{TypeDefinition, VariableType, VariableValue, variable_value::Value},
+    pb::{self, TypeDefinition, VariableType, VariableValue, variable_value::Value},
     value::{self, StructDefs, json, json_conversion, types},
 };
 
@@ -208,6 +208,36 @@ pub fn result_of(rule: &Rule, value: &VariableValue) -> Option<VariableValue> {
 pub fn container_as_json(value: &VariableValue) -> Option<VariableValue> {
     let is_container = matches!(value.value, Some(Value::Array(_) | Value::Map(_))) && !has_struct(value);
     value_of(&text_of(Some(value).filter(|_| is_container)?)?, None).ok()
+}
+
+/// Returns an Array or a Map of Structs as the JSON that a worker writes for it (03/E-1761). `None` if `attributes` lacks
+/// one of them, or a field is masked, which only a Struct can say.
+pub fn structs_as_json(value: &VariableValue, attributes: &Json) -> Option<VariableValue> {
+    if !matches!(value.value, Some(Value::Array(_) | Value::Map(_))) || value::mask::has_masked_fields(value) {
+        return None;
+    }
+    let mut renamed = value.clone();
+    replace_structs(&mut renamed, attributes)?;
+    container_as_json(&renamed)
+}
+
+/// Replaces each Struct by a Map from the names of its attributes.
+fn replace_structs(value: &mut VariableValue, attributes: &Json) -> Option<()> {
+    if let Some(Value::Struct(structure)) = &mut value.value {
+        let names = attributes.get(&structure.struct_def_id.as_ref()?.name)?;
+        let entries = structure.r#struct.take().into_iter().flat_map(|it| it.fields).map(|(name, field)| {
+            let key = names[&name].as_str().map_or_else(|| name.clone(), str::to_owned);
+            pb::map::Entry { key: Some(value::of(Value::Str(key))), value: field.value }
+        });
+        *value = value::of(Value::Map(pb::Map { entries: entries.collect(), map_type: None }));
+    }
+    match &mut value.value {
+        Some(Value::Array(array)) => array.items.iter_mut().try_for_each(|it| replace_structs(it, attributes)),
+        Some(Value::Map(map)) => {
+            map.entries.iter_mut().filter_map(|it| it.value.as_mut()).try_for_each(|it| replace_structs(it, attributes))
+        }
+        _ => Some(()),
+    }
 }
 
 /// Returns whether a reader without annotations gets the same values of a type from JSON.

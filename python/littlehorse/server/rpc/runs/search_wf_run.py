@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from littlehorse.connection.any_spelling import wants_any_spelling
 from littlehorse.model import SearchWfRunRequest, WfRunId, WfRunIdList
 from littlehorse.server.data_services import Call
 from littlehorse.server.search.masked_variables import require_unmasked_access
@@ -19,6 +20,6 @@ def search(services: Services, call: Call, request: SearchWfRunRequest) -> WfRun
     with open_index(services, call.tenant) as index:
         compared = {match.var_name for match in request.variable_filters}
         hidden = require_unmasked_access(services, call, index, request.wf_spec_name, compared)
-        search = WfRunSearch(services, call, request, wf_spec, index, hidden)
+        search = WfRunSearch(services, call, request, wf_spec, index, hidden, with_names=wants_any_spelling(request))
         page = page_of(search.candidates(start), limit, search.accepts)
     return WfRunIdList(results=[WfRunId.FromString(entry.id) for entry in page.entries], bookmark=page.bookmark)

@@ -1,5 +1,5 @@
 //! Handles `PutCheckpoint`: stores an intermediate result of a running attempt (04 section 12). `StageRows` and
-//! `ReadRows` do the like for the rows of an activation (03/E-1120, E-1121).
+//! `ReadRows` do the like for the rows of an activation (03/E-1120, E-1121), and `CompleteTaskInputs` for inputs.
 
 use bytes::Bytes;
 use lh_machine::{Read, Reply, admin, internal::command, pb};
@@ -25,6 +25,14 @@ pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
         Reply::Checkpoint(response) => Ok(EncodedFrames::encode(response.as_ref())),
         _ => Err(status::unexpected_reply()),
     }
+}
+
+/// Handles `CompleteTaskInputs` once they are durable (03/E-1762).
+pub async fn complete_inputs(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
+    let request: admin::CompleteTaskInputsRequest = decode("CompleteTaskInputs", request)?;
+    let shard = shard_of_task(frontend, caller, request.task_run_id.as_ref()).await?;
+    frontend.propose(&shard, caller, command::Kind::CompleteTaskInputs(request)).await?;
+    Ok(EncodedFrames::EMPTY)
 }
 
 /// Handles `StageRows` once the part is durable. Errors: `FAILED_PRECONDITION` unless the attempt is running.

@@ -120,7 +120,9 @@ pub fn check_admission(
 fn disk_full(command: &Command, reason: &str) -> ShardError {
     let text = format!("{reason} until an operator frees space");
     match command.kind {
-        Some(Kind::ReportTask(_) | Kind::PutCheckpoint(_) | Kind::StageRows(_)) => ShardError::Exhausted(text),
+        Some(Kind::ReportTask(_) | Kind::PutCheckpoint(_) | Kind::StageRows(_) | Kind::CompleteTaskInputs(_)) => {
+            ShardError::Exhausted(text)
+        }
         _ => ShardError::DiskFull(text),
     }
 }

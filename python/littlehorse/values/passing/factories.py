@@ -1,0 +1,60 @@
+"""Writes the defaults that differ at each call of their factory, such as a UUID, into the value that omitted them."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+from littlehorse.model.type_definition_pb2 import VariableValue
+from littlehorse.values.converter import TypeCodec
+from littlehorse.values.converter.json_values import is_pydantic_model, is_record, json_text
+from littlehorse.values.converter.unions import WRAPPER, UnionCodec
+
+
+def with_varying_defaults(stored: VariableValue, value: Any, codec: TypeCodec) -> VariableValue | None:
+    """Returns what a `value` was read from, with its varying defaults; None if it has none.
+
+    Other defaults stay omitted, because they may be secret settings. Raises what `json_text` raises.
+    """
+    completed = VariableValue()
+    completed.CopyFrom(stored)
+    is_wrapped = isinstance(codec, UnionCodec) and not codec.stands_alone
+    return completed if _complete(completed, {WRAPPER: value} if is_wrapped else value) else None
+
+
+def _complete(stored: VariableValue, value: Any) -> bool:
+    if (case := stored.WhichOneof("value")) in ("json_obj", "json_arr"):
+        if is_changed := _complete_json(data := json.loads(getattr(stored, case)), value):
+            setattr(stored, case, json_text(data))
+        return is_changed
+    parts = [*stored.array.items, *(entry.value for entry in stored.map.entries)]
+    return sum(map(_complete, parts, _items(value))) > 0
+
+
+def _items(value: Any) -> Iterable[Any]:
+    return value.values() if isinstance(value, dict) else value if isinstance(value, list | tuple) else ()
+
+
+def _complete_json(data: Any, value: Any) -> bool:
+    if not (isinstance(data, dict) and is_record(value)):
+        is_by_name = isinstance(data, dict) and isinstance(value, dict) and data.keys() == value.keys()
+        return sum(map(_complete_json, _items(data), map(value.get, data) if is_by_name else _items(value))) > 0
+    is_changed = sum(_complete_json(part, getattr(value, name, None)) for name, part in data.items()) > 0
+    for name, again in _omitted(data, value):
+        if getattr(value, name) != again:
+            data[name], is_changed = json.loads(json_text(getattr(value, name))), True
+    return is_changed
+
+
+def _omitted(data: dict[str, Any], record: Any) -> Iterator[tuple[str, Any]]:
+    """Yields the fields that a factory has filled, with the result of another call."""
+    if is_pydantic_model(type(record)):
+        for name, field in type(record).model_fields.items():
+            if field.default_factory and name not in record.model_fields_set:
+                yield name, field.get_default(call_default_factory=True, validated_data=vars(record))
+        return
+    for each in dataclasses.fields(record):
+        if each.init and each.default_factory is not dataclasses.MISSING and each.name not in data:
+            yield each.name, each.default_factory()
