@@ -10,8 +10,8 @@ use protox::prost_reflect::prost_types::{
 /// trace context of its attempt (`python/littlehorse/connection/trace_context.py`), a worker of built-in steps names
 /// its workflow (`python/littlehorse/worker/step_workers.py`), and reads give a NodeRun an `lhadmin.StepContext`,
 /// and a WfRun an `lhadmin.RunOutcome`. `lhadmin.EarlyActivation` describes the fields 1060, and
-/// `worker_fit.proto` the fields 1095.
-const ADDED_FIELDS: [(&str, &str, i32, Type); 12] = [
+/// `worker_fit.proto` the fields 1095. `retry_extensions.proto` describes the fields 1145 and 1146.
+const ADDED_FIELDS: [(&str, &str, i32, Type); 17] = [
     ("ScheduledTask", "traceparent", 1000, Type::String),
     ("ScheduledTask", "tracestate", 1001, Type::String),
     ("ScheduledTask", "expected_schemas", 1095, Type::String),
@@ -22,6 +22,11 @@ const ADDED_FIELDS: [(&str, &str, i32, Type); 12] = [
     ("ScheduledTask", "activation_preview", 1060, Type::Bytes),
     ("ReportTaskRun", "early_activation", 1060, Type::Bytes),
     ("PutCheckpointRequest", "serial", 1140, Type::Uint64), // 04/E-1601
+    ("ReportTaskRun", "is_final", 1145, Type::Bool),
+    ("ReportTaskRun", "retry_after_ms", 1146, Type::Int64),
+    ("ExponentialBackoffRetryPolicy", "jitter", 1145, Type::Double),
+    ("ExponentialBackoffRetryPolicy", "deadline_ms", 1146, Type::Int64),
+    ("TaskRun", "next_attempt_ms", 1145, Type::Int64),
     ("NodeRun", "step_context", 1000, Type::Bytes),
     ("WfRun", "outcome", 1000, Type::Bytes),
 ];

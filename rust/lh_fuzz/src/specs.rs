@@ -275,6 +275,7 @@ fn task(source: &mut Source<'_>, names: &[String]) -> Kind {
         base_interval_ms: source.pick(&[1, 1_000, i32::MAX, 0, -1]),
         max_delay_ms: source.pick(&[1, 60_000, i64::MAX, 0]),
         multiplier: source.pick(&[1.0, 2.0, f32::MAX, 0.5, f32::NAN]),
+        ..Default::default()
     });
     Kind::Task(pb::TaskNode {
         task_to_execute: Some(to_execute),

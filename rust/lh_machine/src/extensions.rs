@@ -22,6 +22,9 @@ pub const AT_ONCE: &str = "_@at-once";
 /// Prefix of the variables that give a thread of such a node the index of its item (03/E-1005).
 pub const INDEX_VARIABLE: &str = "_@index";
 
+/// Variable with the seconds within which a worker must take each task of the run; 0 = no limit (04/E-1635).
+pub const EXPIRES: &str = "_@expires";
+
 /// End of the names of TaskDefs whose output is masked if an input is, because they only compute (03/E-1004).
 pub const COMPUTING_TASK: &str = "python-step";
 

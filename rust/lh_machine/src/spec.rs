@@ -55,6 +55,8 @@ pub struct CompiledWfSpec {
     pub task_schemas: OnceLock<BTreeMap<String, TaskSchemas>>,
     /// Whether the exceptions behind its failures may be read.
     pub reads_failures: bool,
+    /// Whether it has the variable [`extensions::EXPIRES`].
+    pub has_expiry: bool,
     /// Description of a feature that the WfSpec uses and this server does not support;
     /// `None` if it supports all of them.
     pub unsupported_feature: Option<String>,
@@ -126,6 +128,7 @@ impl CompiledWfSpec {
         let has_python_rules = wf_spec.thread_specs.contains_key(extensions::PYTHON_RULES);
         let is_resumable = extensions::is_resumable(&wf_spec);
         let is_standalone = is_resumable && variable_types.contains_key(extensions::EXCEPTION);
+        let has_expiry = variable_types.contains_key(extensions::EXPIRES);
         let reads_failures =
             has_python_rules || variable_types.keys().any(|name| name.starts_with(extensions::FAILURE_VARIABLE));
         Self {
@@ -147,6 +150,7 @@ impl CompiledWfSpec {
             is_resumable,
             is_standalone,
             reads_failures,
+            has_expiry,
             unsupported_feature,
             schemas: OnceLock::new(),
         }

@@ -456,6 +456,12 @@ impl MachineVersion {
         self.0 >= 13
     }
 
+    /// Returns whether reports and policies can change retries, and tasks can expire. Before version 14, the fields
+    /// for that were not read (04/E-1630 to E-1635).
+    pub fn knows_retry_options(self) -> bool {
+        self.0 >= 14
+    }
+
     /// Returns whether a worker can decline a task. Before version 12, it could only fail the attempt (04/E-1300).
     pub fn knows_misfits(self) -> bool {
         self.0 >= 12

@@ -11,7 +11,7 @@ use crate::{
     limits::{self, Requester},
     misfits,
     mutants::{self, Mutant},
-    node::task_heartbeats,
+    node::{task_expiry, task_heartbeats},
     pb::{self, TaskStatus},
     run::{self, NodeRunRef, Run, TaskRunRef, control::withdrawal, deadline as run_deadline, inherited_variables},
     state::{Context, metric_windows::record},
@@ -57,6 +57,7 @@ impl CommandBehavior for internal::ClaimTask {
             if self.task_def_name == COMPUTING_TASK && MachineVersion::from_stamp(stamp).confines_steps() {
                 move_to_workflow_queue(&mut run, (sequence, &entry), &mut state.context(stamp, effects));
             } else if !withdraw_if_stopped(state, stamp, &mut run, &entry, effects)
+                && !leave_if_expired(&mut run, (sequence, &entry), stamp.now_ms)
                 && !move_aside(&mut run, (sequence, &entry), &fit, (state, stamp, effects))
                 && may_start(state, stamp, &mut run, task_def, (sequence, &entry), effects)
             {
@@ -164,6 +165,16 @@ fn withdraw_if_stopped(
     withdrawal::enforce(run, at, &mut context);
     inherited_variables::send_recheck(&run.tenant, run.id(), &mut context);
     true
+}
+
+/// Returns whether the attempt has expired. It then stays out of the queue, until its timer ends it (04/E-1635).
+fn leave_if_expired(run: &mut Run, (sequence, entry): (u64, &internal::QueueEntry), now_ms: i64) -> bool {
+    let at = task_run_ref(entry);
+    let is_expired = task_expiry::is_due(run, at, now_ms);
+    if is_expired && let Some((_, state)) = run.task_mut(at).filter(|(_, state)| state.queue_sequence == sequence) {
+        state.queue_sequence = 0;
+    }
+    is_expired
 }
 
 /// Returns whether the attempt has all permits that it needs. A limit may be newer than the queue entry: then the attempt

@@ -8,7 +8,7 @@ use crate::{
     key,
     limits::permit_pools,
     missing_records::ancestor_records,
-    node::{external_event, sleep, task, task_heartbeats, user_task::trigger},
+    node::{external_event, sleep, task, task_backoff::RetryAdvice, task_expiry, task_heartbeats, user_task::trigger},
     pb::{self, TaskStatus},
     placement,
     run::{
@@ -169,6 +169,7 @@ fn handle(run: &mut Run, due: &internal::Deadline, was_missed: bool, context: &m
                 time_out(run, at, due.due_ms, context);
             }
         }
+        Some(Kind::TaskExpiry(_)) => task_expiry::on_timer(run, node_ref, context),
         Some(Kind::HeartbeatCheck(check)) => task_heartbeats::remind_leader(run, node_ref, *check, context),
         Some(Kind::CorrelatedEventTtl(_)) => correlated_event::remove_event(run),
         Some(Kind::ScheduledStart(_)) => scheduled_wf_run::start(run, due.due_ms, was_missed, context),
@@ -196,5 +197,5 @@ pub(crate) fn time_out(run: &mut Run, at: TaskRunRef, deadline_ms: i64, context:
         attempt.end_time = Some(run::timestamp(deadline_ms));
     }
     task_run.set_status(TaskStatus::TaskTimeout);
-    task::end_attempt(run, at, context);
+    task::end_attempt(run, at, RetryAdvice::default(), context);
 }

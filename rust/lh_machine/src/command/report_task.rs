@@ -7,7 +7,7 @@ use crate::{
     internal, key,
     missing_records::{ancestor_records, spilled_task},
     mutants::{self, Mutant},
-    node::task,
+    node::{task, task_backoff::RetryAdvice},
     pb::{self, TaskStatus, report_task_run, task_attempt},
     run::{
         Run, TaskRunRef, activation, advance, cause, edge, milliseconds, scope::masking, size_limit, task_run_ref,
@@ -59,14 +59,16 @@ impl CommandBehavior for pb::ReportTaskRun {
         }
         let Some(mut run) = state.take_run(&run_key) else { return Err(unknown()) };
         let mut context = state.context_with_ancestors(tenant, wf_run_id, stamp, effects);
-        run.add_grown_bytes(prost::Message::encoded_len(self) - self.early_activation.len());
+        run.add_grown_bytes(
+            prost::Message::encoded_len(self) - self.early_activation.len() - RetryAdvice::encoded_len(self),
+        );
         let result = match run.nodes.get(&at.node_run).is_some_and(|record| record.activation.is_some()) {
             true => take_activation_result(&mut run, at, result, context.machine_version),
             false => result,
         };
         record_result(&mut run, at, self, result, &context);
         task_run_ref::clear_deadlines(&mut run, at);
-        task::end_attempt(&mut run, at, &mut context);
+        task::end_attempt(&mut run, at, RetryAdvice::from_report(self, context.machine_version), &mut context);
         let run = advance::advance_after_task(run, at, &mut context);
         let related_runs = context.related_runs;
         state.put_back(run, related_runs);

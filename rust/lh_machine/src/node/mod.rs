@@ -10,6 +10,8 @@ pub mod sleep;
 mod start_multiple_threads;
 mod start_thread;
 pub mod task;
+pub mod task_backoff;
+pub(crate) mod task_expiry;
 pub(crate) mod task_heartbeats;
 pub mod thread_waits;
 mod throw_event;

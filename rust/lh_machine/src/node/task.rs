@@ -1,13 +1,15 @@
 //! Executes TASK nodes: a TaskRun with its attempts, their queue entries, retries and the final failure (spec 04).
 
-use super::{NodeProgress, error_text};
+use super::{
+    NodeProgress, error_text,
+    task_backoff::{self, RetryAdvice, RetryTime},
+    task_expiry,
+};
 use crate::{
     MachineVersion,
     extensions::COMPUTING_TASK,
     internal::{self, deadline},
-    limits,
-    mutants::{self, Mutant},
-    pb,
+    limits, pb,
     pb::{TaskStatus, node_run::NodeType, task_attempt, task_node::TaskToExecute, task_run_source::TaskRunSource},
     run::{
         self, NodeRunRef, Run, TaskRunRef,
@@ -42,6 +44,7 @@ pub(super) fn arrive(
     }
     record.task_run = Some(task_run);
     record.task_state = Some(task_state);
+    task_expiry::start(run, node_ref, context);
     schedule_attempt(run, at, context);
     Ok(())
 }
@@ -73,7 +76,7 @@ pub(super) fn new_task_run(
         scheduled_at: Some(timestamp(context.now_ms)),
         timeout_seconds: timeout,
         total_attempts: node.retries.saturating_add(1),
-        exponential_backoff: node.exponential_backoff,
+        exponential_backoff: node.exponential_backoff.map(|it| task_backoff::known_policy(it, context.machine_version)),
         ..pb::TaskRun::default()
     };
     let bytes = prost::Message::encoded_len(&task_run);
@@ -216,7 +219,7 @@ fn fail_for_inputs(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) {
 }
 
 /// Ends a TaskRun with an error of its last attempt, which no worker has.
-fn end_unstarted(
+pub(super) fn end_unstarted(
     run: &mut Run,
     at: TaskRunRef,
     (status, kind): (TaskStatus, pb::LhErrorType),
@@ -260,8 +263,8 @@ pub fn queue_entry(
 }
 
 /// Handles the end of an attempt: another one follows if the status is retriable and attempts remain (04/TW-55, TW-56).
-pub fn end_attempt(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) {
-    let is_retried = retry(run, at, context);
+pub fn end_attempt(run: &mut Run, at: TaskRunRef, advice: RetryAdvice, context: &mut Context<'_>) {
+    let is_retried = retry(run, at, advice, context);
     metric_events::record_ended(run, at, !is_retried, context);
 }
 
@@ -277,7 +280,7 @@ fn is_returned(attempt: &pb::TaskAttempt) -> bool {
 }
 
 /// Schedules or prepares the next attempt. Returns false if there is none.
-fn retry(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) -> bool {
+fn retry(run: &mut Run, at: TaskRunRef, advice: RetryAdvice, context: &mut Context<'_>) -> bool {
     let tenant = run.tenant.clone();
     let is_given_up = run::activation::gives_up(run, at);
     let Some((task_run, state)) = run.task_mut(at) else { return false };
@@ -305,21 +308,23 @@ fn retry(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) -> bool {
     if !retriable || ended as i64 >= i64::from(task_run.total_attempts) {
         return false;
     }
-    let Some(policy) = task_run.exponential_backoff.filter(|_| !mutants::is_on(Mutant::BackoffSkipped)) else {
-        schedule_attempt(run, at, context);
-        return true;
-    };
-    push_pending_attempt(task_run);
-    let due_ms = context.now_ms.saturating_add(backoff_ms(&policy, ended - returned.min(RETURNED_ATTEMPTS_MAX)));
-    add_retry_deadline(run, at, due_ms);
-    withdrawal::enforce(run, at, context);
+    match task_backoff::retry_time(task_run, ended - returned.min(RETURNED_ATTEMPTS_MAX), advice, context.now_ms) {
+        RetryTime::Never => return false,
+        RetryTime::Now => schedule_attempt(run, at, context),
+        RetryTime::At(due_ms) => {
+            push_pending_attempt(task_run);
+            add_retry_deadline(run, at, due_ms, context);
+            withdrawal::enforce(run, at, context);
+        }
+    }
     true
 }
 
 /// Has the last attempt, which is PENDING, scheduled at this time.
-pub fn add_retry_deadline(run: &mut Run, at: TaskRunRef, due_ms: i64) {
+pub fn add_retry_deadline(run: &mut Run, at: TaskRunRef, due_ms: i64, context: &Context<'_>) {
     let attempt_number = run.task(at).map_or(0, |task_run| task_run.attempts.len() as i32 - 1);
-    let kind = deadline::Kind::TaskRetry(deadline::TaskRetry { attempt_number, reminder: at.reminder });
+    let delay_ms = context.machine_version.knows_retry_options().then(|| due_ms.saturating_sub(context.now_ms));
+    let kind = deadline::Kind::TaskRetry(deadline::TaskRetry { attempt_number, reminder: at.reminder, delay_ms });
     run::deadline::add(run, at.node_run, due_ms, kind);
 }
 
@@ -340,26 +345,14 @@ fn is_in_stopped_thread(run: &Run, at: TaskRunRef) -> bool {
 /// Returns whether the next attempt waits until its stopped thread resumes: it is PENDING, and no retry is due
 /// (04/TW-55b).
 pub fn is_suspended(run: &Run, at: TaskRunRef) -> bool {
-    let is_retry = |deadline: &internal::Deadline| {
-        NodeRunRef::new(deadline.thread_run_number, deadline.position) == at.node_run
-            && matches!(&deadline.kind, Some(deadline::Kind::TaskRetry(retry)) if retry.reminder == at.reminder)
-    };
     run.task(at).is_some_and(|task_run| task_run.status() == TaskStatus::TaskPending)
-        && !run.deadlines.iter().any(is_retry)
+        && !run.deadlines.iter().any(|deadline| is_retry_of(deadline, at))
 }
 
-/// Returns `min(trunc(base * multiplier^(k-1)), max)` in milliseconds, the delay after the k-th failed attempt
-/// (04/TW-56b). Powers are computed by multiplication, which has bit-identical results on every CPU.
-pub fn backoff_ms(policy: &pb::ExponentialBackoffRetryPolicy, failed_attempts: usize) -> i64 {
-    let mut delay = f64::from(policy.base_interval_ms);
-    for _ in 1..failed_attempts {
-        delay *= f64::from(policy.multiplier);
-        if delay >= policy.max_delay_ms as f64 {
-            break;
-        }
-    }
-    // A cast from float to integer truncates toward zero and saturates.
-    (delay as i64).min(policy.max_delay_ms).max(0)
+/// Returns whether a deadline is that of the next attempt of a TaskRun.
+pub fn is_retry_of(deadline: &internal::Deadline, at: TaskRunRef) -> bool {
+    NodeRunRef::new(deadline.thread_run_number, deadline.position) == at.node_run
+        && matches!(&deadline.kind, Some(deadline::Kind::TaskRetry(retry)) if retry.reminder == at.reminder)
 }
 
 /// Checks the TaskRun's last attempt (03/E-411, 04/TW-57).

@@ -145,9 +145,11 @@ pub(super) fn task_run(
     let wf_run_id = id.wf_run_id.as_ref().ok_or_else(|| missing("wf_run_id"))?;
     let unknown = || not_found("TaskRun", &id.task_guid);
     let at = TaskRunRef::parse(&id.task_guid).ok_or_else(unknown)?;
-    let record = record_at(state, tenant, wf_run_id, at.node_run, "TaskRun", fetched)?;
-    let task_run = at.find(&record).filter(|task_run| task_run.id.as_ref() == Some(id)).ok_or_else(unknown)?;
-    Ok(fit(task::masked_task_run(task_run.clone())).encode_to_vec())
+    with_run(state, tenant, wf_run_id, fetched, |view| {
+        let record = record_in(&view, tenant, at.node_run, "TaskRun", fetched)?;
+        let task_run = at.find(&record).filter(|task_run| task_run.id.as_ref() == Some(id)).ok_or_else(unknown)?;
+        Ok(fit(view.public_task_run(task_run)).encode_to_vec())
+    })
 }
 
 /// Returns a checkpoint, which has a record of its own: among the writes of the next flush, or to be fetched.

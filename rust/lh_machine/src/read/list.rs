@@ -13,9 +13,7 @@ use super::{
     view::{ReadView, nodes_at, visited_node_runs, with_run},
 };
 use crate::{
-    Rejection, State, internal,
-    node::task,
-    pb,
+    Rejection, State, internal, pb,
     run::scope::masking::public_user_task,
     run::{NodeRunRef, VariableRef, task_run_ref},
 };
@@ -86,7 +84,7 @@ fn task_page(
             let node_ref = node_run_ref(&record).unwrap_or_default();
             let seen = if node_ref == from.0 { from.1 } else { 0 };
             for (number, task_run) in task_run_ref::all(&record).enumerate().skip(seen) {
-                if !page.add(task::masked_task_run(task_run.clone())) {
+                if !page.add(view.public_task_run(task_run)) {
                     let mut bytes = bookmark(MARK_TASK_RUNS, node_ref);
                     bytes.extend_from_slice(&(number as u32).to_be_bytes());
                     return Ok(pb::TaskRunList { results: page.results, bookmark: Some(bytes) });

@@ -11,7 +11,6 @@ use crate::{
     MachineConfig, State,
     command::scheduled_wf_run,
     internal,
-    node::task,
     pb::{self, LhStatus},
     run::{
         NodeRunRef,
@@ -66,7 +65,7 @@ pub fn row(stored: &[u8]) -> Result<Option<RunRow>, CorruptRecord> {
         node_runs: nodes.iter().map(|node| short(public_node_run(&view, (*node).clone()))).collect(),
         task_runs: nodes
             .iter()
-            .flat_map(|node| task_run_ref::all(node).cloned().map(|task_run| short(task::masked_task_run(task_run))))
+            .flat_map(|node| task_run_ref::all(node).map(|task_run| short(view.public_task_run(task_run))))
             .collect(),
     }))
 }

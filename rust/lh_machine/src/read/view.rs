@@ -6,9 +6,11 @@ use prost::Message;
 
 use super::{FetchedRecords, ReadInterrupt};
 use crate::{
-    MachineVersion, Rejection, RejectionCode, State, admin, internal, key, pb,
+    MachineVersion, Rejection, RejectionCode, State, admin, internal, key,
+    node::task,
+    pb,
     run::{
-        NodeRunRef, Run,
+        NodeRunRef, Run, TaskRunRef,
         encoding::{large_values::is_referring, record},
         history::taken_over_by,
     },
@@ -92,6 +94,14 @@ impl<'a> ReadView<'a> {
         wf_run.thread_runs.iter_mut().for_each(|thread| self.mask_thread(thread));
         add_outcome(&mut wf_run, self.outcome, self.history, self.variables.iter().copied());
         wf_run
+    }
+
+    /// Returns the public form of a TaskRun, with the time of its next attempt (04/E-1634).
+    pub(super) fn public_task_run(&self, task_run: &pb::TaskRun) -> pb::TaskRun {
+        let id = task_run.id.as_ref().filter(|_| task_run.status() == pb::TaskStatus::TaskPending);
+        let at = id.and_then(|id| TaskRunRef::parse(&id.task_guid));
+        let retry = at.and_then(|at| self.deadlines.iter().find(|deadline| task::is_retry_of(deadline, at)));
+        pb::TaskRun { next_attempt_ms: retry.map_or(0, |it| it.due_ms), ..task::masked_task_run(task_run.clone()) }
     }
 
     /// Converts a ThreadRun to its public form.

@@ -4,7 +4,7 @@
 use super::{NodeRunRef, Run, TaskRunRef, milliseconds};
 use crate::{
     internal::{Deadline, deadline::Kind},
-    node::{sleep, task, task_heartbeats, user_task},
+    node::{sleep, task_backoff, task_heartbeats, user_task},
 };
 
 /// Makes waits that started in the future start now. Returns whether there were any. Deadlines at an absolute time do
@@ -35,7 +35,7 @@ fn started_ms(run: &Run, deadline: &Deadline) -> Option<i64> {
     let arrival_ms = || run.node_run(node_ref)?.arrival_time.as_ref().map(milliseconds);
     match deadline.kind.as_ref()? {
         Kind::Sleep(_) if sleep::is_duration(run, node_ref) => arrival_ms(),
-        Kind::EventTimeout(_) => arrival_ms(),
+        Kind::EventTimeout(_) | Kind::TaskExpiry(_) => arrival_ms(),
         Kind::TaskTimeout(timeout) => {
             let task_run = run.task(TaskRunRef { node_run: node_ref, reminder: timeout.reminder })?;
             Some(deadline.due_ms - i64::from(task_run.timeout_seconds) * 1000)
@@ -44,7 +44,8 @@ fn started_ms(run: &Run, deadline: &Deadline) -> Option<i64> {
         Kind::TaskRetry(retry) => {
             let task_run = run.task(TaskRunRef { node_run: node_ref, reminder: retry.reminder })?;
             let ended = usize::try_from(retry.attempt_number).ok()?;
-            Some(deadline.due_ms - task::backoff_ms(task_run.exponential_backoff.as_ref()?, ended))
+            let computed_ms = || Some(task_backoff::backoff_ms(task_run.exponential_backoff.as_ref()?, ended));
+            Some(deadline.due_ms - retry.delay_ms.or_else(computed_ms)?)
         }
         Kind::UserTaskTrigger(trigger) => user_task::trigger::started_ms(run, node_ref, trigger).or_else(arrival_ms),
         Kind::Sleep(_)

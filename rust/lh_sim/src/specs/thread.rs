@@ -83,6 +83,7 @@ impl<'a> ThreadBuilder<'a> {
             base_interval_ms: random.within(1..1_500) as i32,
             max_delay_ms: 5_000,
             multiplier: 2.0,
+            ..Default::default()
         };
         let node = Node::Task(pb::TaskNode {
             task_to_execute: Some(TaskToExecute::TaskDefId(pb::TaskDefId { name })),

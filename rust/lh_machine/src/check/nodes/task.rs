@@ -83,5 +83,11 @@ fn require_retries(node: &pb::TaskNode) -> Result<(), Reason> {
     if backoff.max_delay_ms < i64::from(backoff.base_interval_ms) {
         return Err(format!("max_delay_ms must be at least base_interval_ms: {}", backoff.max_delay_ms));
     }
+    if !(0.0..=1.0).contains(&backoff.jitter) {
+        return Err(format!("jitter must be from 0 to 1: {}", backoff.jitter));
+    }
+    if backoff.deadline_ms < 0 {
+        return Err(format!("deadline_ms cannot be negative: {}", backoff.deadline_ms));
+    }
     Ok(())
 }

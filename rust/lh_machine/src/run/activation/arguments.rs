@@ -5,8 +5,10 @@
 use prost::Message;
 
 use crate::{
+    MachineVersion,
     admin::UserTaskPrefill,
     extensions::RAISE,
+    node::task_backoff::known_policy,
     pb::{self, node::Node, ut_action_trigger::Action, variable_assignment::Source, variable_value::Value},
     run::{NodeRunRef, Run},
     value,
@@ -25,11 +27,12 @@ pub fn prefill(run: &Run, node_ref: NodeRunRef) -> UserTaskPrefill {
 }
 
 /// Drops the inputs of a task from the step of its NodeRun, once its TaskRun has them.
-pub(super) fn drop_inputs(run: &mut Run, node_ref: NodeRunRef) {
+pub(super) fn drop_inputs(run: &mut Run, node_ref: NodeRunRef, version: MachineVersion) {
     let Some(record) = run.nodes.get_mut(&node_ref).filter(|record| record.task_run.is_some()) else { return };
     let Some(step) = record.step.as_deref_mut() else { return };
     if let Ok(pb::Node { node: Some(Node::Task(task)), .. }) = pb::Node::decode(step.arguments.as_slice()) {
-        step.arguments = encode(Node::Task(pb::TaskNode { variables: Vec::new(), ..task }));
+        let exponential_backoff = task.exponential_backoff.map(|policy| known_policy(policy, version));
+        step.arguments = encode(Node::Task(pb::TaskNode { variables: Vec::new(), exponential_backoff, ..task }));
     }
     if let Some(step) = super::branch_mut(run, node_ref.thread).and_then(|branch| branch.step.as_mut()) {
         step.arguments = Vec::new();

@@ -54,7 +54,7 @@ pub(super) fn enter(run: &mut Run, step: BranchStep, follows_shortcuts: bool, co
     }
     advance::activate(run, thread, &node_name, context);
     if let Some(node_ref) = run.current_node_ref(thread) {
-        arguments::drop_inputs(run, node_ref);
+        arguments::drop_inputs(run, node_ref, context.machine_version);
     }
 }
 

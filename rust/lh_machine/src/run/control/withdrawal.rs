@@ -6,12 +6,11 @@
 use super::{abandonment::is_abandoned, open_tasks};
 use crate::{
     MachineVersion,
-    internal::deadline::Kind,
     limits::permits,
     mutants::{self, Mutant},
     node::task,
     pb::{self, LhStatus, TaskStatus},
-    run::{NodeRunRef, Run, TaskRunRef, halt, is_terminal},
+    run::{Run, TaskRunRef, halt, is_terminal},
     state::Context,
 };
 
@@ -55,7 +54,7 @@ pub fn enforce(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) {
 }
 
 /// Changes a SCHEDULED attempt to PENDING: it leaves its queue, and returns its permits.
-pub(super) fn unschedule(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) {
+pub(crate) fn unschedule(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) {
     let tenant = run.tenant.clone();
     let Some((task_run, state)) = run.task_mut(at) else { return };
     let sequence = std::mem::take(&mut state.queue_sequence);
@@ -70,12 +69,7 @@ pub(super) fn unschedule(run: &mut Run, at: TaskRunRef, context: &mut Context<'_
 
 /// Moves the end of a backoff from the deadlines of the run to the TaskRun, where no timer fires for it.
 fn suspend_backoff(run: &mut Run, at: TaskRunRef) {
-    let Some(index) = run.deadlines.iter().position(|deadline| {
-        NodeRunRef::new(deadline.thread_run_number, deadline.position) == at.node_run
-            && matches!(&deadline.kind, Some(Kind::TaskRetry(retry)) if retry.reminder == at.reminder)
-    }) else {
-        return;
-    };
+    let Some(index) = run.deadlines.iter().position(|deadline| task::is_retry_of(deadline, at)) else { return };
     let due_ms = run.deadlines.remove(index).due_ms;
     if let Some((_, state)) = run.task_mut(at) {
         state.backoff_end_ms = due_ms;
@@ -89,7 +83,7 @@ pub fn reinstate(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) {
     }
     let due_ms = run.task_mut(at).map_or(0, |(_, state)| std::mem::take(&mut state.backoff_end_ms));
     if due_ms > context.now_ms {
-        task::add_retry_deadline(run, at, due_ms);
+        task::add_retry_deadline(run, at, due_ms, context);
     } else {
         task::schedule_attempt(run, at, context);
     }

@@ -42,7 +42,7 @@ fn tasks_reject_structs_for_primitives() {
 }
 
 fn backoff(base_interval_ms: i32, max_delay_ms: i64, multiplier: f32) -> pb::TaskNode {
-    let policy = pb::ExponentialBackoffRetryPolicy { base_interval_ms, max_delay_ms, multiplier };
+    let policy = pb::ExponentialBackoffRetryPolicy { base_interval_ms, max_delay_ms, multiplier, ..Default::default() };
     pb::TaskNode { exponential_backoff: Some(policy), ..task("nothing", vec![]) }
 }
 

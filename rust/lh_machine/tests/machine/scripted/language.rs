@@ -414,5 +414,6 @@ fn backoff(text: &str) -> pb::ExponentialBackoffRetryPolicy {
         base_interval_ms: parts[0].parse().unwrap(),
         multiplier: parts[1].parse().unwrap(),
         max_delay_ms: parts[2].parse().unwrap(),
+        ..Default::default()
     }
 }
