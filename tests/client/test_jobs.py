@@ -24,9 +24,9 @@ from littlehorse.client import (
     Run,
     RunFailed,
 )
-from littlehorse.client.job_workflow import EXACT_BRANCHES_MAX
 from littlehorse.config import LHConfig
 from littlehorse.durable import Backoff, task
+from littlehorse.durable.job_workflow import EXACT_BRANCHES_MAX
 from littlehorse.exceptions import TaskSchemaMismatchException
 from littlehorse.model import ListTaskRunsRequest, ScheduleWfRequest, SearchWfSpecRequest, TaskDefId, VariableValue
 from littlehorse.testing import Server, async_until

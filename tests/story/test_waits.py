@@ -135,7 +135,7 @@ def test_a_task_that_a_worker_runs(client: Client) -> None:
 
 
 def test_a_retry_and_the_failure_that_ends_the_run(client: Client) -> None:
-    """04 section 2: an attempt that is pending; the reason is the last line of the task's error."""
+    """04 section 2, 04/E-1634: an attempt that is pending; the reason is the last line of the task's error."""
 
     async def pay() -> None:
         raise ConnectionError("the bank does not answer")
@@ -147,10 +147,14 @@ def test_a_retry_and_the_failure_that_ends_the_run(client: Client) -> None:
     task, smells = client.work("pay", pay), client.work("smell", smell)
     tries = client.deploy("tries", lambda thread: thread.execute(task, retries=3, exponential_backoff=pause) and None)
     run = client.start(tries)
-    expected = ["pay failed once; the next attempt follows after a pause"]
+    expected = ["pay failed once; the next attempt follows at TIME"]
     eventually(lambda: sentences_of(client, run) == expected, "the retry is pending")
     assert current_sentences(client, run) == expected
     assert waits(client, run)[0].since == client.task_runs(run)[0].attempts[0].end_time, "the pause began then"
+    (pending,) = waits(client, run)
+    assert pending.since
+    assert pending.moment
+    assert 3600 <= pending.moment.seconds - pending.since.seconds < 7200
 
     failed = client.run(client.deploy("pays", lambda thread: thread.execute(task) and None), LHStatus.ERROR)
     assert current_sentences(client, failed) == ["it failed at pay: ConnectionError: the bank does not answer"]

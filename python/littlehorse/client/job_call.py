@@ -9,10 +9,10 @@ from inspect import Parameter
 from typing import Any, Protocol
 
 from littlehorse.client.errors import InvalidRequest
-from littlehorse.client.job_workflow import TIMEOUT_SECONDS_DEFAULT, Job
 from littlehorse.client.values import to_request_value
 from littlehorse.client.workflow_call import checked_input, require_valid
 from littlehorse.durable.definitions import TaskDefinition
+from littlehorse.durable.job_workflow import TIMEOUT_SECONDS_DEFAULT, Job
 from littlehorse.durable.options import TaskOptions, whole_seconds
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TaskDef, VariableDef, VariableType, VariableValue
@@ -53,7 +53,8 @@ NOT_GIVEN: Any = _NotGiven()
 """Default of an option of `run_task`. Any value, even None, may have been meant for a parameter of the task."""
 
 
-_NO_OPTIONS = TaskOptions()
+_INPUTS_FIRST = ("timeout", "expires")
+"""Options of `run_task` that fill a parameter of their name, because released programs pass such inputs by name."""
 
 _signatures: dict[str, tuple[Callable[..., Any], list[Parameter]]] = {}
 """The function that was last used for each TaskDef, with its parameters."""
@@ -99,8 +100,8 @@ class JobCall:
         """Returns whether the call has a value for a parameter that the function has, but the TaskDef does not."""
         added = [parameter.name for parameter in self._parameters()[len(task_def.input_vars) :]]
         has_more = len(self.positional) > len(task_def.input_vars)
-        is_timeout_input = self.shares_keywords and "timeout" in self.options and "timeout" in added
-        return bool(added) and (has_more or is_timeout_input or not self.named.keys().isdisjoint(added))
+        is_option_input = self.shares_keywords and any(it in self.options and it in added for it in _INPUTS_FIRST)
+        return bool(added) and (has_more or is_option_input or not self.named.keys().isdisjoint(added))
 
     def to_job(self, task_def: TaskDef) -> Job:
         """Returns the job with all its inputs, each in its declared type.
@@ -141,7 +142,7 @@ class JobCall:
             for keyword, input in zip(keywords, declared, strict=True)
         }
         options.pop("key", None)  # it determines the id of the run only
-        return _job(inputs, self.task.options if isinstance(self.task, TaskDefinition) else _NO_OPTIONS, **options)
+        return _job(inputs, self.task.options if isinstance(self.task, TaskDefinition) else None, **options)
 
     def _parameters(self) -> list[Parameter]:
         function = self.function
@@ -152,8 +153,7 @@ class JobCall:
         named, options = dict(self.named), dict(self.options)
         if not self.shares_keywords:
             return named, options
-        if "timeout" in options and "timeout" in open_parameters:  # released programs pass such an input by name
-            named["timeout"] = options.pop("timeout")
+        named |= {name: options.pop(name) for name in _INPUTS_FIRST if name in options and name in open_parameters}
         for keyword in options:
             if keyword in open_parameters:
                 raise TypeError(
@@ -166,19 +166,21 @@ class JobCall:
 
 def _job(
     inputs: dict[str, VariableValue],
-    own: TaskOptions,
+    own: TaskOptions | None,
     retries: int | None = None,
     timeout: float | timedelta | None = None,
     delay: float | timedelta = 0,
+    expires: float | timedelta | None = None,
 ) -> Job:
-    """Returns the job. The options of the call take precedence over those of the task's decorator."""
-    timeout_seconds = own.timeout_seconds or TIMEOUT_SECONDS_DEFAULT
+    """Returns the job. The options of the call take precedence over those of the task's decorator, if it is known."""
+    timeout_seconds = own and (own.timeout_seconds or TIMEOUT_SECONDS_DEFAULT)
     return Job(
         inputs,
-        own.retries if retries is None else retries,
+        own.retries if own and retries is None else retries,
         timeout_seconds if timeout is None else whole_seconds(timeout, "timeout"),
         whole_seconds(delay, "delay"),
-        own.backoff,
+        own and own.backoff,
+        None if expires is None else whole_seconds(expires, "expiry"),
     )
 
 

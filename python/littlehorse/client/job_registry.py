@@ -7,8 +7,8 @@ import threading
 import grpc
 
 from littlehorse.client.job_call import JobCall
-from littlehorse.client.job_workflow import JobWorkflow, register_job_workflow
 from littlehorse.durable.definitions import TaskDefinition
+from littlehorse.durable.job_workflow import JobWorkflow, register_job_workflow
 from littlehorse.model import RunWfRequest, TaskDef, TaskDefId
 from littlehorse.runs.story.run_data import Call
 from littlehorse.worker.task_registration import put_task_def

@@ -27,6 +27,7 @@ MOVED = {
     "cli.input.numbers": "values.readers.numbers",
     "cli.input.statuses": "runs.display.statuses",
     "cli.input.timestamps": "values.readers.timestamps",
+    "client.job_workflow": "durable.job_workflow",
     "client_settings": "connection.client_settings",
     "connection_trouble": "connection.trouble",
     "converter": "values.converter",

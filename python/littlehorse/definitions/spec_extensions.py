@@ -52,6 +52,9 @@ AT_ONCE = "_@at-once"
 INDEX_VARIABLE = "_@index"
 """Prefix of the INT variables that give a thread of a START_MULTIPLE_THREADS node the index of its item."""
 
+EXPIRES = "_@expires"
+"""INT variable with the seconds within which a worker must take each task of the run; 0 = no limit (04/E-1635)."""
+
 EXCLUSIVE = "@exclusive"
 """`specific_failure` of a handler that only marks its node: no other thread takes a step while one is at this node."""
 

@@ -14,6 +14,7 @@
 | `primitives.py` | what workflows use besides asyncio: events, requests, conditions, forms |
 | `direct.py` | runs a workflow as plain Python, for unit tests |
 | `deployment.py` | registers a workflow with everything that it uses |
+| `job_workflow.py`, `job_options.py` | the workflow whose runs are the jobs of a task, and its options |
 | `compiler/` | freezes a function with the code that it reaches, and builds its WfSpec |
 | `activation/` | executes frozen code for a run, on a worker |
 | `library/`, `machine/` | asyncio, frames and operations in a form that can be stored |
@@ -49,6 +50,7 @@ from littlehorse.durable.primitives import (
     send_event,
     until,
 )
+from littlehorse.exceptions import RetryAfter
 
 if TYPE_CHECKING:
     from littlehorse.durable.compiler import CompileError
@@ -61,6 +63,7 @@ __all__ = [
     "DeploymentError",
     "DirectRun",
     "Limit",
+    "RetryAfter",
     "RunIdentity",
     "TaskDefinition",
     "TaskMethod",

@@ -45,8 +45,10 @@ from littlehorse.durable.options import (
     RESULT,
     Backoff,
     Duration,
+    NoRetry,
     TaskOptions,
     WorkflowOptions,
+    final_error_test,
     name_set,
     own_limits,
     seconds_of,
@@ -80,6 +82,7 @@ from littlehorse.worker.task_definition import (
 )
 
 if TYPE_CHECKING:
+    from littlehorse.config import LHConfig
     from littlehorse.durable.compiler import CompiledWorkflow
 
 P = ParamSpec("P")
@@ -201,6 +204,14 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
             masked=masked,
             limits=own_limits(options.get("limits", ()), "task", self.name),
         )
+        self.declared_options = self.options
+        """The options of the decorator, whatever `with_options` has set."""
+        self._given_options = frozenset(name for name, it in options.items() if it is not None)
+        if is_external and "no_retry" in options:
+            raise ValueError(f"{self.name} is an external task: only its own worker can tell its errors apart")
+        self._is_final = final_error_test(options.get("no_retry", ()))
+        self.is_used_by_workflow = False
+        """Whether this program serves a workflow that calls it."""
         heartbeat = options.get("heartbeat_timeout")
         if is_external and heartbeat is not None:
             raise ValueError(f"{self.name} is an external task: only its own worker can have a heartbeat timeout")
@@ -227,6 +238,8 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
         variant = self._with(task_overrides(retries=retries, backoff=backoff, timeout=timeout))
         changed = {name: it for name, it in variant.overrides.items() if name != "exponential_backoff"}
         variant.options = replace(self.options, backoff=backoff or self.options.backoff, **changed)
+        given = {"retries": retries, "backoff": backoff, "timeout": timeout}
+        variant._given_options |= {name for name, it in given.items() if it is not None}
         return variant
 
     async def _call(self, call: partial[Any]) -> R:
@@ -248,7 +261,23 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
         writer = Passage(result, f"the result of {self.__name__}").result_writer if is_checked(result) else None
         vars(implementation).update(definition=self, __signature__=self.__signature__, _lh_result_writer=writer)
         vars(implementation).update(_lh_heartbeat_timeout=self._heartbeat_timeout, _lh_schemas=self.schemas)
+        vars(implementation).update(_lh_is_final=self._is_final, _lh_store_options=self._store_options)
         return implementation
+
+    def _store_options(self, config: LHConfig) -> None:
+        from littlehorse.durable.job_options import store_unless_deployed  # only workers need it
+
+        store_unless_deployed(self, config)
+
+    def node_options(self) -> dict[str, Any]:
+        """See `DeclaredTask`."""
+        own, given = self.options, self._given_options
+        return {
+            "retries": own.retries if "retries" in given else None,
+            "timeout_seconds": own.timeout_seconds,
+            "exponential_backoff": own.backoff.to_message() if "backoff" in given else None,
+            "default_backoff": own.backoff.to_message() if own.retries else None,
+        }
 
     def schemas(self) -> dict[str, Any]:
         """Returns the JSON Schemas of its `inputs` and its `result`, with an `id` that only equal ones have."""
@@ -398,6 +427,7 @@ class _TaskArguments(TypedDict, total=False):
     name: str
     retries: int
     backoff: Backoff
+    no_retry: NoRetry
     timeout: Duration | None
     heartbeat_timeout: Duration | None
     masked: str | Iterable[str]
@@ -464,11 +494,13 @@ def task(function: Any = None, /, **options: Unpack[_TaskArguments]) -> Any:
         name: Name of the TaskDef; by default that of the function, with hyphens for underscores.
         retries: How many times the server retries the task after a technical failure or a timeout; 0 by default.
         backoff: The delay before a retry; by default it starts at one second and doubles, up to ten minutes.
+        no_retry: Classes of exceptions that are not retried, or a function that returns True for such an exception.
+            The task fails as after its last retry, so its run can be rescued.
         timeout: Maximum time for each attempt, in seconds or as a timedelta; 60 seconds by default.
         heartbeat_timeout: Time after which the attempt of a dead worker times out, or 0 for none. By default 15 seconds
             for an `async` function, and none for one in a thread, which must check `context.cancelled` to have one.
         masked: Parameters whose values only workers may read, and "return" for the result.
-        limits: Limits on this task, such as `Limit("bank", running=20)`. They are stored when it is deployed.
+        limits: Limits on this task, such as `Limit("bank", running=20)`. A deployment stores them, or else its worker.
     """
     define = partial(_define_task, options=options, is_external=False)
     return define if function is None else define(function)

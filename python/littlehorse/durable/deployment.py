@@ -27,6 +27,7 @@ from littlehorse.durable.compat import BUILT_IN_STEPS, BUILT_IN_TASK, task_of_wo
 from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.definitions import TaskDefinition, TaskMethod, WorkflowDefinition
+from littlehorse.durable.job_options import update_jobs
 from littlehorse.durable.limit import Limit
 from littlehorse.durable.stored_code import put_with_code
 from littlehorse.durable.task_schemas import FOR_ALL_WORKERS, put_with_schemas
@@ -197,6 +198,7 @@ class Deployment:
             else:
                 self._add_workflow(child, ancestors)
         for task in compiled.tasks:
+            task.is_used_by_workflow = True
             _require_same(known_task := self.tasks.setdefault(task.name, task), task)
             self.tasks[task.name] = task if isinstance(known_task, TaskMethod) else known_task
         self._steps |= compiled.steps
@@ -289,8 +291,10 @@ class Deployment:
         for task in sorted(tasks, key=lambda task: not task.is_external):
             if task.is_external:
                 _check_external(task, config)
+            elif put_with_schemas(task, config, _CALL_SECONDS, self.release):
+                update_jobs(task, config)
             else:
-                is_current &= put_with_schemas(task, config, _CALL_SECONDS, self.release)
+                is_current = False
         for workflow in self._workflows.values():
             events = schemas_of(workflow.compiled.request).get("events", {})
             for request in workflow.compiled.definitions:

@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
+import inspect
 import math
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from datetime import timedelta
-from typing import Any, Literal
+from typing import Any, Literal, get_args
 
+from littlehorse.connection.admin.retry_extensions_pb2 import BackoffExtension
+from littlehorse.definitions.retry_policy import extension_of
 from littlehorse.durable.limit import Limit
 from littlehorse.model.common_wfspec_pb2 import ExponentialBackoffRetryPolicy
 from littlehorse.text.keys import Key, id_of_key
 
 Duration = float | timedelta
 """A number of seconds, or a timedelta."""
+
+NoRetry = type[BaseException] | Iterable[type[BaseException]] | Callable[[Any], bool]
+"""Classes of exceptions, or a predicate on an exception."""
 
 RESULT = "return"
 """Stands for the result among the names of the option `masked`, as it does in `__annotations__`."""
@@ -48,13 +54,26 @@ def check_attempts(retries: int, timeout_seconds: int | None) -> None:
         raise ValueError(f"The timeout is {timeout_seconds} s: give more than 0, up to {OPTION_MAX:,}")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Backoff:
-    """The delay before a retry: `initial` at first, then `multiplier` times as long each time, up to `maximum`."""
+    """The delay before a retry: `initial` at first, then `multiplier` times as long each time, up to `maximum`.
+
+    Args:
+        jitter: Largest share of each delay, from 0 to 1, by which it is shortened at random. It keeps tasks that have
+            failed together from being retried together.
+        deadline: Time from the start of the task after which no retry is queued. A running attempt is not interrupted.
+    """
 
     initial: Duration = 1
     multiplier: float = 2
     maximum: Duration = 600
+    jitter: float = 0
+    deadline: Duration | None = None
+
+    def __post_init__(self) -> None:
+        # Workflows store the attributes of instances, and workers of earlier releases know only the first three.
+        if self.jitter == 0 and self.deadline is None:
+            del vars(self)["jitter"], vars(self)["deadline"]
 
     def to_message(self) -> ExponentialBackoffRetryPolicy:
         """Returns the policy of the contract. Raises ValueError for numbers that are out of range."""
@@ -62,14 +81,27 @@ class Backoff:
         maximum_ms = math.ceil(seconds_of(self.maximum, "maximum delay") * 1000)
         if not 0 < initial_ms <= min(maximum_ms, OPTION_MAX) or not 1 <= self.multiplier < math.inf:
             raise ValueError(f"{self} is invalid: give 0 < initial <= maximum, and a multiplier of at least 1")
-        return ExponentialBackoffRetryPolicy(
+        if not isinstance(self.jitter, int | float) or not 0 <= self.jitter <= 1:
+            raise ValueError(f"The jitter is {self.jitter!r}: give a share of the delay, from 0 to 1")
+        extension = BackoffExtension(jitter=float(self.jitter))
+        if self.deadline is not None:
+            if not 0.001 <= (seconds := seconds_of(self.deadline, "deadline")) <= OPTION_MAX:
+                raise ValueError(f"The deadline is {seconds} s: give more than 0, up to {OPTION_MAX:,}")
+            extension.deadline_ms = round(seconds * 1000)
+        policy = ExponentialBackoffRetryPolicy(
             base_interval_ms=initial_ms, multiplier=self.multiplier, max_delay_ms=maximum_ms
         )
+        policy.MergeFromString(extension.SerializeToString())
+        return policy
 
     @classmethod
     def from_message(cls, policy: ExponentialBackoffRetryPolicy) -> Backoff:
         """Converts a policy of the contract."""
-        return cls(policy.base_interval_ms / 1000, policy.multiplier, policy.max_delay_ms / 1000)
+        added = extension_of(policy)
+        deadline = added.deadline_ms / 1000 or None
+        return cls(
+            policy.base_interval_ms / 1000, policy.multiplier, policy.max_delay_ms / 1000, added.jitter, deadline
+        )
 
 
 DEFAULT_BACKOFF = Backoff()
@@ -109,9 +141,30 @@ def task_overrides(
     """Returns the options of a task's `with_options` as fields of a TASK node. Raises TypeError or ValueError."""
     seconds = None if timeout is None else whole_seconds(timeout, "timeout")
     TaskOptions(0 if retries is None else retries, DEFAULT_BACKOFF if backoff is None else backoff, seconds)
-    policy = backoff and {field.name: value for field, value in backoff.to_message().ListFields()}
+    policy: Any = backoff and backoff.to_message()
+    if backoff and not extension_of(policy).ByteSize():  # the form that stored code and rows have
+        policy = {field.name: value for field, value in policy.ListFields()}
     fields = {"retries": retries, "timeout_seconds": seconds, "exponential_backoff": policy}
     return {name: value for name, value in fields.items() if value is not None}
+
+
+def final_error_test(no_retry: NoRetry) -> Callable[[BaseException], bool]:
+    """Returns the predicate for the option `no_retry`, which holds for a group if it does for all its members.
+
+    Raises TypeError for anything but classes of exceptions or a plain function.
+    """
+    given: Any = no_retry
+    is_predicate = callable(given) and not isinstance(given, type) and not inspect.iscoroutinefunction(given)
+    classes = () if is_predicate else tuple(given) if isinstance(given, Iterable) else get_args(given) or (given,)
+    if not all(isinstance(each, type) and issubclass(each, BaseException) for each in classes):
+        raise TypeError(f"no_retry is {given!r}: give classes of exceptions, or a function without `async` of one")
+
+    def is_final(error: BaseException) -> bool:
+        if isinstance(error, BaseExceptionGroup) and not isinstance(error, classes):
+            return all(map(is_final, error.exceptions))
+        return bool(given(error)) if is_predicate else isinstance(error, classes)
+
+    return is_final
 
 
 def workflow_overrides(*, key: Key | None = None) -> dict[str, Any]:

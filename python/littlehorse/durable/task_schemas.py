@@ -14,6 +14,7 @@ from littlehorse.connection.admin.client import rpc_on
 from littlehorse.connection.admin.task_schema_pb2 import PutTaskDefWithSchemaRequest
 from littlehorse.definitions.spec_extensions import stable_module_name
 from littlehorse.durable.definitions import TaskDefinition
+from littlehorse.durable.job_workflow import stored_options
 from littlehorse.model import TaskDefId
 from littlehorse.values.schemas.comparison import Kind, differences
 from littlehorse.worker.task_registration import put_task_def
@@ -39,6 +40,7 @@ def put_with_schemas(task: TaskDefinition[..., Any], config: LHConfig, timeout: 
         _log.warning("Task %s: that of release %s stays in force, because %s is older", task.name, in_force, release)
         return False
     known = {"function": function_path(task)} | ({} if release is None else {"release": release})
+    known |= stored_options(task.declared_options)
     schema = {"json": json.dumps(_with_earlier(task.schemas(), stored) | known)}
 
     def call(rpc: str, request: Any) -> Any:

@@ -51,6 +51,13 @@ class DeclaredTask(ABC):
     def implementation(self) -> Callable[..., Any]:
         """The function for workers and for the registration of the TaskDef."""
 
+    @abstractmethod
+    def node_options(self) -> dict[str, Any]:
+        """Returns its options by the names of the fields of a TASK node; None for those that it was not given.
+
+        `default_backoff` is the policy for its own retries, unless the task or the workflow has one.
+        """
+
 
 def task_methods(value: object) -> list[Any]:
     """Returns the methods of an object that have the decorator `durable.task`, bound to it."""

@@ -17,6 +17,7 @@ from google.protobuf.message import Message
 
 from littlehorse import lh_struct
 from littlehorse.config import LHConfig
+from littlehorse.definitions.retry_policy import NEEDS_UPGRADE, has_extended_policy
 from littlehorse.definitions.spec_extensions import PYTHON_RULES
 from littlehorse.definitions.workflow_release import RELEASE_SETTING, is_outdated, release_of, set_release
 from littlehorse.definitions.workflow_source import put_source
@@ -88,6 +89,8 @@ def register_workflow(
     _log.info("Registered WfSpec %s", workflow.name)
     if not is_outdated(workflow.release, stored):
         _store_source(workflow, config, stored.id, timeout)
+        if has_extended_policy(request) and not has_extended_policy(stored):
+            workflow.warn(f"Workflow {workflow.name}: {NEEDS_UPGRADE}")
     _report_registration(stub, workflow.release, stored, timeout)
     _report_surprises(stub, workflow, stored, timeout)
 

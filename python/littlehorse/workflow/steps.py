@@ -24,7 +24,7 @@ from littlehorse.workflow.events import ExternalEventDefRegistration, ExternalEv
 from littlehorse.workflow.expressions import LHFormatString, Operand, to_variable_assignment
 from littlehorse.workflow.literals import require_number, require_text
 from littlehorse.workflow.outputs import NodeOutput
-from littlehorse.workflow.task_calls import task_call
+from littlehorse.workflow.task_calls import require_unambiguous, task_call, task_options
 from littlehorse.workflow.thread_graph import ThreadGraph
 from littlehorse.workflow.variables import WfRunVariable
 
@@ -80,20 +80,21 @@ class Steps(ThreadGraph):
         `task_name` is the name of the TaskDef or the function of the task; a format string, a variable or another
         operand determines the TaskDef at run time. A function is called as in Python, also with keyword arguments;
         TypeError is raised if it does not accept them. Its TaskDef is the one under which it was registered, else
-        `charge-card` for `charge_card`. Options that are None take the workflow's defaults.
+        `charge-card` for `charge_card`. Options that are None are those of the function's `@task`, else the workflow's
+        defaults. An option that could be meant for a parameter of the same name raises TypeError.
         """
         self.check_active()
+        given = {"timeout_seconds": timeout_seconds, "retries": retries, "exponential_backoff": exponential_backoff}
+        require_unambiguous(task_name, len(args), given)
         call = task_call(task_name, args, named)
         require_number("retries", retries)
         require_number("timeout_seconds", timeout_seconds)
-        node = TaskNode(
-            variables=call.inputs,
-            timeout_seconds=self.default_timeout_seconds if timeout_seconds is None else timeout_seconds,
-            retries=self.default_retries if retries is None else retries,
-            exponential_backoff=self.default_exponential_backoff
-            if exponential_backoff is None
-            else exponential_backoff,
-        )
+        defaults = {
+            "timeout_seconds": self.default_timeout_seconds,
+            "retries": self.default_retries,
+            "exponential_backoff": self.default_exponential_backoff,
+        }
+        node = TaskNode(variables=call.inputs, **task_options(task_name, given, defaults))
         if isinstance(call.name, str):
             label = call.name
             node.task_def_id.CopyFrom(TaskDefId(name=call.name))

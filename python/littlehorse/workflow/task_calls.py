@@ -11,7 +11,14 @@ from littlehorse.model.common_wfspec_pb2 import VariableAssignment, VariableDef
 from littlehorse.model.type_definition_pb2 import TypeDefinition
 from littlehorse.utils import with_escaped_json
 from littlehorse.values.converter.type_hints import has_type, value_writer
-from littlehorse.worker.task_definition import function_name, known_task, task_def_name, task_inputs, task_result
+from littlehorse.worker.task_definition import (
+    DeclaredTask,
+    function_name,
+    known_task,
+    task_def_name,
+    task_inputs,
+    task_result,
+)
 from littlehorse.workflow.expressions import Operand, to_variable_assignment
 from littlehorse.workflow.literals import require_constant, require_text
 
@@ -42,6 +49,26 @@ def task_call(task: Any, arguments: tuple[Any, ...], named: dict[str, Any] | Non
     name, result = task_def_name(task), task_result(task)
     inputs = inputs_of_call(task, name, arguments, named or {})
     return TaskCall(name, inputs, None if result is None else result.return_type)
+
+
+def require_unambiguous(task: Any, positional: int, options: dict[str, Any]) -> None:
+    """Raises TypeError if an option of `execute` has the name of a parameter that no positional argument fills."""
+    if isinstance(task, (str, Operand)) or not callable(task):
+        return
+    for parameter, _ in task_inputs(task)[positional:]:
+        if options.get(parameter.name) is not None:
+            raise TypeError(
+                f"{parameter.name} is both a parameter of {function_name(task)} and an option of execute(). Pass the "
+                f"parameter by position; {parameter.name}=... is then the option"
+            )
+
+
+def task_options(task: Any, given: dict[str, Any], defaults: dict[str, Any]) -> dict[str, Any]:
+    """Returns the options of a TASK node: those of the call, else of the task's decorator, else of the workflow."""
+    own = task.node_options() if isinstance(task, DeclaredTask) else {}
+    backoff = own.pop("default_backoff", None)
+    implied = {"exponential_backoff": backoff} if given.get("retries") is None else {}
+    return {name: it for each in (implied, defaults, own, given) for name, it in each.items() if it is not None}
 
 
 def inputs_by_name(name: Any, arguments: tuple[Any, ...]) -> list[VariableAssignment]:

@@ -12,7 +12,7 @@ from littlehorse.model.wf_spec_pb2 import UserTaskNode
 from littlehorse.workflow.expressions import LHFormatString, to_variable_assignment
 from littlehorse.workflow.literals import require_text
 from littlehorse.workflow.outputs import NodeOutput
-from littlehorse.workflow.task_calls import task_call
+from littlehorse.workflow.task_calls import task_call, task_options
 from littlehorse.workflow.thread_graph import ThreadGraph
 from littlehorse.workflow.variables import WfRunVariable
 
@@ -173,7 +173,9 @@ class UserTasks(ThreadGraph):
     ) -> None:
         node = self._current_user_task(user_task)
         call = task_call(task_def_name, args)
-        task = TaskNode(task_def_id=TaskDefId(name=call.name), variables=call.inputs)
+        task = TaskNode(
+            task_def_id=TaskDefId(name=call.name), variables=call.inputs, **task_options(task_def_name, {}, {})
+        )
         node.actions.append(
             UTActionTrigger(
                 task=UTActionTrigger.UTATask(task=task),

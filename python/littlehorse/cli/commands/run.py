@@ -209,7 +209,7 @@ def declaring_inputs(connection: Connection, arguments: argparse.Namespace) -> W
     Registers the WfSpec of a task that has had no job yet.
     """
     if arguments.wf_spec.startswith("task-") and arguments.major is None:
-        from littlehorse.client.job_workflow import register_if_missing  # slow to import
+        from littlehorse.durable.job_workflow import register_if_missing  # slow to import
 
         register_if_missing(connection.call, arguments.wf_spec)
 

@@ -21,9 +21,9 @@ from littlehorse.client.catalog.schemas import (
     to_json,
 )
 from littlehorse.client.errors import InvalidRequest
-from littlehorse.client.job_workflow import DELAY, OPTIONS
-from littlehorse.definitions.spec_extensions import PYTHON_RULES
+from littlehorse.definitions.spec_extensions import EXPIRES, PYTHON_RULES
 from littlehorse.definitions.spec_schemas import schemas_of
+from littlehorse.durable.job_workflow import DELAY, OPTIONS
 from littlehorse.model import (
     ThreadVarDef,
     VariableValue,
@@ -117,7 +117,7 @@ class Workflow:
     def _of_jobs(self) -> dict[str, Any]:
         """Returns the inputs of the task, and the options. Released programs may send further fields in a record."""
         inputs = json.loads(self.task_schemas)["inputs"]
-        if not self.variables.keys() <= {*inputs["properties"], DELAY, OPTIONS}:
+        if not self.variables.keys() <= {*inputs["properties"], DELAY, EXPIRES, OPTIONS}:
             return {}
         properties = {name: inputs["properties"].get(name) or self.derived_schema(name) for name in self.variables}
         for name, each in properties.items():  # the server puts a default in place of null

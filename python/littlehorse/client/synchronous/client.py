@@ -17,7 +17,6 @@ from littlehorse.client.events import SentEvent
 from littlehorse.client.forms import OPEN, UserTaskStatus
 from littlehorse.client.job_call import NOT_GIVEN, JobCall, PlainFunction, Task
 from littlehorse.client.job_registry import JobRegistry
-from littlehorse.client.job_workflow import register_if_missing
 from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text, new_id, user_task_id_of
 from littlehorse.client.other_versions import is_same_schedule, record_type
 from littlehorse.client.synchronous.bulk_start import CONCURRENCY_DEFAULT, BulkStart
@@ -41,6 +40,7 @@ from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest
 from littlehorse.connection.event_ids import event_metadata
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
+from littlehorse.durable.job_workflow import register_if_missing
 from littlehorse.durable.limit import Limit
 from littlehorse.model import (
     CorrelatedEventId,
@@ -165,6 +165,7 @@ class Client:
         retries: int = ...,
         timeout: Any = ...,
         delay: float | timedelta = ...,
+        expires: Any = ...,
         **named: Any,
     ) -> Run: ...
 
@@ -181,6 +182,7 @@ class Client:
         retries: int = ...,
         timeout: float | timedelta | None = ...,
         delay: float | timedelta = ...,
+        expires: float | timedelta | None = ...,
     ) -> Run[R]: ...
 
     def run_task(  # type: ignore[misc]
@@ -191,6 +193,7 @@ class Client:
         retries: int = NOT_GIVEN,
         timeout: Any = NOT_GIVEN,
         delay: float | timedelta = NOT_GIVEN,
+        expires: Any = NOT_GIVEN,
         **named: Any,
     ) -> Run:
         """Starts a job: executes one task on a worker, without a workflow of your own.
@@ -211,9 +214,10 @@ class Client:
             timeout: As for `task`. If the function has a parameter of this name that `inputs` does not fill, the value
                 is that input instead.
             delay: As for `task`.
+            expires: As for `task`, or the input of this name, like `timeout`.
             named: Inputs by name.
         """
-        keywords = {"key": key, "retries": retries, "timeout": timeout, "delay": delay}
+        keywords = {"key": key, "retries": retries, "timeout": timeout, "delay": delay, "expires": expires}
         options = {name: value for name, value in keywords.items() if value is not NOT_GIVEN}
         job_call = JobCall(task, inputs, named, options, shares_keywords=True)
         return JobStart(self._connection, self._jobs, job_call)._start()
@@ -227,6 +231,7 @@ class Client:
         retries: int | None = None,
         timeout: float | timedelta | None = None,
         delay: float | timedelta = 0,
+        expires: float | timedelta | None = None,
     ) -> JobStarter[P, R]: ...
 
     @overload
@@ -238,6 +243,7 @@ class Client:
         retries: int | None = None,
         timeout: float | timedelta | None = None,
         delay: float | timedelta = 0,
+        expires: float | timedelta | None = None,
     ) -> JobStarter: ...
 
     def task(
@@ -248,12 +254,13 @@ class Client:
         retries: int | None = None,
         timeout: float | timedelta | None = None,
         delay: float | timedelta = 0,
+        expires: float | timedelta | None = None,
     ) -> JobStarter:
         """Returns a callable that starts jobs with these options, like `run_task`. All its arguments are inputs.
 
             run = client.task(store, retries=3, timeout=600)("text", key="monday")
 
-        The options of a function with `@task` apply unless they are given here.
+        The options of `@task` apply unless they are given here, also if the task is given by its name.
 
         Args:
             task: The function of the task, or the name of its TaskDef. A function is registered if necessary.
@@ -263,8 +270,9 @@ class Client:
                 delay between two attempts starts at one second and doubles each time, up to ten minutes.
             timeout: Maximum time for each attempt, in seconds or as a timedelta; 60 seconds by default.
             delay: Time until the task starts, in seconds or as a timedelta.
+            expires: Time after the delay within which a worker must take the job. Otherwise it fails with a timeout.
         """
-        options = {"key": key, "retries": retries, "timeout": timeout, "delay": delay}
+        options = {"key": key, "retries": retries, "timeout": timeout, "delay": delay, "expires": expires}
         return JobStarter(self._connection, self._jobs, task, options)
 
     @overload

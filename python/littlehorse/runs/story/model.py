@@ -109,6 +109,8 @@ class Task:
     workflow: str = ""
     """The workflow whose workers get the task, if it is a built-in step."""
     checkpoints: tuple[CheckpointLog, ...] = ()
+    next_attempt: Timestamp | None = None
+    """When the pause before a retry ends, if the server says so."""
 
 
 @dataclass(frozen=True, slots=True)

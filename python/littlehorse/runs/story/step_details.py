@@ -6,6 +6,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any
 
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from littlehorse.connection.admin.retry_extensions_pb2 import NextAttempt
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.model import (
     ExternalEvent,
@@ -45,6 +48,9 @@ from littlehorse.runs.story.model import (
 )
 from littlehorse.runs.story.run_data import RunData
 from littlehorse.runs.story.stops import Stops
+
+_YEAR_9999 = 253_370_764_800
+"""In seconds since the epoch. Later times cannot be shown."""
 
 
 def optional(message: Any, field: str) -> Any:
@@ -220,7 +226,15 @@ def _task(run: TaskRun, workers: Mapping[str, TaskWorkerGroup | None]) -> Task:
     name, status = run.task_def_id.name, TaskStatus.Name(run.status)
     polling = _workers(workers[name]) if status == "TASK_SCHEDULED" and name in workers else None
     workflow = run.source.wf_spec_id.name if name == COMPUTING_TASK else ""
-    return Task(name, run.id.task_guid, status, inputs, tuple(attempts), polling, workflow=workflow)
+    due = _next_attempt(run) if status == "TASK_PENDING" else None
+    return Task(name, run.id.task_guid, status, inputs, tuple(attempts), polling, workflow=workflow, next_attempt=due)
+
+
+def _next_attempt(run: TaskRun) -> Timestamp | None:
+    """Returns the end of the pause before a retry (04/E-1634)."""
+    due_ms = NextAttempt.FromString(run.SerializeToString()).next_attempt_ms
+    seconds, rest_ms = divmod(due_ms, 1000)
+    return Timestamp(seconds=seconds, nanos=rest_ms * 1_000_000) if 0 < seconds < _YEAR_9999 else None
 
 
 def _problem(attempt: TaskAttempt) -> Problem | None:

@@ -120,7 +120,6 @@ def _since(step: Step) -> Timestamp | None:
     started = [attempt for attempt in step.detail.attempts if attempt.started is not None]
     if not started:
         return step.arrived
-    # The end of the pause before a further attempt is not part of the story.
     return {"TASK_RUNNING": started[-1].started, "TASK_PENDING": started[-1].ended}.get(step.detail.status)
 
 
@@ -168,7 +167,8 @@ def _of_task(task: Task) -> tuple[Kind, str, str, Timestamp | None] | None:
         return "worker", name, f"{name} has been running since", last.started
     if task.status == "TASK_PENDING" and last is not None:
         times = "once" if last.number == 1 else f"{last.number} times"
-        return "retry", name, f"{name} failed {times}; the next attempt follows after a pause", None
+        when = "after a pause" if task.next_attempt is None else "at"
+        return "retry", name, f"{name} failed {times}; the next attempt follows {when}", task.next_attempt
     if task.status != "TASK_SCHEDULED":
         return None
     if task.turn is not None:

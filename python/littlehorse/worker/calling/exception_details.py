@@ -13,6 +13,7 @@ from littlehorse.exceptions import LHTaskException
 from littlehorse.utils import sendable
 from littlehorse.worker.calling.exception_data import MISSING, classes_of, exception_data, text_of
 from littlehorse.worker.calling.masked_texts import MASK, MaskedTexts
+from littlehorse.worker.calling.retry_advice import advice_for
 from littlehorse.worker.reports import truncate_text
 
 _DETAILS_BYTES_MAX = 31 * 1024
@@ -32,7 +33,7 @@ def describe(error: BaseException) -> bytes:
     frames = {TASK_FRAMES: _frames(error)} if isinstance(error, LHTaskException) else {}  # its report has no traceback
     details = ExceptionDetails(classes=classes_of(error), text=text_of(error))
     details.fields = json.dumps(fields_of(error, frames, details.ByteSize()))
-    return ReportExtension(exception=details).SerializeToString()
+    return ReportExtension(exception=details).SerializeToString() + advice_for(error)
 
 
 def fields_of(

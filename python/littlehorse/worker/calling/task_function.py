@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from littlehorse.worker.attempt import AttemptCancelled, RunningAttempt, current_attempt
 from littlehorse.worker.calling.hooks import Hook, await_with_hooks, call_with_hooks, task_info
+from littlehorse.worker.calling.retry_advice import call_as, current_function
 
 if TYPE_CHECKING:
     from littlehorse.worker.calling.processes import ProcessPool
@@ -33,6 +34,7 @@ class TaskFunction:
         self.is_coroutine_function = is_coroutine_function(function)
         names = [parameter.name for parameter in parameters if parameter.kind is Parameter.KEYWORD_ONLY]
         self._function = partial(_call_with_keywords, function, names) if names else function
+        self._declared = function
         self._processes = processes
         # Under a decorator without `async`, only the wrapper of a coroutine function runs in a thread.
         wraps_coroutine = processes is None and is_coroutine_function(inspect.unwrap(function))
@@ -47,6 +49,7 @@ class TaskFunction:
         `shown` has the arguments as the hooks see them.
         """
         current_attempt.set(attempt)
+        current_function.set(self._declared)
         if self._loop_hooks:
             call = partial(self._call, arguments, threads, attempt, shown)
             return await_with_hooks(self._loop_hooks, task_info(attempt.task, shown), call)
@@ -82,7 +85,7 @@ class TaskFunction:
 
     def _call_in_thread(self, call: Callable[[], Any], attempt: RunningAttempt, loop: asyncio.AbstractEventLoop) -> Any:
         if self._processes is not None:
-            return self._processes.call(call, attempt, loop)
+            return self._processes.call(partial(call_as, self._declared, call), attempt, loop)
         attempt.begin()
         attempt.is_in_thread = True
         try:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -78,6 +79,12 @@ class RetryingWorker(LHTaskWorker):
         task_def = await self._await_task_def()
         if task_def is None or not self._registers:
             return task_def
+        task_def = await self._with_defaults(task_def)
+        if store_options := getattr(self._callable, "_lh_store_options", None):
+            await asyncio.to_thread(store_options, self._config)
+        return task_def
+
+    async def _with_defaults(self, task_def: TaskDef) -> TaskDef:
         request = request_with_defaults(self._callable, self._task_def_name, task_def)
         if request is None:
             return task_def

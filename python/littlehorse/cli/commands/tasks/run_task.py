@@ -28,18 +28,19 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--retries",
         type=whole_number,
-        default=0,
         metavar="N",
-        help="how many times the server retries it after a failure (default: 0)",
+        help="how many times the server retries it after a failure (default: the task's own, else 0)",
     )
     parser.add_argument(
         "--timeout",
         type=parse_duration,
-        default=60,
         metavar="TIME",
-        help="how long each attempt may take, e.g. 10m (default: 60s)",
+        help="how long each attempt may take, e.g. 10m (default: the task's own, else 60s)",
     )
     parser.add_argument("--delay", type=parse_duration, default=0, metavar="TIME", help="wait first, e.g. 30s, 10m, 2h")
+    parser.add_argument(
+        "--expires", type=parse_duration, metavar="TIME", help="fail unless a worker takes it within this time"
+    )
     until = parser.add_mutually_exclusive_group()
     until.add_argument(
         "--wait", action="store_true", help="wait until it ends; the exit code is 0 only if it succeeded"
@@ -50,10 +51,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run_task(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Registers the WfSpec of the task if necessary, and starts a WfRun."""
-    from littlehorse.client.job_workflow import Job, register_job_workflow  # slow to import
+    from littlehorse.durable.job_workflow import Job, register_job_workflow  # slow to import
 
     try:
-        job = Job({}, arguments.retries, arguments.timeout, arguments.delay)
+        job = Job({}, arguments.retries, arguments.timeout, arguments.delay, expiry_seconds=arguments.expires)
     except ValueError as error:
         raise CliError(f"{error}.", exit_code=2) from error
     task_def: TaskDef = connection.call("GetTaskDef", TaskDefId(name=arguments.task_def))

@@ -24,6 +24,8 @@ REFUSED_FIELDS = {
     ("UserTaskNode", 8): _STRUCT_RESULTS,
     ("StructFieldDef", 5): "OneOf groups in Structs",
 }
+# Those of `lhadmin.BackoffExtension`.
+_OWN_FIELDS = {("ExponentialBackoffRetryPolicy", 1145), ("ExponentialBackoffRetryPolicy", 1146)}
 # Limits the memory and the lines of the log that one client can cause.
 LOGGED_FIELDS_MAX = 100
 
@@ -36,7 +38,7 @@ class UnknownFields:
 
     def check(self, rpc: str, request: Message) -> None:
         """Raises UNIMPLEMENTED for a feature of LittleHorse 1.4. Logs each other unknown field once."""
-        fields = set(_unknown_fields(request))
+        fields = set(_unknown_fields(request)) - _OWN_FIELDS
         if refused := fields.intersection(REFUSED_FIELDS):
             message, number = min(refused)
             raise RpcError(

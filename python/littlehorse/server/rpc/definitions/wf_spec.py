@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from google.protobuf.empty_pb2 import Empty
 
 from littlehorse.connection.admin.admin_pb2 import ListChildWorkflowsRequest, ListChildWorkflowsResponse
+from littlehorse.definitions.retry_policy import has_expiry, has_extended_policy
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK, has_extensions, is_resumable
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.definitions.workflow_release import release_of, set_release
@@ -36,6 +37,9 @@ EXTENSIONS_SINCE = 9
 ACTIVATIONS_SINCE = 12
 """First machine version that executes resumable WfSpecs (`knows_activations` in version.rs)."""
 
+RETRY_OPTIONS_SINCE = 14
+"""First machine version with jitter, deadlines of retries and expiry (`knows_retry_options` in version.rs)."""
+
 
 def put(
     services: Services,
@@ -49,6 +53,9 @@ def put(
     if has_extensions(request):
         since = ACTIVATIONS_SINCE if is_resumable(request) else EXTENSIONS_SINCE
         require_upgraded_members(services, since, f"WfSpec '{request.name}' cannot run")
+    if has_extended_policy(request) or has_expiry(request):
+        refusal = f"WfSpec '{request.name}' cannot have jitter, a deadline for retries or an expiry"
+        require_upgraded_members(services, RETRY_OPTIONS_SINCE, refusal)
 
     def check(release: int | None) -> CheckedWfSpec:
         set_release(request, release)

@@ -2,20 +2,24 @@
 
 Retries and timeout are constants of a TASK node. So the workflow has a branch for each combination of options that its
 jobs have used, and a variable selects one. Its latest version therefore serves all callers, and a run that is started
-without options, as by a schedule, never gets those of another caller.
+without options, as by a schedule, gets those of the task's decorator, and never those of another caller.
 """
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import astuple, dataclass, replace
 from functools import partial
 from typing import Any
 
 import grpc
 
+from littlehorse.definitions.retry_policy import NEEDS_UPGRADE
+from littlehorse.definitions.spec_extensions import EXPIRES
+from littlehorse.definitions.spec_schemas import task_of_jobs
 from littlehorse.definitions.workflow_release import set_release
-from littlehorse.durable.options import DEFAULT_BACKOFF, Backoff, check_attempts
+from littlehorse.durable.options import DEFAULT_BACKOFF, OPTION_MAX, Backoff, TaskOptions, check_attempts
 from littlehorse.model import (
     GetLatestWfSpecRequest,
     PutWfSpecRequest,
@@ -47,16 +51,22 @@ EXACT_BRANCHES_MAX = 32
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """A request to execute a task. Inputs have the names of the TaskDef. Raises ValueError for an invalid option."""
+    """A request to execute a task. Raises ValueError for an invalid option.
+
+    Inputs have the names of the TaskDef. Options that are None are those that the server has for the task.
+    """
 
     inputs: Mapping[str, VariableValue]
-    retries: int = 0
-    timeout_seconds: int = TIMEOUT_SECONDS_DEFAULT
+    retries: int | None = None
+    timeout_seconds: int | None = None
     delay_seconds: int = 0
-    backoff: Backoff = DEFAULT_BACKOFF
+    backoff: Backoff | None = None
+    expiry_seconds: int | None = None
 
     def __post_init__(self) -> None:
-        check_attempts(self.retries, self.timeout_seconds)
+        check_attempts(0 if self.retries is None else self.retries, self.timeout_seconds)
+        if self.expiry_seconds is not None and not 0 < self.expiry_seconds <= OPTION_MAX:
+            raise ValueError(f"expires is {self.expiry_seconds} s: give more than 0, up to {OPTION_MAX:,}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,21 +86,50 @@ class _Branch:
         words = [f"retries={self.retries}", f"timeout={self.timeout_seconds}s", *(f"{n}=None" for n in self.nulls)]
         if self.backoff != DEFAULT_BACKOFF:
             words.append(f"backoff={self.backoff.initial}s*{self.backoff.multiplier}..{self.backoff.maximum}s")
+        if self.backoff.jitter:
+            words.append(f"jitter={self.backoff.jitter}")
+        if self.backoff.deadline:
+            words.append(f"deadline={self.backoff.deadline}s")
         return " ".join(words)
 
 
 _DEFAULT_BRANCH = _Branch()
 
 
-def _branch_for(job: Job, variables: Iterable[VariableDef], branches: Sequence[_Branch]) -> _Branch:
-    """Returns the branch that a job needs, which may not be one of `branches` yet."""
+def _new_branch(retries: int, timeout_seconds: int | None, backoff: Backoff, nulls: tuple[str, ...] = ()) -> _Branch:
+    """Returns a branch as it is read from its node."""
+    backoff = Backoff.from_message(backoff.to_message()) if retries else DEFAULT_BACKOFF
+    return _Branch(retries, timeout_seconds or TIMEOUT_SECONDS_DEFAULT, nulls, backoff)
+
+
+def _branch_for(job: Job, variables: Iterable[VariableDef], branches: Sequence[_Branch], own: _Branch) -> _Branch:
+    """Returns the branch that a job needs, which may not be one of `branches` yet. `own` has the task's options."""
     null = VariableValue()
     nulls = tuple(each.name for each in variables if each.default_value != null and job.inputs.get(each.name) == null)
-    backoff = Backoff.from_message(job.backoff.to_message()) if job.retries else DEFAULT_BACKOFF  # as it is stored
-    branch = _Branch(job.retries, job.timeout_seconds, nulls, backoff)
-    if branch in branches or len(branches) < EXACT_BRANCHES_MAX or job.timeout_seconds == TIMEOUT_SECONDS_DEFAULT:
+    retries = own.retries if job.retries is None else job.retries
+    branch = _new_branch(retries, job.timeout_seconds or own.timeout_seconds, job.backoff or own.backoff, nulls)
+    is_usual = branch.timeout_seconds in (TIMEOUT_SECONDS_DEFAULT, own.timeout_seconds)
+    if branch in branches or len(branches) < EXACT_BRANCHES_MAX or is_usual:
         return branch
-    return replace(branch, timeout_seconds=1 << (job.timeout_seconds - 1).bit_length())
+    return replace(branch, timeout_seconds=1 << (branch.timeout_seconds - 1).bit_length())
+
+
+def stored_options(options: TaskOptions) -> dict[str, Any]:
+    """Returns what a deployment adds to the schemas of a task, for a workflow `task-NAME` that is registered later."""
+    own = _new_branch(options.retries, options.timeout_seconds, options.backoff)
+    stored = {"retries": own.retries, "timeout": own.timeout_seconds, "backoff": astuple(own.backoff)}
+    return {} if own == _DEFAULT_BRANCH else {"options": stored}
+
+
+def _deployed_branch(call: Call, task_def: TaskDef) -> _Branch | None:
+    """Returns the branch for the `stored_options` of a task, if it has any."""
+    try:
+        stored = json.loads(call("GetTaskDefSchema", task_def.id).json or "{}").get("options")
+    except grpc.RpcError as error:
+        if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
+            raise
+        return None
+    return _new_branch(stored["retries"], stored["timeout"], Backoff(*stored["backoff"])) if stored else None
 
 
 class JobWorkflow:
@@ -102,10 +141,14 @@ class JobWorkflow:
         thread = _entrypoint(wf_spec)
         self._variables = {variable.var_def.name: variable.var_def for variable in thread.variable_defs}
         self.branches = _branches_of(thread)
+        label = self._variables.get(OPTIONS, VariableDef()).default_value.str
+        self.own = next((each for each in self.branches if each.label == label), _DEFAULT_BRANCH)
+        """The branch with the options of the task, which runs take by default."""
+        self.has_expiry = EXPIRES in self._variables
 
     def request(self, job: Job) -> RunWfRequest | None:
         """Returns the request that starts a job, without its id; None if this version lacks its options or inputs."""
-        branch = _branch_for(job, self._variables.values(), self.branches)
+        branch = _branch_for(job, self._variables.values(), self.branches, self.own)
         defaults = {
             each.name: each.default_value for each in self.task_def.input_vars if each.HasField("default_value")
         }
@@ -113,9 +156,11 @@ class JobWorkflow:
         variables = {
             name: value for name, value in job.inputs.items() if name in self._variables or value != defaults.get(name)
         }
+        if job.expiry_seconds:
+            variables[EXPIRES] = VariableValue(int=job.expiry_seconds)
         if branch not in self.branches or not variables.keys() <= self._variables.keys():
             return None
-        if branch.label and OPTIONS in self._variables:
+        if branch != self.own and OPTIONS in self._variables:
             variables[OPTIONS] = VariableValue(str=branch.label)
         if job.delay_seconds:
             variables[DELAY] = VariableValue(int=job.delay_seconds)
@@ -128,14 +173,37 @@ class JobWorkflow:
 def register_job_workflow(call: Call, task_def: TaskDef, job: Job) -> tuple[JobWorkflow, RunWfRequest]:
     """Returns a version that can execute the job, and the request that starts it. Registers one if necessary.
 
-    Raises grpc.RpcError.
+    Raises grpc.RpcError, and ValueError if the server lacks an option.
     """
-    name = f"task-{task_def.id.name}"
-    latest = _find_latest(call, task_def, name)
-    branches = list(dict.fromkeys([_DEFAULT_BRANCH, *([] if latest is None else latest.branches)]))
-    if (branch := _branch_for(job, task_def.input_vars, branches)) not in branches:
+    latest = _find_latest(call, task_def, f"task-{task_def.id.name}")
+    own = _deployed_branch(call, task_def) or (_DEFAULT_BRANCH if latest is None else latest.own)
+    return _register(call, task_def, job, own, latest)
+
+
+def set_task_options(call: Call, task: str, options: TaskOptions, *, creates: bool) -> None:
+    """Makes these options the default of the task's jobs. Raises as `register_job_workflow`.
+
+    If the task has no workflow yet, it gets one only with `creates`, and only if it has options.
+    """
+    own = _new_branch(options.retries, options.timeout_seconds, options.backoff)
+    latest = _find_latest(call, TaskDef(), f"task-{task}")
+    if (latest is None and not creates) or own == (_DEFAULT_BRANCH if latest is None else latest.own):
+        return
+    if latest is not None and task_of_jobs(latest.wf_spec) is None:  # a workflow of the user has this name
+        return
+    _register(call, call("GetTaskDef", TaskDefId(name=task)), None, own, latest)
+
+
+def _register(
+    call: Call, task_def: TaskDef, wanted_job: Job | None, own: _Branch, latest: JobWorkflow | None
+) -> tuple[JobWorkflow, RunWfRequest]:
+    """Registers a version with the branches of the latest one, that of the task, and that of the job, if any."""
+    name, job = f"task-{task_def.id.name}", wanted_job or Job({})
+    branches = list(dict.fromkeys([_DEFAULT_BRANCH, *([] if latest is None else latest.branches), own]))
+    if (branch := _branch_for(job, task_def.input_vars, branches, own)) not in branches:
         branches.append(branch)
-    wanted = _compile(name, task_def, branches)
+    has_expiry = bool(job.expiry_seconds) or (latest is not None and latest.has_expiry)
+    wanted = _compile(name, task_def, branches, own, has_expiry)
     candidates = [latest]
     if latest is None or latest.branches != branches or _interface(latest.wf_spec) != _interface(wanted):
         try:
@@ -147,15 +215,16 @@ def register_job_workflow(call: Call, task_def: TaskDef, job: Job) -> tuple[JobW
                     f"Earlier jobs of {task_def.id.name} had inputs of other types ({error.details()}). Give the task "
                     f"a new name, or delete each version of their workflow: lh workflows delete {name} VERSION",
                 ) from error
-            if error.code() is not grpc.StatusCode.PERMISSION_DENIED:
+            if error.code() is not grpc.StatusCode.PERMISSION_DENIED or wanted_job is None:
                 raise
             # A caller that may only start runs needs a version that another one has registered, in any release.
             candidates.append(_find_latest(call, task_def, f"{name}-{job.retries}-retries") if job.retries else None)
             if not any(workflow is not None and workflow.request(job) for workflow in candidates):
                 raise
-    return next(
-        (workflow, request) for workflow in candidates if workflow and (request := workflow.request(job)) is not None
-    )
+    for workflow in filter(None, candidates):
+        if (request := workflow.request(job)) is not None:
+            return workflow, request
+    raise ValueError(f"The jobs of {task_def.id.name} cannot have their backoff, because {NEEDS_UPGRADE}")
 
 
 def register_if_missing(call: Call, workflow: str) -> None:
@@ -205,7 +274,9 @@ def _branches_of(thread: ThreadSpec) -> list[_Branch]:
     return branches
 
 
-def _compile(name: str, task_def: TaskDef, branches: Sequence[_Branch]) -> PutWfSpecRequest:
+def _compile(
+    name: str, task_def: TaskDef, branches: Sequence[_Branch], own: _Branch, has_expiry: bool
+) -> PutWfSpecRequest:
     """Returns the workflow that takes the inputs of a task, executes it, and returns its result."""
 
     def execute(branch: _Branch, inputs: list[WfRunVariable], thread: WorkflowThread) -> None:
@@ -224,11 +295,13 @@ def _compile(name: str, task_def: TaskDef, branches: Sequence[_Branch]) -> PutWf
     def entrypoint(thread: WorkflowThread) -> None:
         inputs = [_declare_input(thread, input) for input in task_def.input_vars]
         delay = thread.declare_int(DELAY, 0)
+        if has_expiry:
+            thread.declare_int(EXPIRES, 0)
         thread.do_if(delay.is_greater_than(0), lambda then: then.sleep(delay))
         if len(branches) == 1:
             execute(branches[0], inputs, thread)
             return
-        options = thread.declare_str(OPTIONS, "")
+        options = thread.declare_str(OPTIONS, own.label)
         choice: Any = None
         for branch in branches:
             add = thread.do_if if choice is None else choice.do_else_if

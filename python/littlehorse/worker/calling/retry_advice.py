@@ -1,0 +1,38 @@
+"""Tells the server that an exception is not retried, or when it is (04/E-1630, E-1631)."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from contextvars import ContextVar
+from typing import Any
+
+from littlehorse.connection.admin.retry_extensions_pb2 import RetryAdvice
+from littlehorse.exceptions import RetryAfter
+from littlehorse.logs import Log
+
+_log = Log("worker")
+_DELAY_SECONDS_MAX = 10**9
+"""That of the server, about 30 years."""
+
+current_function: ContextVar[Callable[..., Any] | None] = ContextVar("littlehorse_task_function", default=None)
+"""The function of the running task. A predicate on its exceptions must run in the process that has raised them."""
+
+
+def call_as(function: Callable[..., Any], call: Callable[[], Any]) -> Any:
+    """Makes a call of a function in a process of the pool."""
+    current_function.set(function)
+    return call()
+
+
+def advice_for(error: BaseException) -> bytes:
+    """Returns the serialized fields that the report of the running task gets for this exception."""
+    if isinstance(error, RetryAfter):
+        delay_ms = math.ceil(min(error.seconds, _DELAY_SECONDS_MAX) * 1000)
+        return RetryAdvice(retry_after_ms=max(delay_ms, 1)).SerializeToString()
+    is_final = getattr(current_function.get(), "_lh_is_final", None)
+    try:
+        return RetryAdvice(is_final=is_final is not None and is_final(error)).SerializeToString()
+    except Exception:  # the predicate is code of the function's author
+        _log.exception("no_retry has failed, so the task is retried as for any other error")
+        return b""
