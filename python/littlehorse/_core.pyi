@@ -359,13 +359,8 @@ def is_masked_in(run_record: bytes, thread: int, name: str, /) -> bool:
 def rerun_links(run_record: bytes, /) -> tuple[str | None, list[str]]:
     """Returns the id of the run from which a run began as a rerun, if any, and the ids of its own reruns."""
 
-def schedule_row(record: bytes, /) -> tuple[bytes, int, tuple[int, str] | None, tuple[int | None, int | None]] | None:
-    """Returns a schedule as lists show it: the serialized ScheduledWfRun, its next and its latest refused start.
-
-    The last part has the major version and the revision that it asks for.
-    Times are minutes in ms since the epoch, 0 = none; a refused start has a reason. None if the record does not belong
-    to a schedule.
-    """
+def schedule_row(record: bytes, /) -> bytes | None:
+    """Returns the record of a schedule as a serialized `lhadmin.Schedule`, masked; None if it is another record."""
 
 def schedule_key(tenant: str, id: str, /) -> bytes:
     """Returns the key of the record of the ScheduledWfRun with this id."""

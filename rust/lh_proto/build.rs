@@ -11,10 +11,12 @@ use protox::prost_reflect::prost_types::{
 /// its workflow (`python/littlehorse/worker/step_workers.py`), and reads give a NodeRun an `lhadmin.StepContext`,
 /// and a WfRun an `lhadmin.RunOutcome`. `lhadmin.EarlyActivation` describes the fields 1060, and
 /// `worker_fit.proto` the fields 1095. `retry_extensions.proto` describes the fields 1145 and 1146.
-const ADDED_FIELDS: [(&str, &str, i32, Type); 17] = [
+/// The field 1163 is an `lhadmin.ScheduledTime`.
+const ADDED_FIELDS: [(&str, &str, i32, Type); 18] = [
     ("ScheduledTask", "traceparent", 1000, Type::String),
     ("ScheduledTask", "tracestate", 1001, Type::String),
     ("ScheduledTask", "expected_schemas", 1095, Type::String),
+    ("ScheduledTask", "scheduled", 1163, Type::Bytes),
     ("PollTaskRequest", "fit", 1095, Type::Bytes),
     ("PollTaskRequest", "workflow", 1000, Type::String),
     ("RegisterTaskWorkerRequest", "workflow", 1000, Type::String),
@@ -67,6 +69,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".lhinternal.NodeRecord.operation");
     config.boxed(".lhinternal.RunHistory.trace").boxed(".lhinternal.RunWf.trace").boxed(".lhinternal.RerunWfRun.trace");
     config.boxed(".lhinternal.RunHistory.taken_over_by");
+    config.boxed(".lhinternal.RunHistory.scheduled").boxed(".lhinternal.RunWf.scheduled");
+    config.boxed(".lhinternal.Command.kind.change_schedule");
     for message in ["RunHistory", "RunWf", "RerunWfRun"] {
         config.boxed(format!(".lhinternal.{message}.unsampled_trace"));
     }

@@ -322,7 +322,9 @@ class Scene:
                 lambda reply: {"sums": {name: base64_of(it) for name, it in reply.sums.items()}}),
             Row("ListSchedules", lambda _: admin.ListSchedulesRequest(exact=True, limit=5),
                 lambda _: {"exact": True, "limit": 5},
-                lambda reply: {"schedules": [{"schedule": MessageToDict(it.schedule), "next_ms": it.next_ms}
+                lambda reply: {"schedules": [{"schedule": MessageToDict(it.schedule), "next_ms": it.next_ms,
+                                              "options": {}, "time_zone": "UTC", "next": MessageToDict(it.next),
+                                              "starts": []}
                                              for it in reply.schedules]}),
             *self.limit_rows(none),
             Row("GetRepair", lambda _: admin.GetRepairRequest(id=self.repair), lambda _: {"id": self.repair}, repair),

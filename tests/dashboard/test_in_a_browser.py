@@ -228,7 +228,7 @@ def test_another_run_is_started_with_the_same_input(open_page: Callable[..., Any
 
 
 def test_a_schedule_is_made_and_ended(open_page: Callable[..., Any]) -> None:
-    """By the same form, which shows the next start. To delete it needs a confirmation with its name."""
+    """By the same form, which shows the next start. Its card changes it, and deletes it after a confirmation."""
     page = open_page("workflow?name=newsletter")
     page.get_by_label("subject").fill("Daily")
     page.get_by_text("an id of your own").click()
@@ -236,6 +236,15 @@ def test_a_schedule_is_made_and_ended(open_page: Callable[..., Any]) -> None:
     page.get_by_label("Id of the schedule").fill("daily")
     page.get_by_role("button", name="Schedule", exact=True).click()
     card = page.get_by_role("listitem").filter(has_text="0 7 * * *")
+    card.get_by_text("Starts next at").wait_for()
+    card.get_by_role("button", name="Change").click()
+    card.get_by_label("Time zone").fill("Asia/Tokyo")
+    card.get_by_label("skip").check()
+    card.get_by_role("button", name="Save").click()
+    card.get_by_text("07:00:00+09:00 Asia/Tokyo").wait_for()
+    card.get_by_text("a start is skipped").wait_for()
+    card.get_by_role("button", name="Pause").click()
+    card.get_by_role("button", name="Resume").click()
     card.get_by_text("Starts next at").wait_for()
     card.get_by_role("button", name="Delete").click()
     card.get_by_text("Delete schedule daily?").wait_for()

@@ -1,15 +1,36 @@
 """Schedules after a crash: missed starts are made up, once for each minute (07/SC-6, SC-9).
 
-Starts that fail are reported (07/SC-3).
+Starts that fail are reported (07/SC-3). Changes, splits and other time zone data repeat and lose none.
 """
 
 import os
 import subprocess
 import time
+from collections import defaultdict
 from collections.abc import Callable
+from datetime import UTC, datetime
+from pathlib import Path
+from random import Random
 
-from littlehorse.model import DeleteScheduledWfRunRequest, ScheduleWfRequest, SearchWfRunRequest, VariableValue, WfRunId
+import pytest
+from rocksdict import Options, Rdict
+
+from littlehorse import _core
+from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest as Change
+from littlehorse.connection.admin.schedule_options_pb2 import ScheduleOptions
+from littlehorse.connection.admin.scheduled_time import local_text
+from littlehorse.model import (
+    DeleteScheduledWfRunRequest,
+    ScheduledWfRunId,
+    ScheduleWfRequest,
+    SearchWfRunRequest,
+    VariableValue,
+    WfRunId,
+)
+from littlehorse.server.internal.record_pb2 import RunRecord
 from littlehorse.workflow import WorkflowThread
+from tests.cluster.servers import JOIN_SECONDS, cluster
+from tests.schedules.test_cron_library import Call, admin_calls
 from tests.support.driver import Client, EventLoopThread, ServerProcess, eventually
 
 MINUTE_S = 60
@@ -62,6 +83,103 @@ def test_starts_missed_during_a_crash_are_made_up(
             assert client.variable(wf_run, "from").str == "schedule"
         eventually(lambda: REFUSED in show_schedule(fresh_server, "outdated"), "a refused start is shown", 2 * MINUTE_S)
         assert f"schedule outdated of tenant default could not start a WfRun: {REFUSED}" in fresh_server.log()
+
+
+def scheduled_times(client: Client, call: Call, wf_spec: str) -> dict[str, list[int]]:
+    """Returns the times of the runs of a workflow, in order, by their schedules."""
+    times = defaultdict(list)
+    for id in client.stub.SearchWfRun(SearchWfRunRequest(wf_spec_name=wf_spec, limit=10_000)).results:
+        scheduled = call("GetWfRunHistory", id).scheduled
+        times[scheduled.schedule_id].append(scheduled.time_ms)
+    return {id: sorted(each) for id, each in times.items()}
+
+
+@pytest.mark.slow
+def test_each_time_starts_once_through_kills_splits_and_updates(tmp_path: Path, loop_thread: EventLoopThread) -> None:
+    """07/E-1701, E-1703: the changes also switch between starting at once and waiting for the previous run."""
+    ids, random = [f"s{number}" for number in range(8)], Random(1)
+    with cluster(tmp_path, size=1, shards=2) as servers:
+        servers.start_first()
+        server = servers.servers[0]
+        with Client(server.address, loop_thread, "once") as client, admin_calls(server) as call:
+            wf_spec = client.deploy("tick", lambda thread: thread.declare_int("turn") and None)
+            target = ScheduleWfRequest(wf_spec_name=wf_spec)
+            first = {id: call("ChangeSchedule", Change(id=id, target=target, every_ms=1000)).next_ms for id in ids}
+
+            def change_until_all_have_started() -> bool:
+                for id in ids:
+                    change = Change(id=id, every_ms=1000, inputs={"turn": VariableValue(int=random.randrange(99))})
+                    change.overlap = random.choice([ScheduleOptions.ALLOW, ScheduleOptions.WAIT])
+                    change.time_zone = random.choice(["UTC", "Asia/Kathmandu"])
+                    latest = call("ChangeSchedule", change).next_ms
+                return latest > began_ms + 2000
+
+            for turn in range(6):
+                began_ms = time.time() * 1000
+                if turn in (0, 3):
+                    servers.call_admin(server, "SplitShard", shard=str(turn % 2))
+                if turn != 3:
+                    eventually(change_until_all_have_started, "the schedules run", pause=0.1)
+                server.kill()
+                server.start()
+                eventually(client.is_reached, "the server is back")
+                eventually(lambda: servers.shards().get("2", {}).get("slots") == 256, "the split ends", JOIN_SECONDS)
+            eventually(lambda: servers.shards().get("3", {}).get("slots") == 256, "the other ends", JOIN_SECONDS)
+            paused_ms = time.time() * 1000
+            expected = {}
+            for id in ids:
+                call("ChangeSchedule", Change(id=id, overlap=ScheduleOptions.ALLOW))
+                last_ms = call("ChangeSchedule", Change(id=id, is_paused=True)).starts[-1].time.time_ms
+                assert last_ms > paused_ms - 1000
+                expected[id] = list(range(first[id], last_ms + 1, 1000))
+
+            def all_times() -> dict[str, list[int]] | None:
+                times = scheduled_times(client, call, wf_spec)
+                return times if sum(map(len, times.values())) >= sum(map(len, expected.values())) else None
+
+            assert eventually(all_times, "all runs exist", pause=0.5) == expected
+
+
+@pytest.mark.slow
+def test_a_schedule_gets_new_rules_of_its_zone_through_the_log(
+    fresh_server: ServerProcess, loop_thread: EventLoopThread, set_clock: Callable[[int], None]
+) -> None:
+    """07/E-1707: the record is changed as if an earlier release had believed that Berlin has the time of Moscow."""
+    midnight = int(datetime(2024, 1, 10, tzinfo=UTC).timestamp())
+
+    def restart_at(hour: int) -> None:
+        set_clock(midnight + hour * 3600 + 5 - int(time.time()))
+        fresh_server.start()
+        eventually(client.is_reached, "the server is back")
+
+    def next_start() -> str:
+        return local_text(call("GetSchedule", ScheduledWfRunId(id="nine")).next)
+
+    with Client(fresh_server.address, loop_thread, "zones") as client, admin_calls(fresh_server) as call:
+        fresh_server.kill()
+        restart_at(0)
+        target = ScheduleWfRequest(wf_spec_name=client.deploy("daily", lambda thread: None))
+        call("ChangeSchedule", Change(id="nine", target=target, cron="0 9 * * *", time_zone="Europe/Moscow"))
+        fresh_server.terminate()
+        rename_zone(fresh_server.data_dir, "nine", "Europe/Berlin")
+        restart_at(1)
+        assert next_start() == "2024-01-10 09:00:00+03:00 Europe/Berlin"
+        for hour, day in ((7, 10), (8, 11)):
+            fresh_server.kill()
+            restart_at(hour)
+            expected = f"2024-01-{day} 09:00:00+01:00 Europe/Berlin"
+            eventually(lambda expected=expected: next_start() == expected, expected)
+        times = eventually(lambda: scheduled_times(client, call, target.wf_spec_name), "the run starts")
+        assert times == {"nine": [(midnight + 8 * 3600) * 1000]}
+
+
+def rename_zone(data_dir: Path, schedule: str, zone: str) -> None:
+    """Changes the name of a schedule's zone in the stores of a stopped server, but not its rules."""
+    key = _core.schedule_key("default", schedule)
+    for folder in (path.parent for path in data_dir.rglob("CURRENT")):
+        with Rdict(str(folder), Options(raw_mode=True)) as store:
+            if (record := store.get(key)) is not None:  # a parser merges the appended field
+                store[key] = record + RunRecord(schedule={"command": {"time_zone": zone}}).SerializeToString()
 
 
 # The error of RunWf for the newer version.

@@ -108,9 +108,7 @@ class FakeKeys:
         history = RunRecord.FromString(run_record.removeprefix(FORMAT)).history
         return history.origin.wf_run_id.id or None, [id.id for id in history.reruns]
 
-    def schedule_row(
-        self, record: bytes, /
-    ) -> tuple[bytes, int, tuple[int, str] | None, tuple[int | None, int | None]] | None:
+    def schedule_row(self, record: bytes, /) -> bytes | None:
         raise NotImplementedError
 
     def schedule_key(self, tenant: str, id: str, /) -> bytes:

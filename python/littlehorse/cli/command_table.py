@@ -45,6 +45,7 @@ COMMANDS = (
     Command("watch", "runs.waiting", "add_watch_arguments", "watch"),
     Command("result", "runs.waiting", function="result"),
     Command("schedule", "schedule", function="schedule"),
+    Command("change-schedule", "schedule", "add_change_arguments"),
     Command("get", "get"),
     Command("list", "listing"),
     Command("describe", "runs.describe"),

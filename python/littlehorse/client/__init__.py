@@ -31,6 +31,7 @@ from littlehorse.client.events import Event, SentEvent
 from littlehorse.client.following import Progress, StepChange
 from littlehorse.client.forms import Field, UserTaskStatus
 from littlehorse.client.run_events import RunEvents
+from littlehorse.client.schedule_status import ScheduleStart, ScheduleStatus
 from littlehorse.client.synchronous.client import Client
 from littlehorse.client.synchronous.prepared import PreparedStart
 from littlehorse.client.synchronous.run import Run
@@ -66,6 +67,8 @@ __all__ = [
     "RunEvents",
     "RunFailed",
     "Schedule",
+    "ScheduleStart",
+    "ScheduleStatus",
     "SentEvent",
     "StartsFailed",
     "Status",

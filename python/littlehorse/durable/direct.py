@@ -10,12 +10,15 @@ import logging
 import uuid
 from collections import Counter, defaultdict, deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from datetime import datetime
 from functools import partial
 from typing import Any, Generic, TypeVar, cast, overload
 from weakref import WeakValueDictionary
 
+from littlehorse.connection.admin.scheduled_time import local_time
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
+from littlehorse.durable.machine.scope import scope
 from littlehorse.model.object_id_pb2 import TaskDefId, TaskRunId, WfRunId
 from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.text.keys import Key, id_of_key
@@ -69,6 +72,16 @@ class RunIdentity:
 
     id: str
     """As in `run.id` of a client, for `client.run_by_id` and `send_event`."""
+    schedule: str | None = field(default=None, compare=False)
+    """The id of the schedule that has started it, if any."""
+    scheduled_for: datetime | None = field(default=None, compare=False)
+    """The time for which that has planned it, however late it has started, with the offset of the schedule's zone."""
+
+    def __post_init__(self) -> None:
+        # Frozen code passes only the id, so that it also works on workers of earlier releases.
+        host = getattr(scope, "host", None)
+        if host is not None and host.scheduled is not None and host.run_id == self.id:
+            vars(self).update(schedule=host.scheduled.schedule_id, scheduled_for=local_time(host.scheduled))
 
     @property
     def key(self) -> str:

@@ -115,7 +115,7 @@ def on_request(name: str, /) -> Callable[[Handler], Handler]:
 
 
 def current_run() -> RunIdentity:
-    """Returns the id and the key of the run that executes this code. Raises RuntimeError outside a workflow."""
+    """Returns the id, key and schedule of the run that executes this code. Raises RuntimeError outside a workflow."""
     if (call := current_call.get()) is None:
         raise RuntimeError("current_run() works only in a workflow. A task has the id of its run in its WorkerContext")
     return RunIdentity(call[0])

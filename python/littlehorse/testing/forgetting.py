@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from typing import Any
 
 import grpc
 
 from littlehorse import model
-from littlehorse.connection.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest
+from littlehorse.connection.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest, ListSchedulesRequest
 from littlehorse.connection.admin.client import AdminClient
 from littlehorse.connection.proxies import channel_options
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
@@ -41,8 +41,8 @@ def forget_everything(address: str) -> None:
     with grpc.insecure_channel(address, channel_options(address)) as channel:
         stub = LittleHorseStub(channel)
         _delete_limits(AdminClient(channel))
-        for schedules in [_found(stub, "SearchScheduledWfRun", request) for request in _schedules(stub)]:
-            _delete(stub, "DeleteScheduledWfRun", model.DeleteScheduledWfRunRequest, schedules)
+        listed = AdminClient(channel).call("ListSchedules", ListSchedulesRequest(exact=True), _CALL_SECONDS).schedules
+        _delete(stub, "DeleteScheduledWfRun", model.DeleteScheduledWfRunRequest, [it.schedule.id for it in listed])
         _delete(stub, "DeleteWfRun", model.DeleteWfRunRequest, _found(stub, "SearchWfRun", model.SearchWfRunRequest()))
         for event in _found(stub, "SearchExternalEventDef", model.SearchExternalEventDefRequest()):
             early = _found(stub, "SearchExternalEvent", model.SearchExternalEventRequest(external_event_def_id=event))
@@ -68,12 +68,6 @@ def _delete_early_events(stub: LittleHorseStub, runs: set[str]) -> None:
     for run in runs:
         stub.RunWf(model.RunWfRequest(wf_spec_name="forgetting", id=run))
     _delete(stub, "DeleteWfRun", model.DeleteWfRunRequest, [model.WfRunId(id=run) for run in runs])
-
-
-def _schedules(stub: LittleHorseStub) -> Iterator[Any]:
-    """Yields the searches for schedules, one for each workflow."""
-    for name in {id.name for id in _found(stub, "SearchWfSpec", model.SearchWfSpecRequest())}:
-        yield model.SearchScheduledWfRunRequest(wf_spec_name=name)
 
 
 def _found(stub: LittleHorseStub, search: str, request: Any) -> list[Any]:

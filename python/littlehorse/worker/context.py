@@ -13,6 +13,7 @@ import grpc
 from google.protobuf.wrappers_pb2 import UInt64Value
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
+from littlehorse.connection.admin.scheduled_time import local_time, scheduled_time_of
 from littlehorse.model.object_id_pb2 import CheckpointId, NodeRunId, TaskRunId, WfRunId
 from littlehorse.model.service_pb2 import PutCheckpointRequest, PutCheckpointResponse, ScheduledTask
 from littlehorse.model.task_run_pb2 import Checkpoint, VarNameAndVal
@@ -132,6 +133,16 @@ class WorkerContext(_Log):
     def scheduled_time_utc(self) -> datetime:
         """Time at which this attempt was scheduled, with microseconds and time zone."""
         return self._scheduled_task.created_at.ToDatetime(tzinfo=UTC)
+
+    @property
+    def schedule(self) -> str | None:
+        """Id of the schedule that has started the run or job, if any."""
+        return None if (scheduled := scheduled_time_of(self._scheduled_task)) is None else scheduled.schedule_id
+
+    @property
+    def scheduled_for(self) -> datetime | None:
+        """Time for which that schedule has planned it, with the offset of its zone. All attempts have the same one."""
+        return None if (scheduled := scheduled_time_of(self._scheduled_task)) is None else local_time(scheduled)
 
     @property
     def task_run_id(self) -> TaskRunId:

@@ -184,10 +184,18 @@ fn any_task(source: &mut Source<'_>) -> Option<pb::TaskRunId> {
 fn timer(source: &mut Source<'_>, history: &EffectHistory) -> internal::FireTimer {
     let recent: Vec<&TimerUpdate> = history.timers.iter().rev().take(4).collect();
     match recent.get(source.below(recent.len())) {
-        Some(timer) => {
-            internal::FireTimer { wf_run_id: Some(timer.wf_run_id.clone()), due_ms: timer.due_ms, was_missed: false }
-        }
-        None => internal::FireTimer { wf_run_id: some_run(source), due_ms: source.number() as i64, was_missed: false },
+        Some(timer) => internal::FireTimer {
+            wf_run_id: Some(timer.wf_run_id.clone()),
+            due_ms: timer.due_ms,
+            was_missed: false,
+            leader_zone: None,
+        },
+        None => internal::FireTimer {
+            wf_run_id: some_run(source),
+            due_ms: source.number() as i64,
+            was_missed: false,
+            leader_zone: None,
+        },
     }
 }
 
@@ -227,7 +235,7 @@ fn schedule_wf(source: &mut Source<'_>) -> Kind {
         ..Default::default()
     };
     let time_zone = source.pick(&["UTC", "Europe/Berlin"]).to_owned();
-    Kind::ScheduleWf(internal::ScheduleWf { request: Some(request), time_zone })
+    Kind::ScheduleWf(internal::ScheduleWf { request: Some(request), time_zone, zone_rules: Vec::new() })
 }
 
 /// Excludes commands that clients cannot send: definitions are checked earlier, and only the machine writes the outbox.

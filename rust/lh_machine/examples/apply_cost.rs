@@ -144,7 +144,12 @@ impl NodeBenchmark {
 
     fn fire_timer(&mut self, timer: TimerUpdate) -> Effects {
         self.now_ms = self.now_ms.max(timer.due_ms);
-        let due = internal::FireTimer { wf_run_id: Some(timer.wf_run_id), due_ms: timer.due_ms, was_missed: false };
+        let due = internal::FireTimer {
+            wf_run_id: Some(timer.wf_run_id),
+            due_ms: timer.due_ms,
+            was_missed: false,
+            leader_zone: None,
+        };
         self.apply("timer_due", Kind::FireTimer(due))
     }
 

@@ -53,6 +53,12 @@ impl MachineVersion {
         self.0 >= 1
     }
 
+    /// Returns whether schedules can change, have options, and record their starts and the rules of their time zones.
+    /// Before version 14, they had only what the contract has (07/E-1700 to E-1707).
+    pub fn changes_schedules(self) -> bool {
+        self.0 >= 14
+    }
+
     /// Returns whether a schedule that could never start a run is rejected. Before version
     /// 1, it was stored (07/SC-3, SC-4).
     pub fn checks_schedules(self) -> bool {

@@ -20,8 +20,6 @@ use crate::errors;
 
 /// WfRun, Variables, NodeRuns, TaskRuns.
 type Messages<'py> = Vec<Bound<'py, PyBytes>>;
-/// ScheduledWfRun, the minute of its next start, and minute and reason of the latest start that was refused.
-type ScheduleRow<'py> = (Bound<'py, PyBytes>, i64, Option<(i64, String)>, (Option<i32>, Option<i32>));
 type RunRow<'py> = (Bound<'py, PyBytes>, Messages<'py>, Messages<'py>, Messages<'py>);
 
 fn meta_kind(kind: u8) -> PyResult<MetaKind> {
@@ -240,17 +238,12 @@ pub fn rerun_links(run_record: &[u8]) -> PyResult<(Option<String>, Vec<String>)>
     Ok((origin, history.reruns.into_iter().map(|id| id.id).collect()))
 }
 
-/// Returns the record of a schedule as a row of a list: the serialized ScheduledWfRun, masked, the minute of its next
-/// start in ms since the epoch (0 = there is none), and minute and reason of the latest start that was refused, and
-/// the major version and the revision that it asks for; `None` if the record does not belong to a schedule.
+/// Returns the record of a schedule as a serialized `lhadmin.Schedule`, masked; `None` if it is another record.
 #[pyfunction]
 #[pyo3(signature = (record, /))]
-pub fn schedule_row<'py>(py: Python<'py>, record: &[u8]) -> PyResult<Option<ScheduleRow<'py>>> {
+pub fn schedule_row<'py>(py: Python<'py>, record: &[u8]) -> PyResult<Option<Bound<'py, PyBytes>>> {
     let row = row::schedule(record).map_err(|corrupt| PyValueError::new_err(corrupt.0))?;
-    Ok(row.map(|row| {
-        let refused = row.refused.map(|refused| (refused.scheduled_ms, refused.reason));
-        (PyBytes::new(py, &row.scheduled.encode_to_vec()), row.next_start_ms, refused, row.version)
-    }))
+    Ok(row.map(|row| PyBytes::new(py, &row.encode_to_vec())))
 }
 
 /// Returns the key of the record of the ScheduledWfRun with this id.

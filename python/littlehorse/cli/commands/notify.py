@@ -22,7 +22,7 @@ from littlehorse.connection.admin.admin_pb2 import (
     TestNotificationChannelRequest,
 )
 
-TOPICS = ("failures", "queues", "waits", "servers")
+TOPICS = ("failures", "queues", "waits", "schedules", "servers")
 FORMATS = ("slack", "teams", "discord", "google-chat", "pagerduty", "json")
 # Longer than the server waits for a slow receiver.
 TRIAL_SECONDS = 120.0
@@ -33,7 +33,8 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     """Declares the subcommands of `lh notifications`."""
     parser.description = (
         "Send each new problem once, with a link to the page of the dashboard that shows it: a new cause of failures, "
-        "a queue that no worker serves, an unusually long wait, a full disk or a silent server."
+        "a queue that no worker serves, an unusually long wait, a schedule that has not started a run, a full "
+        "disk or a silent server."
     )
     actions = parser.add_subparsers(required=True, metavar="ACTION")
     put = actions.add_parser(

@@ -1,22 +1,35 @@
-"""`lh schedules`: starts runs by cron expressions."""
+"""`lh schedules`: starts runs by cron expressions and intervals."""
 
 from __future__ import annotations
 
 import argparse
+import uuid
 from collections.abc import Iterable, Mapping
 
 import grpc
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.commands.run import add_input_arguments, declaring_inputs, read_inputs
+from littlehorse.cli.commands.run import INPUT_HELP, add_input_arguments, declaring_inputs, get_wf_spec, read_inputs
 from littlehorse.cli.display import show
-from littlehorse.cli.display.output import CommandResult, Table
+from littlehorse.cli.display.output import CommandResult, FieldList, Table
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.cron import EXAMPLE, read_cron
 from littlehorse.cli.input.required import raise_if_inputs_are_missing
 from littlehorse.cli.input.values import parse_wf_run_id
-from littlehorse.connection.admin.admin_pb2 import ListSchedulesRequest, Schedule
+from littlehorse.cli.parser import Assignments
+from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest, ListSchedulesRequest, Schedule
+from littlehorse.connection.admin.schedule_options_pb2 import ScheduleStart
+from littlehorse.connection.admin.scheduled_time import local_text
+from littlehorse.connection.admin.schedules import (
+    CATCH_UPS,
+    OUTCOMES,
+    OVERLAPS,
+    is_problem,
+    set_policies,
+    start_now,
+    timing_text,
+)
 from littlehorse.model import (
     DeleteScheduledWfRunRequest,
     ScheduledWfRun,
@@ -26,18 +39,51 @@ from littlehorse.model import (
     SearchScheduledWfRunRequest,
 )
 from littlehorse.runs.fallback.refusals import refusal_reason
-from littlehorse.values.readers.durations import second_text
+from littlehorse.text.run_ids import run_name
+from littlehorse.values.readers.durations import interval_ms, second_text
 from littlehorse.values.readers.timestamps import time_text
+
+_WHEN_HELP = f"minute, hour, day, month, weekday, e.g. {EXAMPLE}; or an interval, e.g. 'every 15m'"
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh schedules create`."""
     parser.add_argument("wf_spec", metavar="WORKFLOW", help="name of the workflow")
-    parser.add_argument("cron", nargs="+", metavar="CRON", help=f"minute, hour, day, month, weekday, e.g. {EXAMPLE}")
+    parser.add_argument("cron", nargs="+", metavar="CRON", help=_WHEN_HELP)
     parser.add_argument(
         "--id", help="id of the schedule; the server refuses an id that is in use, unless the schedule is the same"
     )
+    parser.add_argument("--update", action="store_true", help="replace the definition of a schedule that has this id")
+    _add_options(parser)
     add_input_arguments(parser)
+
+
+def _add_options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--time-zone", metavar="ZONE", help="e.g. Europe/Berlin; at first that of the server")
+    parser.add_argument(
+        "--overlap", choices=OVERLAPS, help="what a start does while the previous run is open; at first allow"
+    )
+    parser.add_argument(
+        "--catch-up", choices=CATCH_UPS, help="which starts are made up for after an outage; at first all, up to 100"
+    )
+
+
+def add_change_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
+    """Declares `lh schedules update`, `pause`, `resume` and `run`."""
+    actions = parser.add_subparsers(required=True, metavar="ACTION")
+    parsers = {}
+    for name, function in (("update", update), ("pause", pause), ("resume", pause), ("run", run_now)):
+        parsers[name] = actions.add_parser(name, parents=[output])
+        parsers[name].add_argument("id", metavar="SCHEDULE", help="id of the schedule")
+        parsers[name].set_defaults(carry_out=function, is_paused=name == "pause")
+    changes = parsers["update"]
+    changes.add_argument("--when", metavar="CRON", help=_WHEN_HELP)
+    _add_options(changes)
+    changes.add_argument(
+        "--var", action=Assignments, default=[], metavar="NAME=VALUE", help="an input; the others stay; repeatable"
+    )
+    changes.add_argument("--input", metavar="FILE", help=INPUT_HELP)
+    parsers["run"].add_argument("--id", dest="run_id", help="id of the run; a repeated command starts no other one")
 
 
 def add_search_arguments(parser: argparse.ArgumentParser) -> None:
@@ -51,8 +97,9 @@ def add_search_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def schedule(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls ScheduleWf."""
-    cron = read_cron(arguments.cron)
+    """Calls ScheduleWf, or ChangeSchedule for what the contract lacks."""
+    change = _change_request(arguments.id or uuid.uuid4().hex, arguments.cron, arguments)
+    is_plain = not arguments.update and change == ChangeScheduleRequest(id=change.id, cron=change.cron)
     wf_spec = declaring_inputs(connection, arguments)
     request = ScheduleWfRequest(
         id=arguments.id,
@@ -61,30 +108,118 @@ def schedule(connection: Connection, arguments: argparse.Namespace) -> CommandRe
         revision=arguments.revision,
         variables=read_inputs(connection, arguments, wf_spec),
         parent_wf_run_id=None if arguments.parent is None else parse_wf_run_id(arguments.parent),
-        cron_expression=cron,
+        cron_expression=change.cron,
     )
     try:
-        reply: ScheduledWfRun = connection.call("ScheduleWf", request)
+        if is_plain:
+            reply: ScheduledWfRun = connection.call("ScheduleWf", request)
+        else:
+            whole = ChangeScheduleRequest(target=request, time_zone="", keeps_existing=not arguments.update)
+            set_policies(whole, "allow", "all")
+            whole.MergeFrom(change)
+            reply = connection.call_admin("ChangeSchedule", whole).schedule
     except grpc.RpcError as error:
         if refusal_reason(error).code == "INVALID_CRON":
             raise CliError(f"{error.details()} A valid expression is {EXAMPLE}.") from error
         raise_if_inputs_are_missing(connection, wf_spec, request.variables, error)
         raise
-    blocks = show.scheduled_wf_run(reply, _next_start(connection, reply))
+    blocks = _blocks(reply, _details(connection, reply))
     return CommandResult(reply, blocks, f"To stop it: lh schedules delete {reply.id.id}")
 
 
+def _change_request(id: str, when: list[str], arguments: argparse.Namespace) -> ChangeScheduleRequest:
+    request = ChangeScheduleRequest(id=id, time_zone=arguments.time_zone)
+    set_policies(request, arguments.overlap, arguments.catch_up)
+    try:
+        every_ms = interval_ms(" ".join(when))
+    except ValueError as error:
+        raise CliError(f"{error}.", exit_code=2) from error
+    if every_ms is not None:
+        request.every_ms = every_ms
+    elif when:
+        request.cron = read_cron(when)
+    return request
+
+
+def update(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
+    """Calls ChangeSchedule with the parts that are given."""
+    request = _change_request(arguments.id, [] if arguments.when is None else [arguments.when], arguments)
+    if arguments.var or arguments.input is not None:
+        found: Schedule = connection.call_admin("GetSchedule", ScheduledWfRunId(id=arguments.id))
+        version = [getattr(found, name) if found.HasField(name) else None for name in ("major_version", "revision")]
+        wf_spec = get_wf_spec(connection, found.schedule.wf_spec_id.name, *version)
+        request.MergeFrom(ChangeScheduleRequest(inputs=read_inputs(connection, arguments, wf_spec)))
+    if request == ChangeScheduleRequest(id=arguments.id):
+        raise CliError("Name what to change: --when, --time-zone, --overlap, --catch-up or --var.", exit_code=2)
+    reply: Schedule = connection.call_admin("ChangeSchedule", request)
+    return CommandResult(reply, _blocks(reply.schedule, reply))
+
+
+def pause(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
+    """Pauses or resumes a schedule."""
+    request = ChangeScheduleRequest(id=arguments.id, is_paused=arguments.is_paused)
+    reply: Schedule = connection.call_admin("ChangeSchedule", request)
+    state = f"starts next at {_next_text(reply)}"
+    if arguments.is_paused:
+        state = f"is paused. To continue: lh schedules resume {arguments.id}"
+    return CommandResult(reply, [], f"Schedule {arguments.id} {state}")
+
+
+def run_now(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
+    """Starts a run of a schedule now. Raises CliError if the start is skipped or fails."""
+    start = start_now(connection.call, arguments.id, arguments.run_id or uuid.uuid4().hex)
+    if is_problem(start):
+        raise CliError(f"Schedule {arguments.id} has not started a run: {start.reason.rstrip('.')}.")
+    state = "has started" if start.outcome == ScheduleStart.STARTED else "starts when the previous one has ended"
+    return CommandResult(start, [], f"Run {run_name(start.wf_run_id)} {state}.")
+
+
 def get(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls GetScheduledWfRun. Shows also why the schedule could not start its latest WfRun (07/SC-3)."""
+    """Calls GetScheduledWfRun. Shows also its latest starts, and why one has failed (07/SC-3)."""
     reply: ScheduledWfRun
     reply, metadata = connection.call_with_metadata("GetScheduledWfRun", ScheduledWfRunId(id=arguments.id))
-    return CommandResult(reply, show.scheduled_wf_run(reply, _next_start(connection, reply)), _refused_start(metadata))
+    found = _details(connection, reply)
+    if found is None or not found.time_zone:
+        return CommandResult(reply, _blocks(reply, found), _refused_start(metadata))
+    problems = [start for start in found.starts if is_problem(start)][-1:]
+    note = "".join(f"It could not start a run at {local_text(it.time)}: {it.reason}" for it in problems)
+    return CommandResult(reply, _blocks(reply, found), note, details=[found])
 
 
-def _next_start(connection: Connection, scheduled: ScheduledWfRun) -> str:
-    """Returns when the schedule starts its next WfRun; empty if the server does not report it."""
-    rows = map(_row, _schedules(connection, scheduled.wf_spec_id.name))
-    return next((row[3] for row in rows if row[0] == scheduled.id.id), "")
+def _details(connection: Connection, scheduled: ScheduledWfRun) -> Schedule | None:
+    """Returns what the contract lacks; None if the server does not report it."""
+    return next(
+        (it for it in _schedules(connection, scheduled.wf_spec_id.name) if it.schedule.id == scheduled.id), None
+    )
+
+
+def _blocks(scheduled: ScheduledWfRun, found: Schedule | None) -> list[Table | FieldList]:
+    if found is None:
+        return show.scheduled_wf_run(scheduled, [])
+    details = [
+        ("Interval", timing_text(found) if found.options.every_ms else ""),
+        ("Time zone", found.time_zone),
+        ("Overlap", OVERLAPS[found.options.overlap]),
+        ("Catch-up", CATCH_UPS[found.options.catch_up]),
+        ("Next start", _next_text(found)),
+    ]
+    starts = [
+        [
+            local_text(it.time),
+            OUTCOMES[it.outcome] + " on request" * it.time.is_manual,
+            it.reason or run_name(it.wf_run_id),
+        ]
+        for it in found.starts
+    ]
+    return [*show.scheduled_wf_run(scheduled, details), Table(["START", "OUTCOME", "RUN OR REASON"], starts)]
+
+
+def _next_text(row: Schedule) -> str:
+    if row.HasField("next"):
+        return local_text(row.next)
+    next_start = Timestamp()  # earlier releases report no zone
+    next_start.FromMilliseconds(row.next_ms)
+    return second_text(next_start) if row.next_ms else "paused" * row.options.is_paused
 
 
 def _schedules(connection: Connection, wf_spec: str) -> list[Schedule]:
@@ -99,10 +234,7 @@ def _schedules(connection: Connection, wf_spec: str) -> list[Schedule]:
 
 def _row(row: Schedule) -> list[str]:
     """Returns the id, workflow, cron expression and next start of a schedule."""
-    schedule, next_start = row.schedule, Timestamp()
-    next_start.FromMilliseconds(row.next_ms)
-    moment = second_text(next_start) if row.next_ms else ""
-    return [schedule.id.id, schedule.wf_spec_id.name, schedule.cron_expression, moment]
+    return [row.schedule.id.id, row.schedule.wf_spec_id.name, timing_text(row), _next_text(row)]
 
 
 def _refused_start(metadata: Mapping[str, str | bytes]) -> str:

@@ -86,13 +86,13 @@ def wf_run(run: WfRun, reason: str = "", program: Program | None = None) -> list
     return [FieldList(facts), threads]
 
 
-def scheduled_wf_run(scheduled: ScheduledWfRun, next_start: str = "") -> list[Table | FieldList]:
-    """A schedule, the inputs of its WfRuns, and the time of its next start."""
+def scheduled_wf_run(scheduled: ScheduledWfRun, details: list[tuple[str, str]]) -> list[Table | FieldList]:
+    """A schedule with the details that the contract lacks, and the inputs of its WfRuns."""
     facts = [
         ("Schedule", scheduled.id.id),
         ("WfSpec", wf_spec_id(scheduled.wf_spec_id)),
         ("Cron", scheduled.cron_expression),
-        ("Next start", next_start),
+        *details,
         ("Parent", run_name(scheduled.parent_wf_run_id) if scheduled.HasField("parent_wf_run_id") else ""),
         ("Created", time_text(scheduled.created_at)),
     ]

@@ -78,9 +78,13 @@ _WORKFLOW_EVENTS = Noun("workflow-events", "find the events that runs emit", (
 ))
 
 _SCHEDULES = Noun("schedules", "start runs at regular times", (
-    Verb("create", "schedule", "start runs on a cron schedule", "report '0 6 * * 1' --id weekly"),
+    Verb("create", "schedule", "start runs by a cron expression or an interval", "report '0 6 * * 1' --id weekly"),
     Verb("list", "search schedule", "list schedules by the time of their next start"),
     Verb("get", "get schedule", "show which runs a schedule starts, and when", "weekly"),
+    Verb("update", "change-schedule update", "change parts of a schedule", "weekly --when '0 7 * * 1'"),
+    Verb("pause", "change-schedule pause", "start no runs until the schedule is resumed", "weekly"),
+    Verb("resume", "change-schedule resume", "end the pause of a schedule", "weekly"),
+    Verb("run", "change-schedule run", "start a run of a schedule now", "weekly"),
     Verb("delete", "delete schedule", "delete a schedule; the runs that it has started continue", "weekly"),
 ))
 

@@ -12,23 +12,23 @@ from types import TracebackType
 from typing import Any, Literal, ParamSpec, Self, TypeVar, TypeVarTuple, overload
 
 from littlehorse.client.connection import CALL_SECONDS, Connection
-from littlehorse.client.errors import Conflict, InvalidRequest, StartsFailed
+from littlehorse.client.errors import Conflict, StartsFailed
 from littlehorse.client.events import SentEvent
 from littlehorse.client.forms import OPEN, UserTaskStatus
 from littlehorse.client.job_call import NOT_GIVEN, JobCall, PlainFunction, Task
 from littlehorse.client.job_registry import JobRegistry
 from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text, new_id, user_task_id_of
 from littlehorse.client.other_versions import is_same_schedule, record_type
+from littlehorse.client.schedule_status import change_request
 from littlehorse.client.synchronous.bulk_start import CONCURRENCY_DEFAULT, BulkStart
 from littlehorse.client.synchronous.completion import CompletionWait
 from littlehorse.client.synchronous.prepared import JobStart, NamedStart, PreparedStart
 from littlehorse.client.synchronous.run import Run
-from littlehorse.client.synchronous.schedule import Schedule
+from littlehorse.client.synchronous.schedule import Schedule, store_schedule
 from littlehorse.client.synchronous.sending import adapt_to_waiters
 from littlehorse.client.synchronous.starts import JobStarter, WorkflowStarter
 from littlehorse.client.synchronous.user_task import Forms, UserTask
 from littlehorse.client.values import (
-    inputs_as_declared,
     timestamp,
     to_request_value,
     to_request_values,
@@ -38,6 +38,7 @@ from littlehorse.client.waiting import Status
 from littlehorse.client.workflow_call import AnyWorkflow, require_clear_options, workflow_name
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest
+from littlehorse.connection.admin.schedules import CatchUp, Overlap
 from littlehorse.connection.event_ids import event_metadata
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.job_workflow import register_if_missing
@@ -45,9 +46,7 @@ from littlehorse.durable.limit import Limit
 from littlehorse.model import (
     CorrelatedEventId,
     ExternalEventDefId,
-    GetLatestWfSpecRequest,
     PutCorrelatedEventRequest,
-    ScheduledWfRun,
     ScheduledWfRunId,
     ScheduleWfRequest,
     SearchScheduledWfRunRequest,
@@ -332,56 +331,68 @@ class Client:
         """
         return CompletionWait(runs, timeout).ended_runs()
 
-    def _schedule(self, request: ScheduleWfRequest, inputs: Mapping[str, Any]) -> ScheduledWfRun:
-        """Stores a schedule. After a rejection, converts lists and dicts to the declared types and retries."""
-        rpcs = self._connection.rpcs
-        try:
-            return self._connection.call(rpcs.ScheduleWf, request)
-        except (InvalidRequest, Conflict):  # an existing schedule with the same key has inputs of the declared types
-            latest = GetLatestWfSpecRequest(name=request.wf_spec_name)
-            wf_spec = self._connection.call(rpcs.GetLatestWfSpec, latest)
-            declared = to_scheduled_values(inputs_as_declared(inputs, wf_spec))
-            if declared == dict(request.variables):
-                raise
-        for name, value in declared.items():
-            request.variables[name].CopyFrom(value)
-        return self._connection.call(rpcs.ScheduleWf, request)
-
     def schedule(
-        self, workflow: AnyWorkflow, cron: str, *, key: Key | None = None, inputs: Mapping[str, Any] | None = None
+        self,
+        workflow: AnyWorkflow,
+        cron: str | None = None,
+        *,
+        every: timedelta | None = None,
+        key: Key | None = None,
+        inputs: Mapping[str, Any] | None = None,
+        time_zone: str | None = None,
+        overlap: Overlap = "allow",
+        catch_up: CatchUp = "all",
+        update: bool = False,
     ) -> Schedule:
-        """Starts a run of a workflow in each minute that matches a cron expression, in the time zone of the server.
+        """Starts a run of a workflow in each minute that matches a cron expression, or at an interval.
 
-            client.schedule("report", "0 9 * * MON-FRI", key="daily report")
+            client.schedule("report", "0 9 * * MON-FRI", key="daily", time_zone="Europe/Berlin", update=True)
 
         A program can call this every time it starts: the same key with the same arguments is the same schedule. Raises
         Conflict if the key belongs to another one, NotFound or InvalidRequest for an unknown workflow, and
-        InvalidRequest for inputs that it does not take or an expression that never matches.
+        InvalidRequest for inputs that it does not take, an unknown time zone or an expression that never matches.
 
         Args:
             workflow: The workflow or its name; each run uses the latest version at that time. `task-NAME` starts
                 jobs of the task NAME.
             cron: Minute, hour, day of month, month and day of week, as in a crontab.
+            every: The time between two starts, instead of `cron`. The first one is that long from now.
             key: A string, integer or UUID that identifies the schedule. None creates a new schedule each time.
             inputs: Values by the names of the workflow's variables.
+            time_zone: A name such as Europe/Berlin; by default that of the server.
+            overlap: What a start does while the previous run is open: `allow` starts anyway, `skip` starts none,
+                `wait` starts after its end, and `replace` cancels it first.
+            catch_up: Which starts that an outage has missed are made up for: `all` (up to 100), the `latest`, `none`.
+            update: Give an existing schedule with this key these arguments, instead of raising Conflict. A paused one
+                stays paused.
         """
+        if cron is None and every is None:
+            raise TypeError("A schedule needs cron or every")
+        options = change_request(new_id(key), cron, every, time_zone or "", overlap, catch_up)
+        options.keeps_existing = not update
+        is_plain = (every, time_zone, overlap, catch_up, update) == (None, None, "allow", "all", False)
         name = workflow_name(workflow)
         if name.startswith("task-"):
             self._connection.fetch_with(lambda call: register_if_missing(call, name))
         request = ScheduleWfRequest(
             wf_spec_name=name,
             cron_expression=cron,
-            id=new_id(key),
+            id=options.id,
             variables=to_scheduled_values(to_request_values(inputs or {})),
         )
         try:
-            stored = self._schedule(request, inputs or {})
+            stored = store_schedule(self._connection, request, None if is_plain else options, inputs or {})
         except Conflict:
             found = self._connection.read(self._connection.rpcs.GetScheduledWfRun, ScheduledWfRunId(id=request.id))
-            if found is None or not is_same_schedule(found, request, workflow, inputs or {}):
+            if found is None or not is_plain or not is_same_schedule(found, request, workflow, inputs or {}):
                 raise
             stored = found
         return Schedule(self._connection, stored)
+
+    def get_schedule(self, key: Key) -> Schedule:
+        """Returns the schedule with this key. Raises NotFound."""
+        id = ScheduledWfRunId(id=id_of_key(key))
+        return Schedule(self._connection, self._connection.call(self._connection.rpcs.GetScheduledWfRun, id))
 
     def schedules(self, workflow: AnyWorkflow) -> Iterator[Schedule]:
         """Finds the schedules of a workflow."""

@@ -5,13 +5,25 @@ Made of `asynchronous/schedule.py` by `python -m tests.client.make_twin`: change
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from datetime import timedelta
+from typing import Any
+
 from littlehorse.client.connection import Connection
-from littlehorse.client.values import moment
-from littlehorse.model import DeleteScheduledWfRunRequest, ScheduledWfRun
+from littlehorse.client.errors import Conflict, InvalidRequest
+from littlehorse.client.keys import Key, new_id
+from littlehorse.client.schedule_status import ScheduleStart, ScheduleStatus, change_request
+from littlehorse.client.values import inputs_as_declared, moment, to_scheduled_values
+from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest
+from littlehorse.connection.admin.schedules import CatchUp, Overlap, start_now
+from littlehorse.model import DeleteScheduledWfRunRequest, GetLatestWfSpecRequest, ScheduledWfRun, ScheduleWfRequest
 
 
 class Schedule:
-    """Starts a run of a workflow in each minute that matches a cron expression."""
+    """Starts a run of a workflow at each time of a cron expression or an interval.
+
+    The methods, except `delete`, raise NotFound if the schedule does not exist.
+    """
 
     def __init__(self, connection: Connection, scheduled: ScheduledWfRun) -> None:
         self._connection = connection
@@ -21,14 +33,93 @@ class Schedule:
         self.workflow: str = scheduled.wf_spec_id.name
         """Name of the workflow."""
         self.cron: str = scheduled.cron_expression
-        """The cron expression."""
+        """The cron expression; empty for an interval."""
         self.created = moment(scheduled.created_at)
         """The time at which the schedule was created."""
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.id} {self.workflow} {self.cron!r}>"
 
+    def status(self) -> ScheduleStatus:
+        """Returns its options, its next start, and what has become of the latest ones."""
+        return self._call("GetSchedule", self._id)
+
+    def update(
+        self,
+        cron: str | None = None,
+        *,
+        every: timedelta | None = None,
+        inputs: Mapping[str, Any] | None = None,
+        time_zone: str | None = None,
+        overlap: Overlap | None = None,
+        catch_up: CatchUp | None = None,
+    ) -> ScheduleStatus:
+        """Changes what is given, and keeps everything else, also other inputs. No start that is due is lost.
+
+        The arguments are those of `client.schedule`.
+        """
+        request = change_request(self.id, cron, every, time_zone, overlap, catch_up)
+        if inputs:
+            request.MergeFrom(ChangeScheduleRequest(inputs=_declared(self._connection, self.workflow, inputs)))
+        return self._call("ChangeSchedule", request)
+
+    def pause(self) -> ScheduleStatus:
+        """Starts no more runs until `resume`. The times in between are not made up for."""
+        return self._call("ChangeSchedule", ChangeScheduleRequest(id=self.id, is_paused=True))
+
+    def resume(self) -> ScheduleStatus:
+        """Ends a pause."""
+        return self._call("ChangeSchedule", ChangeScheduleRequest(id=self.id, is_paused=False))
+
+    def run_now(self, *, key: Key | None = None) -> ScheduleStart:
+        """Starts a run now, also during a pause. The policy for overlaps applies, so look at the `outcome`.
+
+        Args:
+            key: The key of the run. A repeated call with it starts no other one.
+        """
+        run_id = new_id(key)
+        start = self._connection.fetch_with(lambda call: start_now(call, self.id, run_id))
+        return ScheduleStart.from_message(start)
+
     def delete(self) -> None:
         """Ends the schedule. The runs that it has started continue."""
         request = DeleteScheduledWfRunRequest(id=self._id)
         self._connection.call(self._connection.rpcs.DeleteScheduledWfRun, request)
+
+    def _call(self, rpc: str, request: Any) -> ScheduleStatus:
+        found = self._connection.call(getattr(self._connection.rpcs, rpc), request)
+        self.workflow, self.cron = found.schedule.wf_spec_id.name, found.schedule.cron_expression
+        return ScheduleStatus.from_message(found)
+
+
+def store_schedule(
+    connection: Connection,
+    request: ScheduleWfRequest,
+    options: ChangeScheduleRequest | None,
+    inputs: Mapping[str, Any],
+) -> ScheduledWfRun:
+    """Stores a schedule. After a rejection, converts lists and dicts to the declared types and retries."""
+    try:
+        return _store(connection, request, options)
+    except (InvalidRequest, Conflict):  # an existing schedule with the same key has inputs of the declared types
+        declared = _declared(connection, request.wf_spec_name, inputs)
+        if declared == dict(request.variables):
+            raise
+    for name, value in declared.items():
+        request.variables[name].CopyFrom(value)
+    return _store(connection, request, options)
+
+
+def _store(connection: Connection, request: ScheduleWfRequest, options: ChangeScheduleRequest | None) -> ScheduledWfRun:
+    """Without options, uses the RPC of the contract, which older servers and rights for certain names allow."""
+    rpc = "ScheduleWf" if options is None else "ChangeSchedule"
+    if options is not None:
+        options.target.CopyFrom(request)
+    reply = connection.call(getattr(connection.rpcs, rpc), options or request)
+    stored: ScheduledWfRun = reply if options is None else reply.schedule
+    return stored
+
+
+def _declared(connection: Connection, workflow: str, inputs: Mapping[str, Any]) -> dict[str, Any]:
+    wf_spec = connection.call(connection.rpcs.GetLatestWfSpec, GetLatestWfSpecRequest(name=workflow))
+    return to_scheduled_values(inputs_as_declared(inputs, wf_spec))

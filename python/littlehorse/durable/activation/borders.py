@@ -13,6 +13,7 @@ from datetime import UTC, datetime
 from types import CodeType, NoneType, TracebackType
 from typing import Any, NamedTuple
 
+from littlehorse.connection.admin.schedule_options_pb2 import ScheduledTime
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable, UserTaskPrefill
 from littlehorse.definitions.spec_extensions import REPLY_PREFIX
 from littlehorse.durable.activation.masks import MASK, Masks
@@ -211,6 +212,7 @@ class Borders:
     def __init__(self, program: Program, masks: Masks) -> None:
         self._program, self.masks = program, masks
         self.run_id = ""
+        self.scheduled: ScheduledTime | None = None
         self.received: list[tuple[int, Any]] = []
         """The operations that have received events in this activation, with the contents."""
         self.masked_answers: list[Any] = []

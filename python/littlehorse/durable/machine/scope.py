@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 if TYPE_CHECKING:
     from types import CodeType, TracebackType
 
+    from littlehorse.connection.admin.schedule_options_pb2 import ScheduledTime
     from littlehorse.durable.machine.futures import Task
     from littlehorse.durable.machine.loop import Loop
     from littlehorse.durable.machine.operations import Call, Operation
@@ -37,6 +38,7 @@ class Host(Protocol):
     """Whether the code reads context variables, so that each asyncio task needs a context."""
 
     run_id: str
+    scheduled: ScheduledTime | None
 
     received: list[tuple[int, Any]]
     """The operations that have received events in this activation, with the contents."""

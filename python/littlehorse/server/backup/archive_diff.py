@@ -11,7 +11,9 @@ from operator import itemgetter
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from littlehorse.model import NodeRun, ScheduledWfRun, Variable, WfRun
+from littlehorse.connection.admin.admin_pb2 import Schedule
+from littlehorse.connection.admin.schedules import timing_text
+from littlehorse.model import NodeRun, Variable, WfRun
 from littlehorse.server import engine
 from littlehorse.server.backup.definition_diff import DefinitionChange, definition_changes
 from littlehorse.server.backup.restore.single import restore
@@ -73,18 +75,18 @@ def _compare(before: list[View], after: list[View]) -> Iterator[DefinitionChange
         elif len(sides) == 1:
             [(side, (view, record))] = sides.items()
             if (schedule := _schedule(key, view, record)) is not None:
-                details = (f"starts {schedule.wf_spec_id.name} at {schedule.cron_expression}",)
+                details = (f"starts {schedule.schedule.wf_spec_id.name} at {timing_text(schedule)}",)
                 change = "created" if side else "deleted"
-                yield DefinitionChange(tree_id(key)[0], "schedule", schedule.id.id, change, details)
+                yield DefinitionChange(tree_id(key)[0], "schedule", schedule.schedule.id.id, change, details)
 
 
-def _schedule(key: bytes, view: View, record: bytes) -> ScheduledWfRun | None:
+def _schedule(key: bytes, view: View, record: bytes) -> Schedule | None:
     """Returns a schedule; None if the record belongs to something else."""
     row = engine.keys.schedule_row(whole_record(engine.keys, view, key, record))
     if row is None:
         return None
-    schedule = ScheduledWfRun.FromString(row[0])
-    return schedule if engine.keys.schedule_key(tree_id(key)[0], schedule.id.id) == key else None
+    schedule = Schedule.FromString(row)
+    return schedule if engine.keys.schedule_key(tree_id(key)[0], schedule.schedule.id.id) == key else None
 
 
 def _records(side: int, view: View) -> Iterator[tuple[bytes, int, View, bytes]]:

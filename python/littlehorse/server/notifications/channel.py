@@ -20,6 +20,7 @@ ABSENCE_MS = {
     Topic.FAILURES: 24 * 3_600_000,
     Topic.QUEUES: 3_600_000,
     Topic.WAITS: 24 * 3_600_000,
+    Topic.SCHEDULES: 24 * 3_600_000,
     Topic.SERVERS: 3_600_000,
 }
 # Reported problems that have not been seen for this time are forgotten. Pages show failures of a week.

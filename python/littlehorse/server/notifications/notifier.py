@@ -33,7 +33,7 @@ COST_FACTOR = 10
 WAITS_SECONDS = 30.0
 # Interval of the check for finished deliveries.
 DELIVERY_SECONDS = 0.2
-# A problem that is no failure must exist for this time, so that a restart of a server or worker causes no message.
+# A problem of queues, waits or servers must exist for this time, so that a restart causes no message.
 PERSISTENCE_MS = 60_000
 # An alert is resolved after this time without its problem, so that one that comes and goes stays one incident.
 RESOLUTION_MS = 5 * 60_000
@@ -103,7 +103,7 @@ class Notifier:
             for problem in (problem for found, _ in results.values() for problem in found):
                 key = (tenant, problem.topic, problem.key)
                 found_ms[key] = self._found_ms.get(key, now_ms)
-                if problem.topic is Topic.FAILURES or now_ms - found_ms[key] >= PERSISTENCE_MS:
+                if problem.topic in (Topic.FAILURES, Topic.SCHEDULES) or now_ms - found_ms[key] >= PERSISTENCE_MS:
                     present.append(problem)
             self._present[tenant] = present
         self._found_ms = found_ms

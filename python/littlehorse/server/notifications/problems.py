@@ -1,5 +1,5 @@
 """Finds the problems of which operators are notified: new causes of failures, tasks that no worker takes, unusually
-long waits, and servers that need attention."""
+long waits, starts of schedules without a run, and servers that need attention."""
 
 from __future__ import annotations
 
@@ -12,6 +12,8 @@ from urllib.parse import urlencode
 from littlehorse.connection.admin.admin_pb2 import Limit, WfRunRow
 from littlehorse.connection.admin.cluster_advice import advice, summary
 from littlehorse.connection.admin.cluster_view import ClusterView
+from littlehorse.connection.admin.scheduled_time import local_text
+from littlehorse.connection.admin.schedules import OUTCOMES, is_problem
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -37,6 +39,7 @@ from littlehorse.server.search.acknowledgements import acknowledged, acknowledge
 from littlehorse.server.search.metric_windows import task_sums
 from littlehorse.server.search.run_counts import counts_of
 from littlehorse.server.search.run_index import RunIndex
+from littlehorse.server.search.schedules import stored_schedules
 from littlehorse.server.search.task_run_search import find_task_runs
 from littlehorse.server.search.wf_run_rows import rows_of
 from littlehorse.server.services import Services
@@ -66,6 +69,7 @@ class Topic(StrEnum):
     FAILURES = "failures"
     QUEUES = "queues"
     WAITS = "waits"
+    SCHEDULES = "schedules"
     SERVERS = "servers"
 
 
@@ -240,6 +244,24 @@ def _started(row: WfRunRow) -> int:
     return int(row.wf_run.start_time.ToMilliseconds())
 
 
+def _schedules(services: Services, tenant: str) -> Iterator[Problem]:
+    """Yields the schedules whose starts were skipped, were missed or have failed within a day, once for each."""
+    since_ms = services.clock_ms() - DAY_MS
+    for found in stored_schedules(services, tenant, "", is_exact=False):
+        id, workflow = found.schedule.id.id, found.schedule.wf_spec_id.name
+        recent = [start for start in found.starts if is_problem(start) and start.decided_ms > since_ms]
+        for outcome, latest in {start.outcome: start for start in recent}.items():
+            yield Problem(
+                Topic.SCHEDULES,
+                f"{id}\n{OUTCOMES[outcome]}",
+                f"The schedule {id} has not started a run of {workflow}",
+                f"At {local_text(latest.time)}: {latest.reason}"[:_TEXT_LENGTH_MAX],
+                _page("workflow", {"name": workflow}),
+                min(start.decided_ms for start in recent if start.outcome == outcome),
+                latest.decided_ms,
+            )
+
+
 def _servers(services: Services, _tenant: str) -> Iterator[Problem]:
     """Yields what is broken in the cluster, such as a full disk."""
     now = services.clock_ms()
@@ -257,6 +279,7 @@ _FINDERS: dict[Topic, Callable[[Services, str], Iterator[Problem]]] = {
     Topic.FAILURES: _failures,
     Topic.QUEUES: _unserved_queues,
     Topic.WAITS: _long_waits,
+    Topic.SCHEDULES: _schedules,
     Topic.SERVERS: _servers,
 }
 

@@ -34,6 +34,15 @@ def read_seconds(text: str) -> int:
     return sum(int(number) * _SECONDS[unit[0]] for number, unit in parts)
 
 
+def interval_ms(text: str) -> int | None:
+    """Parses the interval of a schedule, such as `every 15m`; None if the text is none. Raises ValueError."""
+    word, _, duration = text.strip().partition(" ")
+    try:
+        return min(read_seconds(duration) * 1000, 1 << 62) if word.lower() == "every" else None
+    except ValueError as error:
+        raise ValueError(f"{text[:100]!r} is not an interval such as 'every 15m'") from error
+
+
 def duration_text(seconds: float) -> str:
     """Formats a duration, e.g. "0.4 ms", "19 ms", "1.25 s", "12.3 s", "3 min 5 s", "2 d 4 h"."""
     sign, seconds = ("-", -seconds) if seconds < 0 else ("", seconds)

@@ -32,7 +32,7 @@ PROBLEMS = {
     400: "The path, a parameter or a header is invalid, or the body is not JSON",
     401: "The token or the signature is missing or invalid",
     403: "The caller lacks a right, or the request comes from a page of another site",
-    404: "There is no such workflow, run, event, user task or webhook",
+    404: "There is no such workflow, run, event, user task, schedule or webhook",
     408: "The request arrived too slowly",
     409: "The state of the run or the task, or a limit, does not allow it",
     413: "The body, or what it would make of the run, is too large",

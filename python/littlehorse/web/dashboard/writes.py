@@ -15,6 +15,7 @@ from littlehorse.connection.admin.admin_pb2 import (
     CancelWfRunRequest,
     ChangeInboxTaskRequest,
     ChangeRepairRequest,
+    ChangeScheduleRequest,
     CreateRepairRequest,
     DeleteNotificationChannelRequest,
     DeleteSavedViewRequest,
@@ -67,6 +68,7 @@ ADMIN_RPCS = {
 }
 # Forms of administrative RPCs, with their requests.
 ADMIN_FORMS = {
+    "ChangeSchedule": ChangeScheduleRequest,
     "RerunWfRun": RerunWfRunRequest,
     "SetVariable": SetVariableRequest,
 }

@@ -32,6 +32,7 @@ pub enum HotRpc {
     CancelUserTaskRun,
     CancelWfRun,
     ChangeInboxTask,
+    ChangeSchedule,
     CompleteTaskInputs,
     CompleteUserTaskRun,
     CountTaskRun,
@@ -44,6 +45,7 @@ pub enum HotRpc {
     GetCallerProfile,
     GetCorrelatedEvent,
     GetPermitWait,
+    GetSchedule,
     GetScheduledWfRun,
     GetServerVersion,
     GetTaskWorkerGroup,
@@ -307,13 +309,14 @@ pub const ROUTES: [Route; 108] = [
 
 /// The RPCs at [`ADMIN_PATH`]. Long-running ones access files of the server, or decide which servers get them, so they
 /// need all rights.
-pub const ADMIN_ROUTES: [Route; 69] = [
+pub const ADMIN_ROUTES: [Route; 71] = [
     row("AcknowledgeCause", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("AwaitWfRun", READ, Hot(AwaitWfRun), grant(AclWorkflow, Read)),
     row("Backup", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("CancelWfRun", ADMIN_WRITE, Hot(CancelWfRun), grant(AclWorkflow, Run)),
     row("ChangeInboxTask", ADMIN_WRITE, Hot(ChangeInboxTask), grant(AclUserTask, Run)),
     row("ChangeRepair", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
+    row("ChangeSchedule", ADMIN_WRITE, Hot(ChangeSchedule), grant(AclWorkflow, Run)),
     row("ClusterStatus", READ, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("CompleteTaskInputs", DATA_WRITE, Hot(CompleteTaskInputs), grant(AclTask, Run)),
     row("CopyForMember", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
@@ -334,6 +337,7 @@ pub const ADMIN_ROUTES: [Route; 69] = [
     row("GetLimit", READ, Cold, grant(AclTask, Read)),
     row("GetPermitWait", READ, Hot(GetPermitWait), grant(AclWorkflow, Read)),
     row("GetRepair", READ, Cold, grant(AclWorkflow, Read)),
+    row("GetSchedule", READ, Hot(GetSchedule), grant(AclWorkflow, Read)),
     row("GetTaskDefSchema", READ, Cold, grant(AclTask, Read)),
     row("GetWfRunHistory", READ, Hot(GetWfRunHistory), grant(AclWorkflow, Read)),
     row("GetWfRunMoment", READ, Hot(GetWfRunMoment), grant(AclWorkflow, Read)),
@@ -515,6 +519,7 @@ mod tests {
             "CancelWfRun",
             "ChangeInboxTask",
             "ChangeRepair",
+            "ChangeSchedule",
             "CompleteTaskInputs",
             "CreateRepair",
             "DeleteLimit",

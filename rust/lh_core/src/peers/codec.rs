@@ -38,7 +38,7 @@ pub fn encode_request(message: &ShardMessage) -> Option<Vec<u8>> {
             let read = same!(read.clone(), Read => Stored {
                 WfRun InactiveThreadRun NodeRun TaskRun Variable NodeRuns TaskRuns Variables ExternalEvent CorrelatedEvent
                 ScheduledWfRun RefusedStart WorkflowEvent ExternalEvents WorkflowEvents AwaitedEvent CountTaskRun Checkpoint
-                UserTaskRun UserTaskRuns TaskWorkerGroup TaskAttempt Rows Limits History Moment KeyWaiters
+                UserTaskRun UserTaskRuns TaskWorkerGroup TaskAttempt Rows Limits History Moment KeyWaiters Schedule
             });
             Kind::Read(internal::RunRead { tenant: tenant.clone(), read: Some(read) })
         }
@@ -87,7 +87,7 @@ pub fn decode_request(request: &[u8]) -> Option<(ShardMessage, PendingResponse)>
             let read = same!(read?, Stored => Read {
                 WfRun InactiveThreadRun NodeRun TaskRun Variable NodeRuns TaskRuns Variables ExternalEvent CorrelatedEvent
                 ScheduledWfRun RefusedStart WorkflowEvent ExternalEvents WorkflowEvents AwaitedEvent CountTaskRun Checkpoint
-                UserTaskRun UserTaskRuns TaskWorkerGroup TaskAttempt Rows Limits History Moment KeyWaiters
+                UserTaskRun UserTaskRuns TaskWorkerGroup TaskAttempt Rows Limits History Moment KeyWaiters Schedule
             });
             let (reply, receiver) = oneshot::channel();
             Some((ShardMessage::Read { tenant, read, reply }, PendingResponse::Read(receiver)))

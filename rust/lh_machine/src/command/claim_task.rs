@@ -232,6 +232,7 @@ fn claim(
     if !mutants::is_on(Mutant::TimeoutForgotten) {
         run_deadline::add(run, node_ref, due_ms, deadline::Kind::TaskTimeout(kind));
     }
+    task.scheduled = run.history.scheduled.as_deref().map(prost::Message::encode_to_vec).unwrap_or_default();
     if entry.reminder.is_none() {
         trace::add_context(run, node_ref, &mut task);
         run::activation::request::add_to(&mut task, run, node_ref, now_ms);

@@ -147,6 +147,7 @@ pub(super) fn delete(state: &mut State, stamp: &Stamp, mut run: Box<Run>, from: 
     correlation::unregister_all(&mut run, &mut context);
     if run.history.renewal.is_none() {
         limits::run_start::return_permits(&mut run, &mut context);
+        super::scheduled_wf_run::report_end(&mut run, &mut context);
     }
     let leaves_index = mutants::is_on(Mutant::IndexLeftByDelete);
     for entry in run.stored.index.iter().filter(|_| !leaves_index) {

@@ -133,13 +133,13 @@ fn handle_auxiliary(
     effects: &mut Effects,
 ) {
     let due_ms = command.due_ms;
+    let has_new_rules = scheduled_wf_run::adopt_zone_rules(&mut auxiliary, command.leader_zone.as_ref(), stamp);
     if is_early(&auxiliary, due_ms, stamp) && scheduled_wf_run::reschedule(&mut auxiliary, stamp) {
         auxiliary_record::put_back_or_delete(state, stamp, auxiliary, effects);
         return;
     }
     if !is_armed_timer(&auxiliary, due_ms, stamp.now_ms, effects) {
-        state.return_run(auxiliary);
-        return;
+        return if has_new_rules { state.put_run(auxiliary) } else { state.return_run(auxiliary) };
     }
     let mut context = state.context(stamp, effects);
     deadline::cancel_timer(&mut auxiliary, &mut context);
@@ -172,7 +172,7 @@ fn handle(run: &mut Run, due: &internal::Deadline, was_missed: bool, context: &m
         Some(Kind::TaskExpiry(_)) => task_expiry::on_timer(run, node_ref, context),
         Some(Kind::HeartbeatCheck(check)) => task_heartbeats::remind_leader(run, node_ref, *check, context),
         Some(Kind::CorrelatedEventTtl(_)) => correlated_event::remove_event(run),
-        Some(Kind::ScheduledStart(_)) => scheduled_wf_run::start(run, due.due_ms, was_missed, context),
+        Some(Kind::ScheduledStart(_)) => scheduled_wf_run::on_due(run, due.due_ms, was_missed, context),
         Some(Kind::UserTaskTrigger(due_trigger)) => {
             trigger::run_action(run, node_ref, due_trigger, due.due_ms, context)
         }

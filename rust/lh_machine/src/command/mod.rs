@@ -88,6 +88,7 @@ pub fn behavior(kind: &Kind) -> &dyn CommandBehavior {
         Kind::ReceiveMessage(command) => command,
         Kind::MessageGroup(command) => command,
         Kind::ScheduleWf(command) => command,
+        Kind::ChangeSchedule(command) => command.as_ref(),
         Kind::DeleteScheduledWfRun(command) => command,
         Kind::ConditionalCommand(command) => command.as_ref(),
         Kind::ApplyMigrationPlan(command) => command,

@@ -39,6 +39,8 @@ pub fn target(message: &internal::ReceiveMessage) -> Option<MessageTarget<'_>> {
         Message::VariableWritten(message) => message.wf_run_id.as_ref().map(MessageTarget::Run),
         Message::RunWf(message) => Some(MessageTarget::Start(message)),
         Message::StartRefused(message) => Some(MessageTarget::Schedule(&message.schedule_id)),
+        Message::WatchScheduledRun(message) => message.wf_run_id.as_ref().map(MessageTarget::Run),
+        Message::ScheduledRunStatus(message) => Some(MessageTarget::Schedule(&message.schedule_id)),
         Message::PermitDecision(message) => message.holder.as_ref()?.wf_run_id.as_ref().map(MessageTarget::Run),
         Message::RequestPermit(message) => Some(MessageTarget::PermitPool(&message.pool)),
         Message::UsePermit(message) => Some(MessageTarget::PermitPool(&message.pool)),
@@ -132,6 +134,10 @@ impl CommandBehavior for internal::ReceiveMessage {
             Some(Message::NodeAnswer(message)) => node_request::on_answer(state, stamp, tenant, message, effects),
             Some(Message::StartRefused(message)) => {
                 scheduled_wf_run::record_refusal(state, stamp, tenant, message, effects);
+            }
+            Some(Message::WatchScheduledRun(message)) => scheduled_wf_run::on_watch(state, tenant, message, effects),
+            Some(Message::ScheduledRunStatus(message)) => {
+                scheduled_wf_run::on_run_status(state, stamp, tenant, message, effects);
             }
             Some(Message::RequestPermit(message)) => permit_pools::on_request(state, stamp, tenant, message, effects),
             Some(Message::UsePermit(message)) => permit_pools::on_use(state, stamp, tenant, message, effects),

@@ -71,6 +71,7 @@ impl CommandBehavior for internal::RunWf {
         let mut run = Box::new(start::new_run(tenant, id, spec, stamp.now_ms));
         run.history.incarnation = start::new_incarnation(&context);
         run.history.trace = trace;
+        run.history.scheduled.clone_from(&self.scheduled);
         run.history.unsampled_trace = trace::unsampled(self.unsampled_trace.as_deref(), stamp);
         run.adopt(below);
         if let Some(early_events) = early_events {

@@ -44,6 +44,20 @@ pub(super) fn scheduled_wf_run(
     Ok(scheduled_wf_run::masked_schedule(&schedule).encode_to_vec())
 }
 
+/// Returns a schedule with its options and starts.
+pub(super) fn schedule_details(
+    state: &State,
+    tenant: &str,
+    id: &pb::ScheduledWfRunId,
+    fetched: &FetchedRecords,
+) -> Result<Vec<u8>, ReadInterrupt> {
+    let record_key = scheduled_wf_run::record_key(tenant, &id.id);
+    let in_memory = |record: &Run| Some(scheduled_wf_run::details(record.kind.schedule()?, &record.deadlines));
+    let stored = |record: internal::RunRecord| Some(scheduled_wf_run::details(&record.schedule?, &record.deadlines));
+    let found = auxiliary_record(state, record_key, fetched, in_memory, stored)?;
+    Ok(found.ok_or_else(|| not_found("ScheduledWfRun", &id.id))?.encode_to_vec())
+}
+
 /// Returns the latest refused start of a schedule (07/SC-3).
 pub(super) fn refused_start(
     state: &State,

@@ -107,6 +107,7 @@ fn public_history<'a>(
         trace_id: history.trace.as_deref().map(trace::trace_id_text).unwrap_or_default(),
         trace_url: String::new(),
         rescue: None,
+        scheduled: history.scheduled.as_deref().cloned(),
         taken_over_by: taken_over_by(history).cloned(),
     }
 }

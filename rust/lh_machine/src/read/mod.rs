@@ -51,6 +51,8 @@ pub enum Read {
     ScheduledWfRun(pb::ScheduledWfRunId),
     /// The latest refused start of a schedule, as `internal.StartRefused`; empty = there was none.
     RefusedStart(pb::ScheduledWfRunId),
+    /// An `admin.Schedule`.
+    Schedule(pb::ScheduledWfRunId),
     /// GetWorkflowEvent.
     WorkflowEvent(pb::WorkflowEventId),
     /// ListExternalEvents.
@@ -108,6 +110,7 @@ impl Read {
             | Self::KeyWaiters(_)
             | Self::ScheduledWfRun(_)
             | Self::RefusedStart(_)
+            | Self::Schedule(_)
             | Self::CountTaskRun(_)
             | Self::TaskWorkerGroup(_) => None,
             Self::Limits(read) => match &read.kind {
@@ -159,6 +162,7 @@ pub fn read(state: &State, tenant: &str, read: &Read, fetched: &FetchedRecords, 
         Read::CorrelatedEvent(id) => events::correlated_event(state, tenant, id, fetched),
         Read::KeyWaiters(id) => events::key_waiters(state, tenant, id, fetched),
         Read::ScheduledWfRun(id) => get::scheduled_wf_run(state, tenant, id, fetched),
+        Read::Schedule(id) => get::schedule_details(state, tenant, id, fetched),
         Read::RefusedStart(id) => get::refused_start(state, tenant, id, fetched),
         Read::WorkflowEvent(id) => events::workflow_event(state, tenant, id, fetched),
         Read::ExternalEvents(request) => events::external_events(state, tenant, request, fetched),

@@ -8,9 +8,8 @@ use super::{
     view::ReadView,
 };
 use crate::{
-    MachineConfig, State,
+    MachineConfig, State, admin,
     command::scheduled_wf_run,
-    internal,
     pb::{self, LhStatus},
     run::{
         NodeRunRef,
@@ -75,31 +74,11 @@ fn short<M: ValueHolder>(object: M) -> M {
     shorten_values(object, LARGE_VALUE_BYTES)
 }
 
-/// A schedule in a list, with masks applied.
-pub struct ScheduleRow {
-    /// The schedule.
-    pub scheduled: pb::ScheduledWfRun,
-    /// Time of its next start, in milliseconds since the epoch; 0 = there is none.
-    pub next_start_ms: i64,
-    /// The latest refused start (07/SC-3).
-    pub refused: Option<internal::StartRefused>,
-    /// The major version and the revision that it was created with.
-    pub version: (Option<i32>, Option<i32>),
-}
-
 /// Returns the row of a stored record; `None` if it is not that of a schedule.
 ///
 /// # Errors
 /// [`CorruptRecord`] if the record cannot be read.
-pub fn schedule(stored: &[u8]) -> Result<Option<ScheduleRow>, CorruptRecord> {
+pub fn schedule(stored: &[u8]) -> Result<Option<admin::Schedule>, CorruptRecord> {
     let record = record::decode(stored)?;
-    // A schedule has no other deadline.
-    let next_ms = record.deadlines.first().map_or(0, |deadline| deadline.due_ms);
-    let row = |schedule: internal::Schedule| ScheduleRow {
-        scheduled: scheduled_wf_run::masked_schedule(&schedule),
-        next_start_ms: next_ms,
-        refused: schedule.refused,
-        version: schedule.command.and_then(|it| it.request).map_or((None, None), |it| (it.major_version, it.revision)),
-    };
-    Ok(record.schedule.map(row))
+    Ok(record.schedule.as_ref().map(|schedule| scheduled_wf_run::details(schedule, &record.deadlines)))
 }

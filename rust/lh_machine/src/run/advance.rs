@@ -10,6 +10,7 @@ use super::{
     metric_events, migration, related_runs, thread_limit, timestamp,
 };
 use crate::{
+    command::scheduled_wf_run,
     extensions,
     limits::run_start,
     node::{self, NodeProgress},
@@ -81,6 +82,7 @@ fn advance_one(run: &mut Run, guard: &mut LoopGuard, context: &mut Context<'_>) 
     correlation::update_registrations(run, context);
     if run.is_terminal() {
         run_start::return_permits(run, context);
+        scheduled_wf_run::report_end(run, context);
     }
     super::deadline::update_timer(run, context);
     inherited_variables::notify_children(run, context);

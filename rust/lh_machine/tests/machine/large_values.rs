@@ -224,7 +224,12 @@ fn values_without_references_are_deleted() {
     world.flush();
     assert_eq!(world.large_values(), 2);
     world.now_ms = due_ms;
-    world.apply(Kind::FireTimer(internal::FireTimer { wf_run_id: Some(id()), due_ms, was_missed: false }));
+    world.apply(Kind::FireTimer(internal::FireTimer {
+        wf_run_id: Some(id()),
+        due_ms,
+        was_missed: false,
+        leader_zone: None,
+    }));
     world.flush();
     assert_eq!(world.large_values(), 1);
     assert_eq!(world.replica.problems(), Vec::<String>::new(), "I18");
@@ -284,7 +289,12 @@ fn a_move_leaves_no_values_on_any_replica() {
         let due_ms = world.post_brief('y').timers[0].due_ms;
         between(&mut world);
         world.now_ms = due_ms;
-        world.apply(Kind::FireTimer(internal::FireTimer { wf_run_id: Some(id()), due_ms, was_missed: false }));
+        world.apply(Kind::FireTimer(internal::FireTimer {
+            wf_run_id: Some(id()),
+            due_ms,
+            was_missed: false,
+            leader_zone: None,
+        }));
         between(&mut world);
         world.post_brief('z');
         world.flush();

@@ -166,7 +166,12 @@ impl CommandGenerator {
                 if due_ms <= now_ms {
                     self.timers.swap_remove(at);
                 }
-                Kind::FireTimer(internal::FireTimer { wf_run_id: Some(wf_run_id), due_ms, was_missed: false })
+                Kind::FireTimer(internal::FireTimer {
+                    wf_run_id: Some(wf_run_id),
+                    due_ms,
+                    was_missed: false,
+                    leader_zone: None,
+                })
             }
             _ => self.define(key::meta(MetaKind::TaskDef, TENANT, "spare", &[]), b"".to_vec()),
         }

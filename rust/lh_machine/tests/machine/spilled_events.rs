@@ -87,7 +87,12 @@ impl World {
             self.replica.state.evict(0);
             let Some(timer) = effects.timers.iter().find(|timer| timer.is_armed) else { return commands };
             let due_ms = timer.due_ms;
-            effects = self.apply(Kind::FireTimer(internal::FireTimer { wf_run_id: id(), due_ms, was_missed: false }));
+            effects = self.apply(Kind::FireTimer(internal::FireTimer {
+                wf_run_id: id(),
+                due_ms,
+                was_missed: false,
+                leader_zone: None,
+            }));
         }
         unreachable!()
     }

@@ -64,7 +64,11 @@ async fn schedule(simulation: &Simulation, id: &str, random: &mut Random) {
         cron_expression: "* * * * *".to_owned(),
         ..Default::default()
     };
-    let kind = Kind::ScheduleWf(internal::ScheduleWf { request: Some(request), time_zone: "UTC".to_owned() });
+    let kind = Kind::ScheduleWf(internal::ScheduleWf {
+        request: Some(request),
+        time_zone: "UTC".to_owned(),
+        zone_rules: Vec::new(),
+    });
     loop {
         let server = simulation.wait_for_server().await;
         let event = |call| HistoryEvent::Schedule { call, id: id.to_owned() };

@@ -15,6 +15,7 @@ from littlehorse.cli.display.source_listing import Listing, listings
 from littlehorse.cli.display.wait_reasons import reasons
 from littlehorse.cli.input.values import parse_wf_run_id, time_text, value_text
 from littlehorse.connection.admin.admin_pb2 import RescuePlan, WfRunHistory
+from littlehorse.connection.admin.scheduled_time import origin_text
 from littlehorse.definitions.spec_extensions import ACTIVATION_NODE
 from littlehorse.model import (
     ExternalEventList,
@@ -80,6 +81,8 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
         notes.insert(0, f"This is a rerun of {run_name(origin.wf_run_id)} from {step}, with its earlier steps")
     notes += [sentence for correction in history.corrections for sentence in describe_tasks(correction)]
     notes += [f"It was rerun as {run_name(id)}" for id in history.reruns]
+    if history.HasField("scheduled"):
+        notes.append(origin_text(history.scheduled))
     if history.trace_id:
         notes.append(f"Trace: {history.trace_url or history.trace_id}")
     if story.status == "ERROR" and is_current():

@@ -6,15 +6,14 @@ ListSchedules is an administrative RPC, because the messages of the contract do 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
 
-from littlehorse.connection.admin.admin_pb2 import ListSchedulesRequest, ListSchedulesResponse, Schedule
-from littlehorse.model import ScheduledWfRun, ScheduledWfRunId, ScheduledWfRunIdList, SearchScheduledWfRunRequest
+from littlehorse.connection.admin.admin_pb2 import ListSchedulesRequest, ListSchedulesResponse
+from littlehorse.model import ScheduledWfRunId, ScheduledWfRunIdList, SearchScheduledWfRunRequest
 from littlehorse.server.data_services import Call
 from littlehorse.server.errors import invalid
 from littlehorse.server.internal.record_pb2 import IndexEntry
 from littlehorse.server.search.run_index import Index, decode, open_index, time_range
-from littlehorse.server.search.store_views import open_stores
+from littlehorse.server.search.schedules import stored_schedules
 from littlehorse.server.services import Services
 
 
@@ -42,30 +41,6 @@ def rows(services: Services, call: Call, request: ListSchedulesRequest) -> ListS
 
     Changes of the last second may be missing, unless the request is `exact`.
     """
-    found = list(_stored(services, call.tenant, [request.wf_spec] if request.wf_spec else [], request.exact))
+    found = list(stored_schedules(services, call.tenant, request.wf_spec, is_exact=request.exact))
     found.sort(key=lambda row: (row.next_ms or math.inf, row.schedule.id.id))
     return ListSchedulesResponse(schedules=found[: request.limit or None])
-
-
-def _stored(services: Services, tenant: str, wf_spec: list[str], is_exact: bool) -> Iterator[Schedule]:
-    keys = services.keys
-    prefix = keys.index_prefix(tenant, Index.SCHEDULED_WF_RUN, wf_spec)
-    with open_stores(services, is_exact=is_exact) as views:
-        for view in views.values():
-            # Names are text without the byte 0xFF, and the time that follows has eight bytes.
-            for _, value in view.scan(prefix, prefix + b"\xff" * 9):
-                id = ScheduledWfRunId.FromString(decode(value).id)
-                record = view.get(keys.schedule_key(tenant, id.id))
-                row = None if record is None else keys.schedule_row(record)
-                if row is not None:
-                    scheduled, next_ms, rejection, (major, revision) = row
-                    refused_ms, reason = rejection or (None, None)
-                    schedule = ScheduledWfRun.FromString(scheduled)
-                    yield Schedule(
-                        schedule=schedule,
-                        next_ms=next_ms,
-                        refused_ms=refused_ms,
-                        reason=reason,
-                        major_version=major,
-                        revision=revision,
-                    )

@@ -14,6 +14,7 @@ that the page shortened or formatted is never written back.
 
 from __future__ import annotations
 
+import uuid
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import Any
@@ -21,6 +22,7 @@ from typing import Any
 import grpc
 
 from littlehorse.connection.admin.admin_pb2 import ChangeInboxTaskRequest, InboxTask
+from littlehorse.connection.admin.schedules import is_problem, start_now
 from littlehorse.model import (
     ASSIGNED,
     CANCELLED,
@@ -36,6 +38,7 @@ from littlehorse.model import (
 )
 from littlehorse.runs.story.declared_variables import declared_variables
 from littlehorse.text.run_ids import is_run_name, run_id_of
+from littlehorse.values.readers.durations import interval_ms
 from littlehorse.web.dashboard.forms.display import describe_fields
 from littlehorse.web.dashboard.forms.fields import FormField
 from littlehorse.web.dashboard.forms.reading import FormInput, Reading
@@ -115,6 +118,30 @@ def _earlier_inputs(client: ServerClient, like: str) -> RunInputs:
 
 def _start(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
     """Starts a run, or creates a schedule. The inputs of the run `like` apply to all unchanged fields."""
+    with _add_inputs(client, request, given).refusals():
+        return client.call(rpc, request)
+
+
+def _change_schedule(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
+    """Changes a schedule. `cron` may be an interval, and an empty id or `run_id` stands for a new one."""
+    request.id = request.id or uuid.uuid4().hex
+    if request.HasField("run_id"):
+        start = start_now(client.call, request.id, request.run_id or uuid.uuid4().hex)
+        if is_problem(start):
+            raise RequestError(409, "FAILED_PRECONDITION", f"No run was started: {start.reason.rstrip('.')}.")
+        return start
+    try:
+        if (every_ms := interval_ms(request.cron)) is not None:
+            request.every_ms = every_ms
+    except ValueError as error:
+        raise RequestError(400, "INVALID_ARGUMENT", f"{error}.") from error
+    if not request.HasField("target"):
+        return client.call_admin(rpc, request)
+    with _add_inputs(client, request.target, given).refusals():
+        return client.call_admin(rpc, request)
+
+
+def _add_inputs(client: ServerClient, request: Any, given: FormInput) -> Reading:
     if request.HasField("major_version"):
         id = WfSpecId(name=request.wf_spec_name, major_version=request.major_version, revision=request.revision)
         spec: WfSpec = client.call("GetWfSpec", id)
@@ -124,8 +151,7 @@ def _start(client: ServerClient, rpc: str, request: Any, given: FormInput) -> An
     reading = Reading(start_form(workflow), given, _earlier_inputs(client, given.like).values)
     for name, value in workflow.completed(reading.values).items():
         request.variables[name].CopyFrom(value)
-    with reading.refusals():
-        return client.call(rpc, request)
+    return reading
 
 
 def _post_event(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
@@ -208,6 +234,7 @@ def _require_available(task: UserTaskRun, user: str) -> None:
 FORMS: dict[str, Callable[[ServerClient, str, Any, FormInput], Any]] = {
     "RunWf": _start,
     "ScheduleWf": _start,
+    "ChangeSchedule": _change_schedule,
     "PutExternalEvent": _post_event,
     "PutCorrelatedEvent": _post_event,
     "SetVariable": _set_variable,

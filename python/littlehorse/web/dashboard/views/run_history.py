@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import WfRunHistory, WfRunMoment
+from littlehorse.connection.admin.scheduled_time import origin_text
 from littlehorse.model import NodeRunId, WfRunId
 from littlehorse.runs.fallback.names import is_generated, is_internal, node_title
 from littlehorse.runs.story.corrections import describe_tasks, unreached
@@ -36,6 +37,7 @@ def run_history(client: ServerClient, wf_run_id: WfRunId) -> dict[str, Any]:
         "origin": {"run": run_name(origin.wf_run_id), "step": node_title(origin.node_name)}
         if history.HasField("origin")
         else None,
+        "scheduled": origin_text(history.scheduled) if history.HasField("scheduled") else None,
         "reruns": [run_name(id) for id in history.reruns],
         "trace": {"id": history.trace_id, "url": history.trace_url or None} if history.trace_id else None,
     }

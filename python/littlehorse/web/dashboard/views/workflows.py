@@ -7,9 +7,12 @@ from functools import cache, partial
 from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import ListSchedulesRequest, ListSchedulesResponse, Schedule
+from littlehorse.connection.admin.scheduled_time import local_text
+from littlehorse.connection.admin.schedules import CATCH_UPS, OUTCOMES, OVERLAPS, timing_text
 from littlehorse.model import SearchWfSpecRequest, WfSpecId
 from littlehorse.runs.fallback.names import queue_title
 from littlehorse.runs.versions import VersionsInUse, workers_of
+from littlehorse.text.run_ids import run_name
 from littlehorse.web.dashboard.gaps import first_results, note_gap
 from littlehorse.web.dashboard.graph import workflow
 from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, version
@@ -116,8 +119,23 @@ def _schedule(row: Schedule) -> dict[str, Any]:
     return {
         "id": schedule.id.id,
         "workflow": schedule.wf_spec_id.name,
-        "cron": schedule.cron_expression,
+        "cron": timing_text(row),
+        "zone": row.time_zone,
+        "overlap": OVERLAPS[row.options.overlap],
+        "catchUp": CATCH_UPS[row.options.catch_up],
+        "isPaused": row.options.is_paused,
         "next": row.next_ms or None,
+        "nextText": local_text(row.next) if row.HasField("next") else "",
         "inputs": [{"name": name, "value": to_json_value(value, LIST_TEXT_MAX)} for name, value in inputs],
         "problem": problem,
+        "starts": [
+            {
+                "time": local_text(it.time),
+                "outcome": OUTCOMES[it.outcome],
+                "run": run_name(it.wf_run_id) if it.outcome == it.STARTED else None,
+                "reason": it.reason,
+                "isManual": it.time.is_manual,
+            }
+            for it in reversed(row.starts)
+        ],
     }

@@ -77,6 +77,8 @@ pub async fn handle(
         HotRpc::GetWfRunHistory => Box::pin(correction::get_wf_run_history(frontend, caller, request)).await,
         HotRpc::GetWfRunMoment => Box::pin(correction::moment::handle(frontend, caller, request)).await,
         HotRpc::ChangeInboxTask => Box::pin(user_task_run::change_in_inbox(frontend, caller, request)).await,
+        HotRpc::ChangeSchedule => Box::pin(scheduled_wf_run::change(frontend, caller, request)).await,
+        HotRpc::GetSchedule => Box::pin(scheduled_wf_run::get_details(frontend, caller, request)).await,
         HotRpc::CancelWfRun => Box::pin(correction::cancel_wf_run(frontend, caller, request)).await,
         HotRpc::RerunWfRun => Box::pin(correction::rerun_wf_run(frontend, caller, request)).await,
         HotRpc::SetVariable => Box::pin(correction::set_variable(frontend, caller, request)).await,

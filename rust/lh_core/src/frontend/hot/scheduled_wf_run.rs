@@ -1,11 +1,13 @@
-//! Handles `ScheduleWf`, `GetScheduledWfRun` and `DeleteScheduledWfRun`: WfRuns that a cron expression starts (07
-//! section 7).
+//! Handles `ScheduleWf`, `GetScheduledWfRun` and `DeleteScheduledWfRun`, and the administrative `ChangeSchedule` and
+//! `GetSchedule` (07 section 7).
 
 use bytes::Bytes;
 use http::HeaderMap;
 use lh_machine::{
     Read, Reply,
-    internal::{ScheduleWf, StartRefused, command},
+    admin::{ChangeScheduleRequest, change_schedule_request::Timing},
+    cron,
+    internal::{ChangeSchedule, ScheduleWf, StartRefused, ZoneRules, command},
     pb,
     value::truncate::truncate_middle,
 };
@@ -30,11 +32,60 @@ pub async fn put(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result
     let id = request.id.get_or_insert_with(generate);
     require_id_length(id, "id")?;
     let shard = frontend.shard_of_schedule(&caller.tenant, id).clone();
-    let command = ScheduleWf { request: Some(request), time_zone: frontend.parts.time_zone.clone() };
+    let (time_zone, zone_rules) = (frontend.parts.time_zone.clone(), zone_named(frontend, "")?.rules);
+    let command = ScheduleWf { request: Some(request), time_zone, zone_rules };
     match frontend.propose(&shard, caller, command::Kind::ScheduleWf(command)).await? {
         Reply::ScheduledWfRun(scheduled) => Ok(EncodedFrames::encode(scheduled.as_ref())),
         _ => Err(status::unexpected_reply()),
     }
+}
+
+/// Creates or changes a schedule, and returns it. Errors: those of 07/E-1700.
+pub async fn change(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
+    let request: ChangeScheduleRequest = decode("ChangeSchedule", request)?;
+    require_id_length(&request.id, "id")?;
+    require_id_length(request.run_id(), "run_id")?;
+    let zone = Some(zone_named(frontend, request.time_zone())?);
+    let (cron, every_ms) = match request.timing {
+        Some(Timing::Cron(cron)) => (Some(cron), None),
+        Some(Timing::EveryMs(every_ms)) => (None, Some(every_ms)),
+        None => (None, None),
+    };
+    let command = ChangeSchedule {
+        id: request.id.clone(),
+        target: request.target,
+        inputs: request.inputs,
+        cron,
+        every_ms,
+        zone,
+        sets_zone: request.time_zone.is_some(),
+        overlap: request.overlap,
+        catch_up: request.catch_up,
+        is_paused: request.is_paused,
+        run_id: request.run_id,
+        keeps_existing: request.keeps_existing,
+        leader_zone: None,
+    };
+    let shard = frontend.shard_of_schedule(&caller.tenant, &request.id).clone();
+    frontend.propose(&shard, caller, command::Kind::ChangeSchedule(Box::new(command))).await?;
+    read_details(frontend, caller, pb::ScheduledWfRunId { id: request.id }).await
+}
+
+/// Returns the time zone with this name; that of the server if it is empty.
+fn zone_named(frontend: &Frontend, name: &str) -> Result<ZoneRules, Status> {
+    let name = if name.is_empty() { &frontend.parts.time_zone } else { name };
+    let unknown = || Status::invalid_argument(format!("There is no time zone '{name:.100}'; one is Europe/Berlin."));
+    cron::zone_rules(name).ok_or_else(unknown)
+}
+
+/// Returns a schedule with its options and starts. Errors: `NOT_FOUND`.
+pub async fn get_details(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
+    read_details(frontend, caller, decode("GetSchedule", request)?).await
+}
+
+async fn read_details(frontend: &Frontend, caller: &Caller, id: pb::ScheduledWfRunId) -> Result<EncodedFrames, Status> {
+    let shard = frontend.shard_of_schedule(&caller.tenant, &id.id);
+    Ok(EncodedFrames::from_serialized(&frontend.read(shard, caller, Read::Schedule(id)).await?))
 }
 
 /// Metadata of the response to `GetScheduledWfRun` if a start was refused: the reason, and the scheduled minute in ms

@@ -168,7 +168,12 @@ mod tests {
     fn schedules_count_as_new_runs() {
         let fire_timer = |id: &str| {
             let wf_run_id = Some(lh_machine::pb::WfRunId { id: id.to_owned(), parent_wf_run_id: None });
-            admission_class(&command(Kind::FireTimer(internal::FireTimer { wf_run_id, due_ms: 1, was_missed: false })))
+            admission_class(&command(Kind::FireTimer(internal::FireTimer {
+                wf_run_id,
+                due_ms: 1,
+                was_missed: false,
+                leader_zone: None,
+            })))
         };
         assert_eq!(fire_timer(&lh_machine::placement::schedule_root("nightly")), AdmissionClass::Run);
         assert_eq!(fire_timer("order-1"), AdmissionClass::ExistingWork);

@@ -2,6 +2,7 @@
 
 use lh_machine::{
     Command, Stamp,
+    command::scheduled_wf_run::add_leader_zone,
     internal::{Batch, CommandChunk},
     missing_records,
     mutants::{self, Mutant},
@@ -82,8 +83,9 @@ impl Leader {
         for pending in self.heavy.take(now_ns, !draft.commands.is_empty()) {
             self.add_to_batch(core, pending, &mut draft);
         }
-        while let Some(pending) = self.heavy.take_to_split(now_ns) {
+        while let Some(mut pending) = self.heavy.take_to_split(now_ns) {
             if is_ready(core, &pending) {
+                add_leader_zone(&core.parts.state, &mut pending.command);
                 self.heavy.split(pending);
             } else {
                 self.unfetched.push_back(pending);
@@ -100,7 +102,8 @@ impl Leader {
             self.unfetched.push_back(pending);
             return 0;
         }
-        let PendingCommand { command, reply, pins, bytes: length, .. } = pending;
+        let PendingCommand { mut command, reply, pins, bytes: length, .. } = pending;
+        add_leader_zone(&core.parts.state, &mut command);
         self.load.remove(length);
         draft.commands.push(*command);
         draft.replies.push(reply);

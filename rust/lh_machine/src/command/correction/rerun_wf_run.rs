@@ -74,6 +74,7 @@ impl CommandBehavior for internal::RerunWfRun {
         let mut run = Box::new(state.bind(&new_key, record, 0).map_err(|error| damaged(error.0))?);
         run.stored = StoreState::default();
         (run.reported_status, run.history.incarnation) = (None, incarnation);
+        run.history.scheduled.clone_from(&old.history.scheduled);
         run.history.trace = trace::of_rerun(self.trace.as_deref(), old, &new_key, stamp);
         run.history.unsampled_trace = trace::unsampled(self.unsampled_trace.as_deref(), stamp);
         if MachineVersion::from_stamp(stamp).withdraws_attempts() {

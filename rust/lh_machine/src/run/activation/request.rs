@@ -38,6 +38,7 @@ pub(super) fn without_changes(run: &Run, activations: &Activations, thread: i32,
         branch: branch(run, thread).map_or(0, |branch| branch.id),
         now_ms,
         run_id: crate::key::path(&run.id()).join("_"),
+        scheduled: run.history.scheduled.as_deref().cloned(),
         is_rescued: activations.is_rescued,
         assignments: activations.assignments.clone(),
         ..Default::default()

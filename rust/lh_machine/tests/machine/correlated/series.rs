@@ -120,7 +120,12 @@ fn runs_receive_each_event_once_and_in_order() {
                 5 | 6 => {
                     let Some((run, due_ms)) = timers.pop_front() else { continue };
                     shards.now_ms = shards.now_ms.max(due_ms);
-                    let timer = internal::FireTimer { wf_run_id: Some(run_id(run)), due_ms, was_missed: false };
+                    let timer = internal::FireTimer {
+                        wf_run_id: Some(run_id(run)),
+                        due_ms,
+                        was_missed: false,
+                        leader_zone: None,
+                    };
                     (shard_of(run), Kind::FireTimer(timer))
                 }
                 _ => {

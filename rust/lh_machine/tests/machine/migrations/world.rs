@@ -215,7 +215,12 @@ impl World {
             self.now_ms += 1_000;
             while let Some(due_ms) = self.timer_ms.take_if(|due_ms| *due_ms <= self.now_ms) {
                 let wf_run_id = self.id();
-                self.apply(Kind::FireTimer(internal::FireTimer { wf_run_id, due_ms, was_missed: false }));
+                self.apply(Kind::FireTimer(internal::FireTimer {
+                    wf_run_id,
+                    due_ms,
+                    was_missed: false,
+                    leader_zone: None,
+                }));
             }
         }
     }

@@ -180,7 +180,10 @@ pub fn earliest_timers(model: &Model) -> Vec<(i64, Kind)> {
     let first_ms = armed(model).map(|(due_ms, _)| due_ms).min();
     let due = armed(model).filter(|(due_ms, _)| Some(*due_ms) == first_ms);
     due.map(|(due_ms, id)| {
-        (due_ms, Kind::FireTimer(internal::FireTimer { wf_run_id: Some(id), due_ms, was_missed: false }))
+        (
+            due_ms,
+            Kind::FireTimer(internal::FireTimer { wf_run_id: Some(id), due_ms, was_missed: false, leader_zone: None }),
+        )
     })
     .collect()
 }
@@ -252,7 +255,7 @@ fn timer(random: &mut Random, model: &Model) -> Option<Kind> {
         return None;
     }
     let (due_ms, id) = random.pick(&armed);
-    Some(Kind::FireTimer(internal::FireTimer { wf_run_id: Some(id), due_ms, was_missed: false }))
+    Some(Kind::FireTimer(internal::FireTimer { wf_run_id: Some(id), due_ms, was_missed: false, leader_zone: None }))
 }
 
 /// Returns a command of an operator for a run.

@@ -38,7 +38,7 @@ fn schedule_wf(words: &[&str]) -> ScheduleWf {
         parent_wf_run_id: option("parent").map(wf_run_id),
         cron_expression: words[2].replace('_', " "),
     };
-    ScheduleWf { request: Some(request), time_zone: option("zone").unwrap_or("UTC").to_owned() }
+    ScheduleWf { request: Some(request), time_zone: option("zone").unwrap_or("UTC").to_owned(), zone_rules: Vec::new() }
 }
 
 /// Prints a schedule as a client reads it.

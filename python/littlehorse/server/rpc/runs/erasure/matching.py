@@ -19,7 +19,7 @@ MASK = "*****"
 # Text fields with names from definitions, or ids that the server generates.
 _WITHOUT_DATA = frozenset([
     "name", "node_name", "thread_spec_name", "handler_spec_name", "wf_spec_name", "failure_name", "tenant", "masked",
-    "masked_outputs", "task_guid", "user_task_guid", "task_worker_id", "cron_expression",
+    "masked_outputs", "task_guid", "user_task_guid", "task_worker_id", "cron_expression", "time_zone",
 ])  # fmt: skip
 # Maps from the names of variables to their first values.
 _VARIABLE_MAPS = frozenset([("QueuedThread", "inputs"), ("ScheduleWfRequest", "variables")])

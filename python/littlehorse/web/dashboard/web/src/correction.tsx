@@ -177,12 +177,13 @@ function RerunValues({ place, declared, draft }: { place: Place; declared: Varia
   return data ? <ValueChanges declared={declared} values={data.variables} draft={draft} /> : <Waiting error={error} />;
 }
 
-/** Links to the origin of a rerun, and to the reruns of a run. */
+/** Names the schedule of a run. Links to the origin of a rerun, and to the reruns of a run. */
 export function Reruns({ run }: { run: Run }) {
-  if (!run.origin && !run.reruns.length) return null;
+  if (!run.origin && !run.reruns.length && !run.scheduled) return null;
   const link = (id: string) => <a key={id} href={to("run", { id })}><bdi>{id}</bdi></a>;
   return (
     <p class="soft">
+      {run.scheduled && <><bdi>{run.scheduled}</bdi>. </>}
       {run.origin && <>This is a rerun of {link(run.origin.run)} from <bdi>{run.origin.step}</bdi>. </>}
       {run.reruns.length > 0 && <>It was rerun as {run.reruns.map((id, index) => <>{index > 0 && ", "}{link(id)}</>)}.</>}
     </p>

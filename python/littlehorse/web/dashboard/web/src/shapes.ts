@@ -97,7 +97,7 @@ export interface Run {
   result: Value | null; about: Named[]; stands: WaitReason[]; handlers: WaitReason[]; rescue: { refusal: string; canSkip: boolean } | null; others: number; threads: Thread[];
   events: { name: string; guid: string; came: number; content: Value }[];
   children: { id: string; workflow: string; status: string }[];
-  origin: { run: string; step: string } | null; reruns: string[];
+  origin: { run: string; step: string } | null; reruns: string[]; scheduled: string | null;
   corrections: { name: string; thread: number; before: Value; value: Value; time: number; principal: string; tasks: string[] }[];
   positions: { thread: number; position: number; state: string; lines: SourceLine[] }[]; traceback: string;
   trace?: { id: string; url: string | null } | null;

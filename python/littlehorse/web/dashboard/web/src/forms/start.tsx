@@ -4,14 +4,16 @@ import { go } from "../address";
 import { useDraft } from "../drafts";
 import { Fields, type FieldSpec } from "../fields";
 import { Action, Waiting } from "../parts";
+import { enteredOptions, optionFields, WHEN_HELP } from "./schedules";
 import { submit, useView } from "../server";
 import type { Workflow } from "../shapes";
 import { count } from "../text";
 
 const SCHEDULE: FieldSpec = {
   name: "cron", title: "On a schedule", type: "ID", isRequired: false,
-  help: "Minute, hour, day of month, month, day of week; 0 9 * * MON is every Monday at nine.",
+  help: WHEN_HELP,
 };
+const REPLACES: FieldSpec = { name: "replaces", title: "Replace a schedule that has this id", type: "BOOL", isRequired: false, help: "" };
 
 /** `uncopied` has the inputs that are masked in the earlier run, or no longer known. */
 interface StartForm { fields: FieldSpec[]; uncopied: string[] }
@@ -33,7 +35,12 @@ export function Start({ workflow, isLatest, like }: { workflow: Workflow; isLate
     const [majorVersion, revision] = workflow.version.split(".").map(Number);
     // Without a version, a schedule always uses the latest one.
     const request = { wfSpecName: workflow.name, ...(isLatest ? {} : { majorVersion, revision }), ...(id && { id }), ...(cron && { cronExpression: cron }) };
-    const run = await inputs.check(submit<{ id: { id: string } }>(cron ? "ScheduleWf" : "RunWf", request, inputs.texts, like));
+    const [chosen, keepsExisting] = [enteredOptions(options), options.texts.replaces !== "true"];
+    // The RPC of the contract also works with rights for certain names only.
+    const needsOptions = cron && (Object.keys(chosen).length > 0 || !keepsExisting || /^every /i.test(cron));
+    const change = { id, target: request, cron, timeZone: "", overlap: "ALLOW", catchUp: "ALL", ...chosen, keepsExisting };
+    const [rpc, sent] = needsOptions ? ["ChangeSchedule", change] : [cron ? "ScheduleWf" : "RunWf", request];
+    const run = await inputs.check(submit<{ id: { id: string } }>(rpc, sent, inputs.texts, like));
     inputs.discard();
     options.discard();
     if (!cron) go("run", { id: run.id.id });
@@ -51,6 +58,7 @@ export function Start({ workflow, isLatest, like }: { workflow: Workflow; isLate
         <Fields draft={options} fields={[SCHEDULE, {
           name: "run-id", title: cron ? "Id of the schedule" : "Id of the run", help: "A second start with the same id has no effect.", type: "ID", isRequired: false,
         }]} />
+        {cron && <Fields draft={options} fields={[...optionFields(), ...(id ? [REPLACES] : [])]} />}
       </details>
       <Action isMain act={start}>{cron ? "Schedule" : "Start"}</Action>
     </form>

@@ -13,7 +13,8 @@ interface Channel {
 }
 
 const TOPICS: [topic: string, title: string][] = [
-  ["failures", "a new cause of failures"], ["queues", "tasks that no worker takes"], ["waits", "an unusually long wait"], ["servers", "a full disk or a silent server"],
+  ["failures", "a new cause of failures"], ["queues", "tasks that no worker takes"], ["waits", "an unusually long wait"], ["schedules", "a schedule that has not started a run"],
+  ["servers", "a full disk or a silent server"],
 ];
 
 export function NotificationsPage() {

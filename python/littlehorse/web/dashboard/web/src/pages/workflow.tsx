@@ -6,15 +6,15 @@ import { HistoryChart, useHistory } from "../chart";
 import { Diagram } from "../diagram/diagram";
 import { type Box, isPoint, kindWord } from "../diagram/shapes";
 import { Start } from "../forms/start";
-import { Action, Blank, Moment, Section, Trouble, Until, Values } from "../parts";
-import { useView, write } from "../server";
+import { Blank, Moment, Section, Trouble, Until } from "../parts";
+import { type Schedule, Schedules } from "../forms/schedules";
+import { useView } from "../server";
 import { type LineMark, lineKey, Source } from "../source";
 import { useListView } from "../steady";
-import type { Named, Node, StepNumbers, StepStatistics, ThreadSpec, Workflow } from "../shapes";
-import { clock, count, duration } from "../text";
+import type { Node, StepNumbers, StepStatistics, ThreadSpec, Workflow } from "../shapes";
+import { count, duration } from "../text";
 
 interface WorkflowSummary { name: string; version: string; versions: number; created: number; running: number; failed: number }
-interface Schedule { id: string; workflow: string; cron: string; next: number | null; inputs: Named[]; problem: { at: number; text: string } | null }
 interface Change { sign: "+" | "-"; text: string }
 interface VersionUse { version: string; open: number; failed: number; schedules: string[]; tasks: { name: string; title: string; workers: number | null }[] }
 interface One { inUse: VersionUse[]; workflow: Workflow; versions: string[]; before: string | null; changes: Change[]; schedules: Schedule[] }
@@ -61,8 +61,8 @@ export function WorkflowsPage({ fields }: { fields: URLSearchParams }) {
             {data.schedules.map((one) => (
               <li key={one.id}>
                 <a class="run" href={to("workflow", { name: one.workflow })} data-row><bdi class="name">{one.workflow}</bdi><bdi class="soft id">{one.id}</bdi></a>
-                <code class="short soft">{one.cron}</code>
-                {one.next !== null && <Until at={one.next} />}
+                <code class="short soft">{one.cron} {one.zone}</code>
+                {one.next !== null ? <Until at={one.next} /> : one.isPaused && <span class="soft">paused</span>}
               </li>
             ))}
           </ul>
@@ -254,25 +254,3 @@ function VariablesTable({ thread, title }: { thread: ThreadSpec; title: string }
     </Section>
   );
 }
-
-function Schedules({ schedules }: { schedules: Schedule[] }) {
-  if (!schedules.length) return null;
-  return (
-    <Section title="Schedules">
-      <ul class="cards">
-        {schedules.map((schedule) => (
-          <li class="card" key={schedule.id}>
-            <div>
-              <h3><code>{schedule.cron}</code> <bdi class="soft">{schedule.id}</bdi></h3>
-              {schedule.next !== null && <p>Starts next at <Moment at={schedule.next} />, <Until at={schedule.next} /></p>}
-              <Values of={schedule.inputs} />
-              {schedule.problem && <p class="bad">It could not start a run at {clock(schedule.problem.at)}: <bdi>{schedule.problem.text}</bdi></p>}
-            </div>
-            <Action act={() => write("DeleteScheduledWfRun", { id: { id: schedule.id } })} ask={`Delete schedule ${schedule.id}?`}>Delete</Action>
-          </li>
-        ))}
-      </ul>
-    </Section>
-  );
-}
-

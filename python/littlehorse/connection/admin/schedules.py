@@ -1,0 +1,71 @@
+"""Describes schedules, and starts a run of one now, for the clients, `lh` and the web process."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import Any, Literal, get_args
+
+import grpc
+
+from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest, Schedule
+from littlehorse.connection.admin.schedule_options_pb2 import ScheduleOptions, ScheduleStart
+
+Overlap = Literal["allow", "skip", "wait", "replace"]
+CatchUp = Literal["all", "latest", "none"]
+Outcome = Literal["started", "waiting", "skipped", "missed", "failed"]
+# In the order of their numbers.
+OVERLAPS: tuple[Overlap, ...] = get_args(Overlap)
+CATCH_UPS: tuple[CatchUp, ...] = get_args(CatchUp)
+OUTCOMES: tuple[Outcome, ...] = get_args(Outcome)
+
+_DECISION_SECONDS = 10.0
+"""Maximum wait for the outcome of a start. It takes a few messages between shards."""
+_UNITS = (("d", 86_400_000), ("h", 3_600_000), ("min", 60_000), ("s", 1000))
+
+
+def timing_text(schedule: Schedule) -> str:
+    """Returns the cron expression, or the exact interval, e.g. `every 1 h 30 min`."""
+    rest, parts = schedule.options.every_ms, []
+    for unit, size in _UNITS:
+        count, rest = (rest / size, 0) if unit == "s" else divmod(rest, size)
+        parts += [f"{count:g} {unit}"] if count else []
+    return f"every {' '.join(parts)}" if parts else schedule.schedule.cron_expression
+
+
+def is_problem(start: ScheduleStart) -> bool:
+    """Returns whether a start has no run and will get none."""
+    return start.outcome not in (ScheduleStart.STARTED, ScheduleStart.WAITING)
+
+
+def set_policies(request: ChangeScheduleRequest, overlap: str | None, catch_up: str | None) -> None:
+    """Sets those that are not None. Raises ValueError for an unknown one."""
+    for name, value, known in (("overlap", overlap, OVERLAPS), ("catch_up", catch_up, CATCH_UPS)):
+        if value is not None and value not in known:
+            raise ValueError(f"{name} must be one of {', '.join(known)}, not {value!r}")
+    if overlap is not None:
+        request.overlap = getattr(ScheduleOptions, overlap.upper())
+    if catch_up is not None:
+        request.catch_up = getattr(ScheduleOptions, catch_up.upper())
+
+
+def start_now(call: Callable[[str, Any], Any], schedule_id: str, run_id: str) -> ScheduleStart:
+    """Has a schedule start a run; returns once that exists, or it is known why not. Raises grpc.RpcError."""
+    schedule: Schedule = call("ChangeSchedule", ChangeScheduleRequest(id=schedule_id, run_id=run_id))
+    start = ScheduleStart(wf_run_id={"id": run_id}, time={"schedule_id": schedule_id, "is_manual": True})
+    deadline, pause = time.monotonic() + _DECISION_SECONDS, 0.005
+    while True:
+        start = next((it for it in schedule.starts if it.wf_run_id.id == run_id), start)
+        if start.reason or _has_run(call, start) or time.monotonic() > deadline:
+            return start
+        time.sleep(pause := min(2 * pause, 0.5))
+        schedule = call("GetSchedule", schedule.schedule.id)
+
+
+def _has_run(call: Callable[[str, Any], Any], start: ScheduleStart) -> bool:
+    try:
+        return start.outcome == ScheduleStart.STARTED and call("GetWfRun", start.wf_run_id) is not None
+    except grpc.RpcError as error:
+        if error.code() is not grpc.StatusCode.NOT_FOUND:
+            raise
+        return False

@@ -1,0 +1,171 @@
+"""Creates, changes and lists schedules."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import asdict
+from typing import Any
+
+from starlette.responses import Response
+
+from littlehorse.client.errors import InvalidRequest
+from littlehorse.client.keys import new_id
+from littlehorse.client.schedule_status import ScheduleStart, ScheduleStatus
+from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest, ListSchedulesRequest, Schedule
+from littlehorse.connection.admin.schedules import CATCH_UPS, OUTCOMES, OVERLAPS, set_policies, start_now
+from littlehorse.durable.job_workflow import register_if_missing
+from littlehorse.model import DeleteScheduledWfRunRequest, ScheduledWfRunId, ScheduleWfRequest
+from littlehorse.values.converter import ValueMismatch
+from littlehorse.values.converter.json_schema import Schema
+from littlehorse.web.api import response_schemas as schemas
+from littlehorse.web.api.interfaces import WorkflowInterface
+from littlehorse.web.api.operation import Call, Operation
+from littlehorse.web.api.responses import Problem, json_response, problem_of, refusals_at
+
+_PATH = "/schedules/{schedule}"
+_TIMING: dict[str, Schema] = {
+    "cron": schemas.described(schemas.NAME, "Minute, hour, day of month, month and day of week"),
+    "every_seconds": {"type": "number", "minimum": 1, "maximum": 316_224_000, "description": "Instead of `cron`"},
+}
+_OPTIONS: dict[str, Schema] = {
+    "time_zone": schemas.described(schemas.NAME, "Such as Europe/Berlin; by default that of the server"),
+    "overlap": {"type": "string", "enum": list(OVERLAPS), "description": "For a start while the previous run is open"},
+    "catch_up": {"type": "string", "enum": list(CATCH_UPS), "description": "Missed starts that are made up for"},
+}
+_CHANGES = _TIMING | _OPTIONS
+_START = schemas.object_of(
+    {"time": schemas.TIME, "outcome": {"type": "string", "enum": list(OUTCOMES)}, "is_manual": schemas.BOOLEAN},
+    {"run": schemas.TEXT, "reason": schemas.described(schemas.TEXT, "Why it has no run")},
+)
+_SCHEDULE = schemas.object_of(
+    {"schedule": schemas.TEXT, "workflow": schemas.TEXT, "is_paused": schemas.BOOLEAN, **_OPTIONS}
+    | {"starts": schemas.described(schemas.array_of(_START), "The latest ones, the oldest first")},
+    {**_TIMING, "next_start": schemas.TIME},
+)
+
+
+def _start_json(start: ScheduleStart) -> dict[str, Any]:
+    known = {"time": start.time.isoformat(), "outcome": start.outcome, "is_manual": start.is_manual}
+    return known | {name: text for name, text in (("run", start.run_id), ("reason", start.reason)) if text}
+
+
+def _schedule_json(found: Schedule) -> dict[str, Any]:
+    status = ScheduleStatus.from_message(found)
+    fields = {"schedule": found.schedule.id.id, "workflow": found.schedule.wf_spec_id.name} | asdict(status)
+    fields |= {
+        "every": None,
+        "every_seconds": status.every and status.every.total_seconds(),
+        "next_start": status.next_start and status.next_start.isoformat(),
+        "starts": [_start_json(start) for start in status.starts],
+    }
+    return {name: value for name, value in fields.items() if value is not None}
+
+
+def _request(call: Call, fields: dict[str, Any]) -> ChangeScheduleRequest:
+    if "cron" in fields and "every_seconds" in fields:
+        raise Problem(422, "A schedule has either cron or every_seconds, not both")
+    every_ms = round(fields["every_seconds"] * 1000) if "every_seconds" in fields else None
+    request = ChangeScheduleRequest(
+        id=call.path["schedule"], cron=fields.get("cron"), every_ms=every_ms, time_zone=fields.get("time_zone")
+    )
+    set_policies(request, fields.get("overlap"), fields.get("catch_up"))
+    return request
+
+
+async def _change(call: Call, request: ChangeScheduleRequest) -> Response:
+    try:
+        with refusals_at("inputs"):
+            return json_response(_schedule_json(await call.connection.call_admin("ChangeSchedule", request)))
+    except InvalidRequest as error:
+        raise ValueMismatch(f"is refused: {problem_of(error).detail}") from error
+
+
+async def _put(call: Call) -> Response:
+    fields = {"time_zone": "", "overlap": "allow", "catch_up": "all"} | await call.fields()
+    if fields.keys().isdisjoint(_TIMING):
+        raise Problem(422, "A schedule needs cron or every_seconds")
+    if (name := fields["workflow"]).startswith("task-"):
+        await call.connection.fetch_with(lambda rpc: register_if_missing(rpc, name))
+
+    async def put(workflow: WorkflowInterface) -> Response:
+        request = _request(call, fields)
+        try:
+            inputs = workflow.read_inputs(fields.get("inputs", {}))
+        except ValueMismatch as mismatch:
+            raise mismatch.inside("inputs") from None
+        request.target.CopyFrom(ScheduleWfRequest(wf_spec_name=name, variables=inputs))
+        return await _change(call, request)
+
+    return await call.services.workflows.use(call.connection, name, put)
+
+
+async def _patch(call: Call) -> Response:
+    return await _change(call, _request(call, await call.fields()))
+
+
+async def _get(call: Call) -> Response:
+    found = await call.connection.call_admin("GetSchedule", ScheduledWfRunId(id=call.path["schedule"]))
+    return json_response(_schedule_json(found))
+
+
+async def _list(call: Call) -> Response:
+    request = ListSchedulesRequest(wf_spec=call.query.get("workflow"), exact=True)
+    found = await call.connection.call_admin("ListSchedules", request)
+    return json_response({"schedules": [_schedule_json(each) for each in found.schedules]})
+
+
+def _pausing(is_paused: bool) -> Callable[[Call], Awaitable[Response]]:
+    return lambda call: _change(call, ChangeScheduleRequest(id=call.path["schedule"], is_paused=is_paused))
+
+
+async def _run_now(call: Call) -> Response:
+    run_id = call.key_id or new_id(None)
+    start = await call.connection.fetch_with(lambda rpc: start_now(rpc, call.path["schedule"], run_id))
+    return json_response(_start_json(ScheduleStart.from_message(start)))
+
+
+async def _delete(call: Call) -> Response:
+    request = DeleteScheduledWfRunRequest(id=ScheduledWfRunId(id=call.path["schedule"]))
+    await call.connection.call(call.connection.rpcs.DeleteScheduledWfRun, request)
+    return Response(status_code=204)
+
+
+def _body(properties: dict[str, Schema], *required: str) -> Schema:
+    return {"type": "object", "properties": properties, "required": list(required), "additionalProperties": False}
+
+
+_ONE: dict[int, tuple[str, Schema | None]] = {200: ("The schedule", _SCHEDULE)}
+OPERATIONS = [
+    Operation(
+        "GET",
+        "/schedules",
+        "list_schedules",
+        "List schedules by the time of their next start",
+        _list,
+        {200: ("The schedules", schemas.object_of({"schedules": schemas.array_of(_SCHEDULE)}))},
+        query={"workflow": schemas.NAME},
+    ),
+    Operation("GET", _PATH, "get_schedule", "Get a schedule with its latest starts", _get, _ONE),
+    Operation(
+        "PUT",
+        _PATH,
+        "put_schedule",
+        "Create a schedule, or replace its definition",
+        _put,
+        _ONE,
+        body=_body({"workflow": schemas.NAME, "inputs": {"type": "object"}, **_CHANGES}, "workflow"),
+    ),
+    Operation("PATCH", _PATH, "update_schedule", "Change times or policies", _patch, _ONE, body=_body(_CHANGES)),
+    Operation("DELETE", _PATH, "delete_schedule", "Delete a schedule", _delete, {204: ("It does not exist now", None)}),
+    Operation("POST", f"{_PATH}/pause", "pause_schedule", "Pause a schedule", _pausing(True), _ONE),
+    Operation("POST", f"{_PATH}/resume", "resume_schedule", "Resume a schedule", _pausing(False), _ONE),
+    Operation(
+        "POST",
+        f"{_PATH}/runs",
+        "run_schedule",
+        "Start a run of a schedule now",
+        _run_now,
+        {200: ("What has become of the start", _START)},
+        has_key=True,
+    ),
+]

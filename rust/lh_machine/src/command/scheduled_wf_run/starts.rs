@@ -1,0 +1,364 @@
+//! Decides what becomes of each time of a schedule, and records it (07/SC-7, SC-9, E-1704, E-1705).
+//!
+//! A start that must not overlap waits while the schedule asks the shard of its latest run whether that is open. The
+//! schedule keeps no status of the run, so rescues, deletions and changes of the policy need no further messages.
+
+use xxhash_rust::xxh3::xxh3_128_with_seed;
+
+use super::{auxiliary_record, id_of, record_key, request_of, schedule_start, timetable::Timetable};
+use crate::{
+    Effects, Rejection, Stamp, State,
+    admin::{
+        ScheduleOptions, ScheduleStart,
+        schedule_options::{CatchUp, Overlap},
+        schedule_start::Outcome,
+    },
+    effects::{PendingMessage, RefusedStart},
+    internal::{CancelWfRun, RunWf, Schedule, ScheduledRun, StartRefused, receive_message::Message},
+    key, pb, placement,
+    run::Run,
+    state::Context,
+    value::truncate::truncate_middle,
+};
+
+/// Maximum number of consecutive missed starts that a schedule catches up on if a server was running
+/// when they were due: its clock was set forward, or the process was suspended. A clock that is wrong by
+/// hours must not start hundreds of runs.
+const MISSED_STARTS_MAX: u32 = 10;
+
+/// The same limit for starts that were due while no server was running (07/SC-9): four days for an hourly schedule.
+/// After a night, a schedule for every minute must not start a thousand runs at once, when the systems that they call
+/// have just restarted, too.
+const MISSED_STARTS_WITHOUT_SERVER_MAX: u32 = 100;
+
+/// The same limit in older machine versions.
+const MISSED_STARTS_WITHOUT_SERVER_V0: u32 = 750;
+
+/// A start that is this late was missed. A short restart or an election misses none.
+const MISSED_AFTER_MS: i64 = 60_000;
+
+/// Maximum number of starts that wait for the previous run: as many as a schedule catches up on.
+const WAITING_STARTS_MAX: usize = MISSED_STARTS_WITHOUT_SERVER_MAX as usize;
+
+/// Number of the latest starts with a run, and of those without one, that the record keeps. Each start rewrites it.
+const KEPT_STARTS_MAX: usize = 10;
+
+/// Maximum length of the reason of each.
+const REASON_BYTES_MAX: usize = 1000;
+
+const STILL_OPEN: &str = "the previous run is still open";
+
+/// Returns whether a start has no run and will get none.
+pub(super) fn is_problem(start: &ScheduleStart) -> bool {
+    !matches!(start.outcome(), Outcome::Started | Outcome::Waiting)
+}
+
+fn time_ms(start: &ScheduleStart) -> i64 {
+    start.time.as_ref().map_or(0, |time| time.time_ms)
+}
+
+fn is_manual(start: &ScheduleStart) -> bool {
+    start.time.as_ref().is_some_and(|time| time.is_manual)
+}
+
+/// A schedule during one command.
+struct Scheduler<'a, 'b> {
+    schedule: &'a mut Schedule,
+    options: ScheduleOptions,
+    timetable: Timetable,
+    key: &'a [u8],
+    tenant: &'a str,
+    context: &'a mut Context<'b>,
+}
+
+impl<'a, 'b> Scheduler<'a, 'b> {
+    fn new(record: &'a mut Run, context: &'a mut Context<'b>) -> Option<Self> {
+        let schedule = record.kind.schedule_mut()?;
+        let timetable = Timetable::new(schedule, context.machine_version).ok()?;
+        let options = schedule.options.unwrap_or_default();
+        Some(Self { schedule, options, timetable, key: &record.key, tenant: &record.tenant, context })
+    }
+
+    /// Handles the time `due_ms`, however long ago that was. Returns the next one, which is computed from this one, so
+    /// that none is left out unnoticed.
+    fn on_due(&mut self, due_ms: i64, was_missed: bool) -> Option<i64> {
+        let (now_ms, version) = (self.context.now_ms, self.context.machine_version);
+        let first_kept = match self.options.catch_up() {
+            CatchUp::Latest if due_ms <= now_ms - MISSED_AFTER_MS => Some(self.timetable.last(due_ms, now_ms)),
+            CatchUp::None if due_ms <= now_ms - MISSED_AFTER_MS => self.timetable.next(now_ms - MISSED_AFTER_MS),
+            _ => Some(due_ms),
+        };
+        if first_kept != Some(due_ms) {
+            self.miss(due_ms, "it was missed, like any others before the next start");
+            return first_kept;
+        }
+        self.add(self.start_at(due_ms, None));
+        let next = self.timetable.next(due_ms);
+        // A short interval would reach the limit during a delay of seconds.
+        let missed_until_ms = if self.options.every_ms == 0 { now_ms } else { now_ms - MISSED_AFTER_MS };
+        let Some(missed_ms) = next.filter(|next| *next <= missed_until_ms && version.limits_missed_starts()) else {
+            self.schedule.catch_up_starts = 0;
+            return next;
+        };
+        let limit = match was_missed {
+            true if version.has_low_missed_start_limit() => MISSED_STARTS_WITHOUT_SERVER_MAX,
+            true => MISSED_STARTS_WITHOUT_SERVER_V0,
+            false => MISSED_STARTS_MAX,
+        };
+        self.schedule.catch_up_starts += 1;
+        if self.schedule.catch_up_starts < limit {
+            return next;
+        }
+        self.schedule.catch_up_starts = 0;
+        self.miss(missed_ms, &format!("more than {limit} starts were missed, and the others are left out"));
+        self.timetable.next(now_ms)
+    }
+
+    /// Returns the start for a time. `manual_id` is the id of a run that a client requests.
+    fn start_at(&self, time_ms: i64, manual_id: Option<&str>) -> ScheduleStart {
+        let hash = xxh3_128_with_seed(&[self.key, &time_ms.to_be_bytes()].concat(), self.context.seed);
+        let id = manual_id.map_or_else(|| format!("{hash:032x}"), str::to_owned);
+        let parent = request_of(self.schedule).and_then(|request| request.parent_wf_run_id.clone());
+        let mut time = self.timetable.time(self.schedule, time_ms);
+        time.is_manual = manual_id.is_some();
+        let wf_run_id = Some(pb::WfRunId { id, parent_wf_run_id: parent.map(Box::new) });
+        ScheduleStart { time: Some(time), wf_run_id, ..Default::default() }
+    }
+
+    fn add(&mut self, start: ScheduleStart) {
+        if self.options.overlap() == Overlap::Allow {
+            let id_is_generated = !is_manual(&start);
+            self.send(start, id_is_generated);
+        } else if self.schedule.starts.iter().filter(|it| it.outcome() == Outcome::Waiting).count() < WAITING_STARTS_MAX
+        {
+            self.record(start, Outcome::Waiting);
+            self.start_waiting(false);
+        } else {
+            self.give_up(start, Outcome::Skipped, &format!("{WAITING_STARTS_MAX} starts wait for the previous run"));
+            self.start_waiting(false);
+        }
+    }
+
+    /// Returns the positions of the starts that wait, without those that a pause holds back.
+    fn waiting(&self) -> Vec<usize> {
+        let waits = |it: &ScheduleStart| it.outcome() == Outcome::Waiting && (is_manual(it) || !self.options.is_paused);
+        self.schedule.starts.iter().enumerate().filter(|(_, it)| waits(it)).map(|(index, _)| index).collect()
+    }
+
+    fn take_waiting(&mut self) -> Option<ScheduleStart> {
+        self.waiting().first().map(|index| self.schedule.starts.remove(*index))
+    }
+
+    /// Makes the waiting starts that may be made, and asks for the status of the run that the next one depends on.
+    fn start_waiting(&mut self, mut has_latest_ended: bool) {
+        while !self.waiting().is_empty() {
+            let may_be_open = !std::mem::take(&mut has_latest_ended) && self.options.overlap() != Overlap::Allow;
+            if let Some(id) = self.schedule.latest_run.clone().filter(|_| may_be_open) {
+                let schedule_id = id_of(self.schedule).to_owned();
+                let watch = ScheduledRun { schedule_id, wf_run_id: Some(id.clone()), is_open: false };
+                return self.send_to_run(&id, Message::WatchScheduledRun(watch));
+            }
+            // A shard that was restored from a backup may have sent this id before.
+            let Some(start) = self.take_waiting() else { return };
+            self.send(start, false);
+        }
+    }
+
+    /// Applies the policy for overlaps to the waiting starts.
+    fn on_open(&mut self, id: &pb::WfRunId) {
+        let (skipped, reason) = match self.options.overlap() {
+            Overlap::Skip => (self.waiting().len(), STILL_OPEN),
+            Overlap::Replace => (self.waiting().len().saturating_sub(1), "a later start has replaced it"),
+            Overlap::Allow | Overlap::Wait => (0, ""),
+        };
+        for _ in 0..skipped {
+            let Some(start) = self.take_waiting() else { break };
+            self.give_up(start, Outcome::Skipped, reason);
+        }
+        for index in self.waiting() {
+            STILL_OPEN.clone_into(&mut self.schedule.starts[index].reason);
+        }
+        if self.options.overlap() == Overlap::Replace && !self.waiting().is_empty() {
+            let reason = "the next run of its schedule replaces it".to_owned();
+            let cancel = CancelWfRun { wf_run_id: Some(id.clone()), reason, ..Default::default() };
+            self.send_to_run(id, Message::CancelWfRun(cancel));
+        }
+    }
+
+    fn send(&mut self, mut start: ScheduleStart, id_is_generated: bool) {
+        let (Some(request), Some(id)) = (request_of(self.schedule), &mut start.wf_run_id) else { return };
+        // The parent may have changed while the start was waiting.
+        id.parent_wf_run_id = request.parent_wf_run_id.clone().map(Box::new);
+        let id = id.clone();
+        let is_recorded = self.context.machine_version.changes_schedules();
+        let run_wf = RunWf {
+            request: Some(pb::RunWfRequest {
+                wf_spec_name: request.wf_spec_name.clone(),
+                major_version: request.major_version,
+                revision: request.revision,
+                variables: request.variables.clone(),
+                parent_wf_run_id: request.parent_wf_run_id.clone(),
+                id: Some(id.id.clone()),
+            }),
+            id_is_generated,
+            schedule_id: request.id().to_owned(),
+            scheduled_ms: time_ms(&start),
+            scheduled: start.time.clone().filter(|_| is_recorded).map(Box::new),
+            ..Default::default()
+        };
+        self.send_to_run(&id, Message::RunWf(run_wf));
+        self.schedule.latest_run = Some(id).filter(|_| is_recorded);
+        self.record(ScheduleStart { reason: String::new(), ..start }, Outcome::Started);
+    }
+
+    fn send_to_run(&mut self, id: &pb::WfRunId, message: Message) {
+        let target_shard = self.context.slots.route(self.tenant, key::root_id(id));
+        self.context.effects.pending_messages.push(PendingMessage {
+            target_shard,
+            tenant: self.tenant.to_owned(),
+            message,
+        });
+    }
+
+    fn miss(&mut self, time_ms: i64, reason: &str) {
+        self.give_up(self.start_at(time_ms, None), Outcome::Missed, reason);
+    }
+
+    /// Records a start without a run. The server logs each outage, and other reasons once in a row (07/SC-3).
+    fn give_up(&mut self, start: ScheduleStart, outcome: Outcome, reason: &str) {
+        let schedule_id = id_of(self.schedule).to_owned();
+        let refused = StartRefused { schedule_id, scheduled_ms: time_ms(&start), reason: reason.to_owned() };
+        if outcome == Outcome::Missed || self.schedule.refused.as_ref().is_none_or(|known| known.reason != reason) {
+            let logged = RefusedStart { tenant: self.tenant.to_owned(), refused: refused.clone() };
+            self.context.effects.refused_starts.push(logged);
+        }
+        self.schedule.refused = Some(refused);
+        let reason = truncate_middle(reason, REASON_BYTES_MAX).unwrap_or_else(|| reason.to_owned());
+        self.record(ScheduleStart { reason, ..start }, outcome);
+    }
+
+    /// Inserts a start in the order of time, and removes the oldest of its kind if there are too many.
+    fn record(&mut self, start: ScheduleStart, outcome: Outcome) {
+        if !self.context.machine_version.changes_schedules() {
+            return;
+        }
+        let start = ScheduleStart { outcome: outcome.into(), decided_ms: self.context.now_ms, ..start };
+        let (starts, problem) = (&mut self.schedule.starts, is_problem(&start));
+        let is_alike = |it: &ScheduleStart| it.outcome() != Outcome::Waiting && is_problem(it) == problem;
+        if is_alike(&start)
+            && starts.iter().filter(|it| is_alike(it)).count() >= KEPT_STARTS_MAX
+            && let Some((oldest, _)) =
+                starts.iter().enumerate().filter(|(_, it)| is_alike(it)).min_by_key(|(_, it)| it.decided_ms)
+        {
+            starts.remove(oldest);
+        }
+        // Of several with the same time, the waiting ones come last and keep their order.
+        let place = |it: &ScheduleStart| (time_ms(it), it.outcome() == Outcome::Waiting);
+        starts.insert(starts.partition_point(|it| place(it) <= place(&start)), start);
+    }
+
+    fn on_refused(&mut self, refused: &StartRefused) {
+        let is_it = |it: &ScheduleStart| it.outcome() == Outcome::Started && time_ms(it) == refused.scheduled_ms;
+        let start = match self.schedule.starts.iter().rposition(is_it) {
+            Some(index) => self.schedule.starts.remove(index),
+            None if self.schedule.created_ms < refused.scheduled_ms => self.start_at(refused.scheduled_ms, None),
+            // The id was reused for another schedule.
+            None => return,
+        };
+        self.give_up(start, Outcome::Failed, &refused.reason);
+    }
+}
+
+/// Handles the deadline of a schedule, and sets the next one.
+pub(crate) fn on_due(record: &mut Run, due_ms: i64, was_missed: bool, context: &mut Context<'_>) {
+    if let Some(next_ms) = Scheduler::new(record, context).and_then(|mut it| it.on_due(due_ms, was_missed)) {
+        schedule_start(record, next_ms);
+    }
+}
+
+/// Applies new options to the waiting starts, and adds one for now if a client has given the id of its run.
+pub(super) fn on_changed(record: &mut Run, run_id: Option<&str>, context: &mut Context<'_>) {
+    let Some(mut scheduler) = Scheduler::new(record, context) else { return };
+    scheduler.start_waiting(false);
+    let ids = || scheduler.schedule.starts.iter().filter_map(|start| start.wf_run_id.as_ref());
+    if run_id.is_some_and(|id| ids().all(|known| known.id != id)) {
+        scheduler.add(scheduler.start_at(scheduler.context.now_ms, run_id));
+    }
+}
+
+/// Applies a message to a schedule, unless that was deleted.
+fn receive(
+    state: &mut State,
+    stamp: &Stamp,
+    key: &[u8],
+    effects: &mut Effects,
+    apply: impl FnOnce(&mut Scheduler<'_, '_>),
+) {
+    let Some(mut record) = state.take_auxiliary(key) else { return };
+    if let Some(mut scheduler) = Scheduler::new(&mut record, &mut state.context(stamp, effects)) {
+        apply(&mut scheduler);
+    }
+    auxiliary_record::put_back_or_delete(state, stamp, record, effects);
+}
+
+/// Stores with the schedule that the shard of a run has refused its start.
+pub(crate) fn record_refusal(
+    state: &mut State,
+    stamp: &Stamp,
+    tenant: &str,
+    refused: &StartRefused,
+    effects: &mut Effects,
+) {
+    receive(state, stamp, &record_key(tenant, &refused.schedule_id), effects, |it| it.on_refused(refused));
+}
+
+/// Continues with the waiting starts, if the message is about the latest run.
+pub(crate) fn on_run_status(state: &mut State, stamp: &Stamp, tenant: &str, run: &ScheduledRun, effects: &mut Effects) {
+    receive(state, stamp, &record_key(tenant, &run.schedule_id), effects, |scheduler| {
+        match run.wf_run_id.as_ref().filter(|_| scheduler.schedule.latest_run == run.wf_run_id) {
+            Some(id) if run.is_open => scheduler.on_open(id),
+            Some(_) => scheduler.start_waiting(true),
+            None => {}
+        }
+    });
+}
+
+fn to_schedule(slots: &placement::SlotTable, tenant: &str, id: &str, message: Message) -> PendingMessage {
+    let target_shard = slots.route(tenant, &placement::schedule_root(id));
+    PendingMessage { target_shard, tenant: tenant.to_owned(), message }
+}
+
+/// Reports a start that the shard of the run has refused to the shard of its schedule. Starts in older logs do not
+/// contain the id of their schedule.
+pub(crate) fn send_refusal(state: &State, tenant: &str, run_wf: &RunWf, refused: Rejection, effects: &mut Effects) {
+    if run_wf.schedule_id.is_empty() {
+        return;
+    }
+    let (schedule_id, scheduled_ms) = (run_wf.schedule_id.clone(), run_wf.scheduled_ms);
+    let message = Message::StartRefused(StartRefused { schedule_id, scheduled_ms, reason: refused.message });
+    effects.pending_messages.push(to_schedule(&state.slots, tenant, &run_wf.schedule_id, message));
+}
+
+/// Answers whether a run of a schedule is open. If so, its end is reported, too.
+pub(crate) fn on_watch(state: &mut State, tenant: &str, watch: &ScheduledRun, effects: &mut Effects) {
+    let Some(run_key) = watch.wf_run_id.as_ref().map(|id| key::run(tenant, id)) else { return };
+    let is_open = state.run(&run_key).is_some_and(|run| {
+        run.history.scheduled.as_ref().is_some_and(|time| time.schedule_id == watch.schedule_id)
+            && (!run.is_terminal() || run.history.renewal.is_some())
+    });
+    if let Some(mut run) = is_open.then(|| state.take_run(&run_key)).flatten() {
+        run.history.is_watched_by_schedule = true;
+        state.put_run(run);
+    }
+    let message = Message::ScheduledRunStatus(ScheduledRun { is_open, ..watch.clone() });
+    effects.pending_messages.push(to_schedule(&state.slots, tenant, &watch.schedule_id, message));
+}
+
+/// Informs the schedule that watches a run of its end or deletion.
+pub(crate) fn report_end(run: &mut Run, context: &mut Context<'_>) {
+    let is_watched = std::mem::take(&mut run.history.is_watched_by_schedule);
+    let Some(time) = run.history.scheduled.as_ref().filter(|_| is_watched) else { return };
+    let ended = ScheduledRun { schedule_id: time.schedule_id.clone(), wf_run_id: Some(run.id()), is_open: false };
+    let message = to_schedule(context.slots, &run.tenant, &time.schedule_id, Message::ScheduledRunStatus(ended));
+    context.effects.pending_messages.push(message);
+}

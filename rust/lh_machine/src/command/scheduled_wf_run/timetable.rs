@@ -1,0 +1,150 @@
+//! Computes the times of a schedule, by the rules of its time zone that commands have brought (07/E-1707).
+
+use jiff::{Timestamp, tz::TimeZone};
+
+use super::{id_of, record_key, request_of, schedule_start, zone_name};
+use crate::{
+    Command, MachineVersion, Rejection, Stamp, State,
+    admin::ScheduledTime,
+    cron::{self, Cron},
+    internal::{Schedule, ZoneRules, command::Kind},
+    key, placement,
+    run::Run,
+};
+
+enum Recurrence {
+    Cron(Cron),
+    Interval { every_ms: i64, origin_ms: i64 },
+}
+
+/// The times of a schedule. All are in ms since the epoch.
+pub(super) struct Timetable {
+    recurrence: Recurrence,
+    zone: TimeZone,
+    version: MachineVersion,
+}
+
+impl Timetable {
+    /// Parses the expression and the time zone. That never fails for a stored schedule.
+    pub fn new(schedule: &Schedule, version: MachineVersion) -> Result<Self, Rejection> {
+        let recurrence = match schedule.options.unwrap_or_default().every_ms {
+            0 => {
+                let text = cron_text(schedule);
+                let cron = Cron::parse(text).map_err(|reason| invalid_cron(text, &reason))?;
+                if cron.ends_on_sunday && !version.accepts_ranges_to_sunday() {
+                    return Err(invalid_cron(text, "a range of its day of week does not ascend"));
+                }
+                Recurrence::Cron(cron)
+            }
+            every_ms => Recurrence::Interval { every_ms, origin_ms: schedule.interval_origin_ms },
+        };
+        let (name, rules) = (zone_name(schedule), &schedule.zone_rules);
+        let zone = if rules.is_empty() { cron::zone(name) } else { TimeZone::tzif(name, rules).ok() };
+        let zone = zone.ok_or_else(|| Rejection::invalid(format!("There is no time zone '{name}'.")))?;
+        Ok(Self { recurrence, zone, version })
+    }
+
+    /// Returns the first time after `after_ms`.
+    pub fn next(&self, after_ms: i64) -> Option<i64> {
+        match self.recurrence {
+            Recurrence::Cron(ref cron) => cron.next(after_ms, &self.zone, self.version),
+            Recurrence::Interval { every_ms, origin_ms } => {
+                Some(origin_ms + ((after_ms - origin_ms).div_euclid(every_ms) + 1) * every_ms)
+            }
+        }
+    }
+
+    /// Returns the last time up to `until_ms`, given an earlier one. It bisects, because there may be millions.
+    pub fn last(&self, mut known_ms: i64, until_ms: i64) -> i64 {
+        let mut bound_ms = until_ms;
+        while known_ms < bound_ms {
+            let middle_ms = known_ms + (bound_ms - known_ms) / 2;
+            match self.next(middle_ms).filter(|next_ms| *next_ms <= until_ms) {
+                Some(next_ms) => known_ms = next_ms,
+                None => bound_ms = middle_ms,
+            }
+        }
+        known_ms
+    }
+
+    /// Returns a time as clients see it.
+    pub fn time(&self, schedule: &Schedule, time_ms: i64) -> ScheduledTime {
+        ScheduledTime {
+            schedule_id: id_of(schedule).to_owned(),
+            time_ms,
+            time_zone: zone_name(schedule).to_owned(),
+            utc_offset_seconds: self.offset_seconds(time_ms),
+            is_manual: false,
+        }
+    }
+
+    fn offset_seconds(&self, time_ms: i64) -> i32 {
+        Timestamp::from_millisecond(time_ms).map_or(0, |at| self.zone.to_offset(at).seconds())
+    }
+}
+
+fn cron_text(schedule: &Schedule) -> &str {
+    request_of(schedule).map_or("", |request| &request.cron_expression)
+}
+
+fn invalid_cron(cron_expression: &str, reason: &str) -> Rejection {
+    Rejection::invalid(format!("The cron expression '{cron_expression}' cannot be used: {reason}."))
+        .because("INVALID_CRON", &[])
+}
+
+/// Returns the first time of a new or changed schedule. If `is_strict`, no part of its expression may be ineffective.
+pub(super) fn first_start(schedule: &Schedule, stamp: &Stamp, is_strict: bool) -> Result<i64, Rejection> {
+    let text = cron_text(schedule);
+    if let Some(reason) = Cron::parse(text).ok().and_then(|cron| cron.doubt).filter(|_| is_strict) {
+        return Err(invalid_cron(text, &reason));
+    }
+    Timetable::new(schedule, MachineVersion::from_stamp(stamp))?.next(stamp.now_ms).ok_or_else(|| {
+        Rejection::invalid(format!(
+            "The cron expression '{text}' does not yield a next execution time: none of its months has such a day."
+        ))
+    })
+}
+
+/// Computes the next start again if it was computed with a clock that was ahead and has been set back. Returns whether
+/// it has changed.
+pub(crate) fn reschedule(record: &mut Run, stamp: &Stamp) -> bool {
+    let next = record.kind.schedule().and_then(|schedule| first_start(schedule, stamp, false).ok());
+    let Some(next) = next.filter(|next| *next < record.armed_ms) else { return false };
+    record.deadlines.clear();
+    schedule_start(record, next);
+    true
+}
+
+/// Adds this server's rules to a command about a schedule in memory that has other ones. The leader calls it before it
+/// writes the command to the log.
+pub fn add_leader_zone(state: &State, command: &mut Command) {
+    let (key, leader_zone) = match &mut command.kind {
+        Some(Kind::FireTimer(timer)) => {
+            let Some(id) = timer.wf_run_id.as_ref().filter(|id| placement::is_schedule(&id.id)) else { return };
+            (key::run(&command.tenant, id), &mut timer.leader_zone)
+        }
+        Some(Kind::ChangeSchedule(change)) => (record_key(&command.tenant, &change.id), &mut change.leader_zone),
+        _ => return,
+    };
+    let Some(schedule) = state.record(&key).and_then(|record| record.kind.schedule()) else { return };
+    *leader_zone = cron::zone_rules(zone_name(schedule)).filter(|zone| zone.rules != schedule.zone_rules);
+}
+
+/// Stores the leader's rules with a schedule, unless it has got another zone meanwhile. Returns whether it has done so.
+pub(crate) fn adopt_zone_rules(record: &mut Run, zone: Option<&ZoneRules>, stamp: &Stamp) -> bool {
+    let version = MachineVersion::from_stamp(stamp);
+    let (Some(schedule), Some(zone)) = (record.kind.schedule_mut(), zone) else { return false };
+    if !version.changes_schedules() || !zone.name.eq_ignore_ascii_case(zone_name(schedule)) {
+        return false;
+    }
+    let old = Timetable::new(schedule, version).ok().filter(|_| !schedule.zone_rules.is_empty());
+    schedule.zone_rules.clone_from(&zone.rules);
+    if let (Some(old), Ok(new), Some(deadline)) = (old, Timetable::new(schedule, version), record.deadlines.first_mut())
+        && new.next(deadline.due_ms - 1) != Some(deadline.due_ms)
+    {
+        // If the local time of the next start is later by the new rules, it would otherwise start twice.
+        let delay_seconds = old.offset_seconds(deadline.due_ms) - new.offset_seconds(deadline.due_ms);
+        deadline.due_ms += i64::from(delay_seconds.max(0)) * 1000;
+    }
+    true
+}

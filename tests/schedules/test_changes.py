@@ -1,0 +1,191 @@
+"""Schedules are changed, paused and run now through the clients, `lh` and HTTP, and follow their policies."""
+
+from __future__ import annotations
+
+import shlex
+from datetime import timedelta
+
+import pytest
+
+from littlehorse import create_workflow_spec
+from littlehorse.cli.main import main
+from littlehorse.client import AsyncClient, Client, Conflict, InvalidRequest, NotFound, Schedule
+from littlehorse.config import LHConfig
+from littlehorse.durable import CONTEXT, current_run, task, workflow
+from littlehorse.model import DeleteWfRunRequest, DeleteWfSpecRequest, WfRunId, WfSpecId
+from littlehorse.testing import Server
+from littlehorse.worker import WorkerContext
+from littlehorse.workflow import Workflow, WorkflowThread
+from tests.cli.conftest import restored_logging as restored_logging
+from tests.http_api.conftest import ok, problem, serving
+from tests.server.notifications.receiver import receiver
+from tests.support.driver import eventually
+
+HOUR = timedelta(hours=1)
+
+
+@pytest.fixture
+def server(lh_server: Server) -> Server:
+    """A server with a workflow that sleeps for some minutes."""
+
+    def nap(thread: WorkflowThread) -> None:
+        thread.declare_str("token").masked()
+        thread.sleep(thread.declare_int("minutes").with_default(0).multiply(60))
+
+    with LHConfig() as config:
+        create_workflow_spec(Workflow("nap", nap), config)
+    return lh_server
+
+
+def outcomes(schedule: Schedule) -> list[str]:
+    """Returns what has become of its starts."""
+    return [start.outcome for start in schedule.status().starts]
+
+
+def test_overlaps(server: Server) -> None:
+    """07/E-1704, E-1701, E-1702: runs take two and a half intervals."""
+    with Client() as client:
+        allow, skip, wait, replace = (
+            client.schedule("nap", every=HOUR, inputs={"minutes": 150}, overlap=it)
+            for it in ("allow", "skip", "wait", "replace")
+        )
+        server.skip(hours=4, minutes=5)
+        assert outcomes(allow) == outcomes(replace) == ["started"] * 4
+        assert outcomes(skip) == ["started", "skipped", "skipped", "started"]
+        assert outcomes(wait) == ["started", "started", "waiting", "waiting"]
+        runs = [client.run_by_id(start.run_id or "").status() for start in replace.status().starts]
+        assert runs == ["EXCEPTION"] * 3 + ["RUNNING"]
+        skipped = skip.run_now()
+        assert (skipped.outcome, skipped.run_id, skipped.reason) == ("skipped", None, "the previous run is still open")
+
+        # The waiting starts outlast an update and a pause, and the deletion of the previous run counts as its end.
+        wait.update("0 0 29 2 *", inputs={"minutes": 0})
+        previous = wait.pause().starts[1].run_id
+        with LHConfig() as config:
+            config.stub().DeleteWfRun(DeleteWfRunRequest(id=WfRunId(id=previous)))
+        server.skip()
+        assert outcomes(wait) == ["started", "started", "waiting", "waiting"]
+        wait.resume()
+        server.skip(seconds=1)
+        assert outcomes(wait) == ["started"] * 4
+
+
+def test_changes(server: Server) -> None:
+    """07/E-1700, E-1702, E-1703."""
+    with Client() as client:
+        schedule = client.schedule("nap", every=HOUR, key="a/b", inputs={"minutes": 1})
+        first = schedule.status().next_start
+        server.skip(minutes=10)
+        assert client.schedule("nap", every=HOUR, key="a/b", inputs={"minutes": 1}).status().next_start == first
+        with pytest.raises(Conflict):
+            client.schedule("nap", every=HOUR, key="a/b", inputs={"minutes": 1}, overlap="skip")
+        assert first
+        assert client.get_schedule("a/b").pause().next_start is None
+        assert client.schedule("nap", every=HOUR, key="a/b", update=True).status().is_paused
+        server.skip(hours=3)
+        started = schedule.run_now(key="once")
+        assert (started.outcome, started.is_manual, client.run("once").status()) == ("started", True, "COMPLETED")
+        assert schedule.run_now(key="once") == started
+        status = schedule.resume()
+        assert (status.next_start, status.starts) == (first + 3 * HOUR, [started])
+
+        for change, reason in (
+            ({"time_zone": "Berlin"}, "no time zone 'Berlin'"),
+            ({"every": timedelta(0)}, "between one second"),
+            ({"cron": "0 0 30 2 *"}, "none of its months"),
+            ({"inputs": {"hours": 1}}, "hours"),
+        ):
+            with pytest.raises(InvalidRequest, match=reason):
+                schedule.update(**change)
+        with pytest.raises(ValueError, match="one of allow, skip"):
+            schedule.update(overlap="queue")  # type: ignore[arg-type]
+        assert schedule.status() == status
+        status = schedule.update("30 9 * * *", time_zone="asia/kathmandu")
+        assert (status.every, status.time_zone) == (None, "Asia/Kathmandu")
+        assert str(status.next_start).endswith("09:30:00+05:45")
+        schedule.delete()
+        with pytest.raises(NotFound):
+            schedule.pause()
+
+
+@task
+async def stamp(context: WorkerContext = CONTEXT) -> list[str]:
+    return [str(context.schedule), str(context.scheduled_for)]
+
+
+@workflow
+async def stamped(is_first: bool = True) -> list[str]:
+    if is_first:
+        await stamped.continue_as_new(False)
+    run = current_run()
+    return [*await stamp(), str(run.schedule), str(run.scheduled_for)]
+
+
+@pytest.mark.anyio
+async def test_a_run_knows_its_time(lh_server: Server) -> None:
+    """07/E-1706."""
+    async with lh_server.workers(stamped, stamp), AsyncClient() as client:
+        schedule = await client.schedule(stamped, "0 9 * * *", key="nine", time_zone="Asia/Tokyo")
+        due = (await schedule.status()).next_start
+        assert due
+        assert str(due).endswith("09:00:00+09:00")
+        await lh_server.async_skip_to(due + timedelta(seconds=1))
+        [start] = (await schedule.status()).starts
+        run = client.run_by_id(start.run_id or "")
+        assert await run.result(timeout=30) == ["nine", str(due)] * 2
+        assert await (await run.rerun("stamp")).result(timeout=30) == ["nine", str(due)] * 2
+        assert await (await client.start(stamped)).result(timeout=30) == ["None"] * 4
+
+
+def test_lh_and_notifications(server: Server, capsys: pytest.CaptureFixture[str]) -> None:
+    """07/E-1700, E-1705: masked inputs stay hidden, and a schedule without its workflow can be paused."""
+
+    def lh(command: str, exit_code: int = 0) -> str:
+        assert main(shlex.split(command)) == exit_code
+        text = " ".join("".join(capsys.readouterr()).split())
+        assert "s3cret" not in text
+        return text
+
+    created = lh("schedules create nap every 90m --id naps --overlap skip --var token=s3cret --var minutes=200")
+    assert "Interval every 1 h 30 min Time zone UTC Overlap skip" in created
+    assert "minutes 300 token" in lh("schedules update naps --var minutes=300 --time-zone Asia/Tokyo")
+    assert "+09:00 Asia/Tokyo" in lh("schedules list")
+    assert "Name what to change" in lh("schedules update naps", 2)
+    assert "is not an interval" in lh("schedules update naps --when 'every day'", 2)
+    assert "Run first has started" in lh("schedules run naps --id first")
+    assert "The schedule naps has started it on request at" in lh("runs describe first")
+    assert "the previous run is still open" in lh("schedules run naps", 1)
+    assert "Overlap allow" in lh("schedules create nap '0 9 * * *' --id naps --update --var token=s3cret")
+    with LHConfig() as config:
+        config.stub().DeleteWfRun(DeleteWfRunRequest(id=WfRunId(id="first")))
+        config.stub().DeleteWfSpec(DeleteWfSpecRequest(id=WfSpecId(name="nap")))
+    assert "is paused" in lh("schedules pause naps")
+    assert "Couldn't find specified WfSpec" in lh("schedules run naps", 1)
+    assert "failed on request" in lh("schedules get naps -o table")
+    assert "09:00:00 UTC" in lh("schedules resume naps")
+    with receiver() as (url, messages):
+        lh(f"notifications put on-call {url} --about schedules")
+        text = str(eventually(lambda: messages, "the channel gets a message"))
+        lh("notifications delete on-call")
+    assert all(
+        part in text for part in ("The schedule naps has not started a run of nap", "still open", "Couldn't find")
+    )
+
+
+def test_http(server: Server) -> None:
+    """07/E-1700, E-1702."""
+    with serving(server.address) as api:
+        body = {"workflow": "nap", "cron": "0 9 * * *", "time_zone": "Asia/Tokyo", "inputs": {"minutes": 5}}
+        created = ok(api.put("/schedules/naps", json=body))
+        assert created["next_start"].endswith("T09:00:00+09:00")
+        assert ok(api.get("/schedules", params={"workflow": "nap"})) == {"schedules": [created]}
+        changed = ok(api.patch("/schedules/naps", json={"every_seconds": 600, "overlap": "wait"}))
+        assert (changed["every_seconds"], changed["time_zone"], "cron" in changed) == (600, "Asia/Tokyo", False)
+        assert ok(api.post("/schedules/naps/pause"))["is_paused"]
+        first, again, second = (ok(api.post("/schedules/naps/runs", headers={"Idempotency-Key": it})) for it in "aab")
+        assert (first, first["run"], second["outcome"]) == (again, "a", "waiting")
+        assert ok(api.post("/schedules/naps/resume"))["starts"] == [first, second]
+        assert "no time zone" in problem(api.patch("/schedules/naps", json={"time_zone": "Mars"}), 422)
+        assert "needs cron" in problem(api.put("/schedules/naps", json={"workflow": "nap"}), 422)
+        assert api.delete("/schedules/naps").status_code == 204
+        problem(api.get("/schedules/naps"), 404)
