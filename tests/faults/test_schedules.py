@@ -138,6 +138,8 @@ def test_each_time_starts_once_through_kills_splits_and_updates(tmp_path: Path, 
                 return times if sum(map(len, times.values())) >= sum(map(len, expected.values())) else None
 
             assert eventually(all_times, "all runs exist", pause=0.5) == expected
+        server.terminate()
+        subprocess.run([server.command()[0], "doctor", str(server.data_dir)], check=True)
 
 
 @pytest.mark.slow

@@ -26,8 +26,8 @@ from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
 Call = Callable[[str, Any], Any]
 
 MINUTE_MS, HOUR_MS = 60_000, 3_600_000
-# Moments in the past, on which all releases of the IANA database agree, with the zones whose clocks change near them.
-EUROPE = ("Europe/Berlin", "Europe/London", "Atlantic/Azores", "Antarctica/Troll", "Europe/Chisinau")
+# Moments in the past, on which recent releases of the IANA database agree, with the zones whose clocks change near them.
+EUROPE = ("Europe/Berlin", "Europe/London", "Atlantic/Azores", "Antarctica/Troll", "Europe/Athens")
 AMERICA = ("America/New_York", "America/St_Johns", "America/Havana", "America/Chicago")
 PACIFIC = ("Australia/Lord_Howe", "Australia/Sydney", "Australia/Adelaide")
 FIXED = ("UTC", "Asia/Kathmandu", "Pacific/Kiritimati", "Pacific/Pago_Pago")
@@ -52,11 +52,15 @@ def admin_calls(server: ServerProcess) -> Iterator[Call]:
     """Returns a function that calls administrative RPCs, also after a restart."""
     with grpc.insecure_channel(server.address, CHANNEL_OPTIONS) as channel:
 
-        def call(rpc: str, request: Any) -> Any:
-            grpc.channel_ready_future(channel).result(DEADLINE_SECONDS)
-            return AdminClient(channel).call(rpc, request, DEADLINE_SECONDS)
+        def attempt(rpc: str, request: Any) -> list[Any]:
+            try:
+                return [AdminClient(channel).call(rpc, request, DEADLINE_SECONDS)]
+            except grpc.RpcError as error:
+                if error.code() is not grpc.StatusCode.UNAVAILABLE:
+                    raise
+                return []
 
-        yield call
+        yield lambda rpc, request: eventually(lambda: attempt(rpc, request), "the server answers")[0]
 
 
 def field(random: Random, low: int, high: int, star: float, near: int, names: tuple[str, ...] = ()) -> str:

@@ -42,6 +42,7 @@ def readable_data(call: Call, *other_ids: WfRunId) -> dict[str, str]:
             _read_run(read, id)
         for id in read("SearchScheduledWfRun", model.SearchScheduledWfRunRequest(wf_spec_name=name)).results:
             read("GetScheduledWfRun", id)
+            read("GetSchedule", id)
     for id in other_ids:
         read("ListExternalEvents", model.ListExternalEventsRequest(wf_run_id=id))
     for definition in read("SearchExternalEventDef", model.SearchExternalEventDefRequest()).results:

@@ -89,6 +89,9 @@ async def test_schedules_count(shop: Shop, lh: Lh) -> None:
             request = ScheduleWfRequest(id=id, wf_spec_name=shop.workflow, cron_expression="0 0 1 1 *", **version)
             request.variables["cents"].int = 5
             config.stub().ScheduleWf(request)
+    # It may be resumed, so it still counts.
+    await lh("schedules", "update", "fixed", "--when", "every 30d", "--var", "cents=6")
+    await lh("schedules", "pause", "fixed")
     path = shop.write(RENAMED | {"(cents: int)": "(cents: int, shop: str)"})
     harms = json.loads(await lh("deploy", path, "--check", "-o", "json", exit_code=1))["harms"]
     assert [(it["usedBy"], it["text"].split()[0]) for it in harms] == [

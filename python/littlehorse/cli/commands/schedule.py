@@ -211,7 +211,8 @@ def _blocks(scheduled: ScheduledWfRun, found: Schedule | None) -> list[Table | F
         ]
         for it in found.starts
     ]
-    return [*show.scheduled_wf_run(scheduled, details), Table(["START", "OUTCOME", "RUN OR REASON"], starts)]
+    blocks = show.scheduled_wf_run(scheduled, details)
+    return [*blocks, Table(["START", "OUTCOME", "RUN OR REASON"], starts)] if starts else blocks
 
 
 def _next_text(row: Schedule) -> str:

@@ -32,7 +32,7 @@ export function optionFields(before?: Schedule): FieldSpec[] {
 
 /** The options that the user has entered, as fields of a ChangeScheduleRequest. */
 export function enteredOptions({ texts }: Draft): Record<string, string> {
-  const entered = { timeZone: texts.zone?.trim(), overlap: texts.overlap?.toUpperCase(), catchUp: texts["catch-up"]?.toUpperCase() };
+  const entered = { time_zone: texts.zone?.trim(), overlap: texts.overlap?.toUpperCase(), catch_up: texts["catch-up"]?.toUpperCase() };
   return Object.fromEntries(Object.entries(entered).filter((entry): entry is [string, string] => Boolean(entry[1])));
 }
 
@@ -60,8 +60,8 @@ function ScheduleCard({ schedule }: { schedule: Schedule }) {
         {isEdited && <ScheduleForm schedule={schedule} done={() => setEdited(false)} />}
       </div>
       <p class="links">
-        <Action act={() => submit("ChangeSchedule", { id, runId: "" }, {})} ask={`Start a run of ${id} now?`}>Run now</Action>
-        <Action act={() => submit("ChangeSchedule", { id, isPaused: !isPaused }, {})}>{isPaused ? "Resume" : "Pause"}</Action>
+        <Action act={() => submit("ChangeSchedule", { id, run_id: "" }, {})} ask={`Start a run of ${id} now?`}>Run now</Action>
+        <Action act={() => submit("ChangeSchedule", { id, is_paused: !isPaused }, {})}>{isPaused ? "Resume" : "Pause"}</Action>
         <button type="button" aria-expanded={isEdited} onClick={() => setEdited(!isEdited)}>Change</button>
         <Action act={() => write("DeleteScheduledWfRun", { id: { id } })} ask={`Delete schedule ${id}?`}>Delete</Action>
       </p>
@@ -94,7 +94,7 @@ function ScheduleForm({ schedule, done }: { schedule: Schedule; done: () => void
   return (
     <form onSubmit={(event) => event.preventDefault()}>
       <Fields draft={draft} fields={[when, ...optionFields(schedule)]} />
-      <p class="soft">To change its inputs, use the form that starts a run, with the id of this schedule.</p>
+      <p class="soft">To change its inputs, use the form that starts a run, with the id of this schedule, and replace it.</p>
       <Action isMain act={save} done={done}>Save</Action>
     </form>
   );

@@ -38,7 +38,7 @@ export function Start({ workflow, isLatest, like }: { workflow: Workflow; isLate
     const [chosen, keepsExisting] = [enteredOptions(options), options.texts.replaces !== "true"];
     // The RPC of the contract also works with rights for certain names only.
     const needsOptions = cron && (Object.keys(chosen).length > 0 || !keepsExisting || /^every /i.test(cron));
-    const change = { id, target: request, cron, timeZone: "", overlap: "ALLOW", catchUp: "ALL", ...chosen, keepsExisting };
+    const change = { id, target: request, cron, time_zone: "", overlap: "ALLOW", catch_up: "ALL", ...chosen, keeps_existing: keepsExisting };
     const [rpc, sent] = needsOptions ? ["ChangeSchedule", change] : [cron ? "ScheduleWf" : "RunWf", request];
     const run = await inputs.check(submit<{ id: { id: string } }>(rpc, sent, inputs.texts, like));
     inputs.discard();
