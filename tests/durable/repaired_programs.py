@@ -440,8 +440,7 @@ async def shipping() -> None:
     await asyncio.gather(shipment(), do("x"))
 
 
-@workflow
-async def rivals(has_watchdog: bool) -> str:
+async def race(has_watchdog: bool) -> str:
     async def watchdog() -> str:
         await asyncio.sleep(3600)
         return await do("escalate")
@@ -450,6 +449,22 @@ async def rivals(has_watchdog: bool) -> str:
     done, _ = await asyncio.wait([work] if has_watchdog else [work, rival], return_when=asyncio.FIRST_COMPLETED)
     rival.cancel()
     return done.pop().result()
+
+
+@workflow
+async def rivals(has_watchdog: bool, crowd: int) -> str:
+    if not crowd:
+        return await race(has_watchdog)
+    return (await asyncio.gather(*[asyncio.sleep(3600, "") for _ in range(crowd)], race(has_watchdog)))[-1]
+
+
+@workflow
+async def after_a_race() -> None:
+    await asyncio.wait([asyncio.create_task(do("never"))])
+    try:
+        await asyncio.create_task(do("x"))
+    finally:
+        await do("undo")
 
 
 @workflow

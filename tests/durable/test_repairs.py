@@ -9,10 +9,12 @@ import grpc
 import pytest
 
 from littlehorse.client import Conflict, Run, RunFailed, TimedOut
+from littlehorse.connection.admin.admin_pb2 import CreateRepairRequest, GetRepairRequest
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.durable import WorkflowDefinition
 from littlehorse.durable.deployment import Deployment
 from littlehorse.model import TASK_FAILED, TASK_SUCCESS, ListTaskRunsRequest, RescueThreadRunRequest, SearchWfRunRequest
+from littlehorse.runs.story.run_data import fetch_history
 from littlehorse.testing import clock
 from littlehorse.testing import until as eventually
 from tests.durable import repaired_programs as programs
@@ -209,7 +211,7 @@ def test_a_second_rerun_must_be_forced_if_the_first_has_done_work(site: Site) ->
 
 
 def test_a_rerun_names_the_work_beside_its_step_that_it_would_repeat(site: Site) -> None:
-    """03/E-1570"""
+    """03/E-1570, 07/E-1740"""
     HELD.add("b")
     DOWN.add("x")
     run = site.client.start(programs.late)
@@ -218,6 +220,13 @@ def test_a_rerun_names_the_work_beside_its_step_that_it_would_repeat(site: Site)
     assert run.wait(SECONDS) == "ERROR"
     with pytest.raises(Conflict, match=r"completed beside it: do\. "):
         run.rerun("do")
+    create, get = (rpc_on(site.config.channel(), it) for it in ("CreateRepair", "GetRepair"))
+    for force in (False, True):
+        repair = GetRepairRequest(
+            id=create(CreateRepairRequest(does="rerun", step="do", runs=[run.id], force=force)).id
+        )
+        [result] = eventually(lambda repair=repair: get(repair).results)
+        assert ("completed beside it" in result.text) != force
 
 
 @pytest.mark.parametrize("reserves", [False, True])
@@ -273,12 +282,12 @@ def test_a_rerun_keeps_what_a_rescue_has_achieved(site: Site, skips: bool) -> No
     assert sorted(DONE) == ["a", *["x"] * (not skips), "y"]
 
 
-@pytest.mark.parametrize(("has_watchdog", "reruns"), [(False, False), (False, True), (True, False)])
-def test_a_retried_task_ends_before_its_rivals(site: Site, has_watchdog: bool, reruns: bool) -> None:
+@pytest.mark.parametrize(("has_watchdog", "reruns", "crowd"), [(False, False, 100), (False, True, 0), (True, False, 0)])
+def test_a_retried_task_ends_before_its_rivals(site: Site, has_watchdog: bool, reruns: bool, crowd: int) -> None:
     """03/E-1574"""
     HELD.update(("x", "slow"))
     DOWN.add("x")
-    run = site.client.start(programs.rivals, has_watchdog)
+    run = site.client.start(programs.rivals, has_watchdog, crowd)
     eventually(lambda: len(BEGUN) == 2 - has_watchdog)
     HELD.remove("x")
     assert run.wait(SECONDS) == "ERROR"
@@ -291,6 +300,11 @@ def test_a_retried_task_ends_before_its_rivals(site: Site, has_watchdog: bool, r
     else:
         run.rescue()
     assert (run.result(timeout=SECONDS), "escalate" in BEGUN) == ("x", False)
+
+
+def test_an_earlier_race_does_not_count_against_a_rerun(site: Site) -> None:
+    """03/E-1574"""
+    failed(site, programs.after_a_race).rerun("do").result(timeout=SECONDS)
 
 
 def test_a_user_task_that_a_rescue_starts_again_has_its_owner_and_draft(site: Site) -> None:
@@ -329,7 +343,7 @@ def test_a_refusal_names_the_steps_and_the_rerun_works(site: Site) -> None:
 
 
 def test_a_rerun_takes_over_from_a_run_its_children_and_its_failed_reruns(site: Site) -> None:
-    """03/E-1200, 03/E-1201"""
+    """03/E-1200, 03/E-1201, 03/E-1741"""
     DOWN.add("x")
     run, stub = site.client.start(programs.parent), site.config.stub()
     assert run.wait(SECONDS) == "ERROR"
@@ -342,6 +356,7 @@ def test_a_rerun_takes_over_from_a_run_its_children_and_its_failed_reruns(site: 
     for id in (run.wf_run_id, first.wf_run_id, *children):
         history = rpc_on(site.config.channel(), "GetWfRunHistory")(id)
         assert history.taken_over_by == history.rescue.rerun == second.wf_run_id
+        assert not fetch_history(lambda rpc, it: rpc_on(site.config.channel(), rpc)(it), id).HasField("rescue")
         with pytest.raises(grpc.RpcError, match=f"The rerun {second.id} has taken over"):
             stub.RescueThreadRun(RescueThreadRunRequest(wf_run_id=id))
     assert DONE.count("x") == 1

@@ -23,6 +23,10 @@ ALLOWED = {
     "node_name.split_once('-')": "`title_of`, the machine's only reader of the names that SDKs generate",
     "node_name.starts_with('@')": "03/E-1101 defines these names",
     "worker/hand_back.py": "a worker recognises its own reports by a constant: an attempt has no other field for that",
+    "definitions/spec_schemas.py": "09/PY-60b defines the name `task-NAME`, and a variable confirms it",
+    "reason.removeprefix(f": "only keeps our own `not a valid Order` from being said twice",
+    'removeprefix(f"not a valid': "the same",
+    "first = reason.partition": "only decides whether a sentence can begin with a capital",
     "cli/parser.py": "argparse reports only text",
     "pydantic_ai/compat/agent_steps.py": "so does Pydantic AI",
 }
@@ -42,6 +46,11 @@ _READING = re.compile(
             r"|-branch-|-ENTRYPOINT)",
             r"(?:str\(error\)|\b(?:message|details))\.(?:starts|ends)with\(",
             r'(?:"|\b[A-Z_]{3,}) (?:not )?in \(?(?:str\(error\)|(?:message|details)\b)',
+            # A name that is put together to compare it, or that of the jobs of a task.
+            r'name\b\)? [=!]= f"|f"[^"]*" [=!]= [\w.]*name\b|(?:with|prefix)\(f?"task-',
+            # Words for people, which a caller or another module has written.
+            r"\b(?:what|reason|refusal|sentence)\.(?:startswith|endswith|removeprefix|r?partition|r?split)\(",
+            r"str\(error\)\.(?:removeprefix|r?partition|r?split)\([^)]",
             r"with\(OF_|\bOF_[A-Z_]+ in ",
         )
     )
@@ -57,6 +66,7 @@ _RUST = re.compile(
 _PATTERNS = {".py": _READING, ".ts": _TYPESCRIPT, ".tsx": _TYPESCRIPT, ".rs": _RUST}
 _HINTS = re.compile(
     r"details|message|told|_name|OF_|with\(|fix\(|partition\(|compile\(|str\(e|rej|refusal|cause|node|-[IT]|Child"
+    r"|name\b|split\("
 )
 
 
@@ -75,6 +85,9 @@ def reads_a_text(line: str, suffix: str) -> bool:
         (".py", "if str(error).endswith(AGAIN):"),
         (".py", 'return name.endswith("-INTERNAL")'),
         (".py", 'number = node.node_name.partition("-")[0]'),
+        (".py", 'is_job = task.source.wf_spec_id.name == f"task-{task.task_def_id.name}"'),
+        (".py", 'if workflow.startswith("task-"):'),
+        (".py", 'if what.rpartition(" ")[2] in self._unchecked_events:'),
         (".tsx", "error.message.replace(/^Couldn't find/, '')"),
         (".ts", "return /cancelled/.test(problem.told);"),
         (".rs", 'if failure.message.starts_with("The WfRun") {'),

@@ -31,6 +31,7 @@ from littlehorse.model import (
     VariableValue,
     WfSpec,
 )
+from littlehorse.runs.fallback.names import named_task
 from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.runs.story.run_data import Call
 from littlehorse.worker.task_registration import TaskDefDiffers
@@ -233,7 +234,7 @@ def register_if_missing(call: Call, workflow: str) -> None:
     Does nothing if there is no such task, or the caller may not read it: the start of the workflow reports that.
     """
     try:
-        task_def = call("GetTaskDef", TaskDefId(name=workflow.removeprefix("task-")))
+        task_def = call("GetTaskDef", TaskDefId(name=named_task(workflow)))
         if _find_latest(call, task_def, workflow) is None:
             register_job_workflow(call, task_def, Job({}))
     except grpc.RpcError as error:

@@ -41,6 +41,7 @@ from littlehorse.model import (
 )
 from littlehorse.runs.display.spelling import is_current, status_word, word
 from littlehorse.runs.display.terminal import Screen, visible
+from littlehorse.runs.fallback.names import named_task
 from littlehorse.runs.story.run_data import fetch_program
 from littlehorse.text.run_ids import run_name
 from littlehorse.text.typed_text import trimmed
@@ -208,7 +209,7 @@ def declaring_inputs(connection: Connection, arguments: argparse.Namespace) -> W
 
     Registers the WfSpec of a task that has had no job yet.
     """
-    if arguments.wf_spec.startswith("task-") and arguments.major is None:
+    if named_task(arguments.wf_spec) and arguments.major is None:
         from littlehorse.durable.job_workflow import register_if_missing  # slow to import
 
         register_if_missing(connection.call, arguments.wf_spec)

@@ -79,7 +79,7 @@ from littlehorse.runs.story.declared_variables import declared_variables
 from littlehorse.runs.story.failure_trace import failure_traceback
 from littlehorse.runs.story.find_step import find_step
 from littlehorse.runs.story.rescue_target import planned_request, refusal_of_request, rescue_further, rescue_plan
-from littlehorse.runs.story.run_data import fetch_failed_steps
+from littlehorse.runs.story.run_data import fetch_failed_steps, fetch_history
 from littlehorse.runs.story.wait_reasons import handled_events
 from littlehorse.text.run_ids import run_name
 
@@ -198,7 +198,7 @@ class AsyncRun(Generic[R]):
             return await self.variable(variable, annotation)
         output = next((thread.output for thread in run.thread_runs if thread.number == 0), VariableValue())
         if output == _MASK:  # an output can also have this text
-            history = await self._connection.fetch_with(lambda call: call("GetWfRunHistory", self.wf_run_id))
+            history = await self._connection.fetch_with(partial(fetch_history, wf_run_id=self.wf_run_id))
             if history.has_masked_output:
                 raise MaskedValue(f"Run {self.id} has completed, but its result is masked. {_HOW_TO_READ}")
         return await read_result(self._connection, run, output, annotation, self._result_type)
@@ -533,7 +533,7 @@ class AsyncRun(Generic[R]):
                 return run
             await self._connection.sleep(poll_delay(began))
             run = await self._fetch()
-        history = await self._connection.fetch_with(lambda call: call("GetWfRunHistory", self.wf_run_id))
+        history = await self._connection.fetch_with(partial(fetch_history, wf_run_id=self.wf_run_id))
         if history.migration_refusal:
             raise Conflict(f"Run {self.id} cannot move to version {version_text(new)}. {history.migration_refusal}")
         return run
@@ -556,7 +556,7 @@ class AsyncRun(Generic[R]):
     async def _exception(self) -> ExceptionDetails | None:
         """Returns the Python exception that has ended the run; None if the server does not provide it."""
         try:
-            history = await self._connection.fetch_with(lambda call: call("GetWfRunHistory", self.wf_run_id))
+            history = await self._connection.fetch_with(partial(fetch_history, wf_run_id=self.wf_run_id))
         except ClientError:  # e.g. a server without this RPC; the failure of the run is what the caller needs
             return None
         return cast(ExceptionDetails, history.exception)

@@ -55,6 +55,7 @@ from littlehorse.model import (
     VariableMatch,
     WfRunId,
 )
+from littlehorse.runs.fallback.names import named_task
 from littlehorse.text.run_ids import run_id_of
 
 P = ParamSpec("P")
@@ -372,7 +373,7 @@ class Client:
         options.keeps_existing = not update
         is_plain = (every, time_zone, overlap, catch_up, update) == (None, None, "allow", "all", False)
         name = workflow_name(workflow)
-        if name.startswith("task-"):
+        if named_task(name):
             self._connection.fetch_with(lambda call: register_if_missing(call, name))
         request = ScheduleWfRequest(
             wf_spec_name=name,

@@ -44,6 +44,7 @@ from littlehorse.exceptions import SerdeException
 from littlehorse.lh_struct import is_lh_struct
 from littlehorse.model import TypeDefinition, UTActionTrigger, VariableAssignment, VariableValue
 from littlehorse.model.wf_spec_pb2 import Node
+from littlehorse.runs.fallback.messages import event_read_as
 from littlehorse.text.keys import id_of_key
 from littlehorse.text.run_ids import run_id_of
 from littlehorse.utils import extract_value
@@ -315,7 +316,7 @@ class Borders:
             if annotation in (Any, object):
                 return content
             value = read_data(content, annotation, what.capitalize())
-            if what.rpartition(" ")[2] in self._unchecked_events:
+            if self._unchecked_events and event_read_as(what) in self._unchecked_events:
                 _require_fit(content, value, annotation, what)
             return value
         except Exception as error:  # the code of a class may raise anything

@@ -6,7 +6,6 @@ import json
 import logging
 from asyncio import CancelledError
 from collections.abc import Iterator, Sequence
-from itertools import islice
 from types import NoneType
 from typing import Any
 
@@ -24,9 +23,6 @@ from littlehorse.durable.machine.tracking import touch
 
 _CLOCK_STEP = 0.001
 """Resolution of the server's clock, in seconds."""
-
-_RIVALS_MAX = 100
-"""Maximum number of operations among which a rival is sought, the oldest first."""
 
 _log = logging.getLogger("littlehorse.workflow")
 
@@ -82,8 +78,10 @@ class Repairs:
         self._unhandled: dict[int, tuple[Any, set[Future]]] = {}
         """The operations that have failed with an error for which their branch has no `try`, each with the classes of
         that error and with what may catch it above the branch."""
-        if any(it.kind == it.FAILED for it in request.outcomes) and self._has_rivals():
-            self._notes["has_rivals"] = True
+        if renewed := [it for it in self._notes.pop("renewed", ()) if it in self._loop.operations]:
+            self._notes["renewed"] = renewed
+        if (numbers := [it.operation for it in request.outcomes if it.kind == it.FAILED]) and self._has_rivals():
+            self._notes["rivalled"] = max(self._notes.get("rivalled", 0), *numbers)
         for it in request.outcomes:
             if (
                 it.kind == it.FAILED
@@ -96,8 +94,7 @@ class Repairs:
 
     def _has_rivals(self) -> bool:
         """Returns whether the workflow function may continue without one of its branches, as in a race (03/E-1574)."""
-        operations = islice(self._loop.operations.values(), _RIVALS_MAX)
-        ways = (_ways_up(it) for it in operations if it.kind not in (DEADLINE, HANDLE))
+        ways = (_ways_up(it) for it in self._loop.operations.values() if it.kind not in (DEADLINE, HANDLE))
         return any(all(future is not self._loop.main for future, _, _ in way) for way in ways)
 
     def _catchers(self, operation: Operation) -> set[Future]:
@@ -210,8 +207,6 @@ class Repairs:
         waiter: Any = self._loop.main and self._loop.main.waiter
         if error is not None or not isinstance(waiter, Operation):
             result.assignments.update(scope.assignments)
-        if result.HasField("failure"):
-            result.failure.has_rivals = "has_rivals" in self._notes
         if error is None:
             result.has_timed_out = self._has_timed_out or scope.host.has_unreadable_event  # both need a savepoint
         elif self._without_result:
@@ -222,6 +217,10 @@ class Repairs:
             result.failure.operations.extend(unreadable)
         elif any(type(it) is TimeoutError and isinstance(it.__cause__, CancelledError) for it in related(error, set())):
             result.failure.operations.extend([self._notes["expired"]] if "expired" in self._notes else [])
+        if result.HasField("failure"):
+            # An earlier race does not concern operations that began later. Earlier releases noted only `has_rivals`.
+            is_rivalled = min(result.failure.operations, default=0) <= self._notes.get("rivalled", -1)
+            result.failure.has_rivals = is_rivalled or "has_rivals" in self._notes
         return result
 
     def still_postponed(self) -> list[int]:

@@ -112,6 +112,11 @@ def is_job_workflow(workflow: str, task: str) -> bool:
     return f"task-{task}" in (workflow, _RETRIES.sub("", workflow))
 
 
+def named_task(workflow: str) -> str:
+    """Returns the task whose jobs a client means by the name of a workflow (09/PY-60b); empty for another name."""
+    return workflow.removeprefix("task-") if workflow.startswith("task-") else ""
+
+
 def named_variables(wf_spec: WfSpec, thread: str) -> list[ThreadVarDef]:
     """Returns the variables of a ThreadSpec without the generated ones; none if there is no such ThreadSpec."""
     # Reading a missing key of a protobuf map would insert it.

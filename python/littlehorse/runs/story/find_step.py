@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from typing import Any
 
+from littlehorse.definitions.spec_extensions import RAISE
 from littlehorse.model import NodeRun, NodeRunId, WfRunId
 from littlehorse.runs.fallback.names import is_internal, node_title
 from littlehorse.runs.story.outcome import outcome_of
 from littlehorse.runs.story.program import Frame
+from littlehorse.runs.story.resumable.step_context import context_of
 from littlehorse.runs.story.run_data import Call, RunData, list_node_runs, with_programs
 
 _PLACE = re.compile(r"(\d{1,9}):(\d{1,9})")
@@ -97,7 +100,10 @@ class _Steps:
     def _latest(self, is_wanted: Callable[[NodeRun], bool]) -> NodeRun | None:
         """Returns the latest of these steps, or the one whose failure has ended the run, in whichever branch."""
         found = list(filter(is_wanted, self._data.nodes))
-        for origin in outcome_of(self._data.run, self._data.nodes).path[-1:]:
+        # The path ends before an error that the workflow has replaced by another one, as a TaskGroup does.
+        raised = (context_of(it) for it in self._data.nodes if it.node_name == RAISE)
+        origins: list[Any] = [it.origin for it in raised if it.HasField("origin")]
+        for origin in (*origins, *outcome_of(self._data.run, self._data.nodes).path[-1:]):
             if (failed := self._nodes.get((origin.thread_run_number, origin.position))) in found:
                 return failed
         return max(found, key=lambda node: (node.arrival_time.ToNanoseconds(), node.id.position), default=None)

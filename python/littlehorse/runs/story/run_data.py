@@ -13,6 +13,8 @@ from littlehorse.connection.admin.admin_pb2 import (
     GetPermitWaitRequest,
     GetPermitWaitResponse,
     GetWfSpecSourceRequest,
+    HistoryOptions,
+    WfRunHistory,
     WfSpecSource,
 )
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK, RAISE, step_queue
@@ -152,10 +154,17 @@ def _raising_node(data: RunData) -> NodeRun | None:
     return next((it for it in raising if it.id.position == last), None)
 
 
+def fetch_history(call: Call, wf_run_id: WfRunId) -> WfRunHistory:
+    """Fetches the history of a run without the plan of its rescue, which takes the longer the deeper its tree is."""
+    request = WfRunId.FromString(wf_run_id.SerializeToString() + HistoryOptions(omits_rescue=True).SerializeToString())
+    history: WfRunHistory = call("GetWfRunHistory", request)
+    return history
+
+
 def fetch_exception_fields(call: Call, wf_run_id: WfRunId) -> dict[str, Any]:
     """Fetches the fields of the exception that has ended a run; none if the caller cannot read them."""
     try:
-        fields = call("GetWfRunHistory", wf_run_id).exception.fields
+        fields = fetch_history(call, wf_run_id).exception.fields
     except grpc.RpcError as error:
         if error.code() not in (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNIMPLEMENTED):
             raise

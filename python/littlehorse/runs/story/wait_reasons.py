@@ -8,7 +8,7 @@ from typing import Literal
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.runs.fallback.messages import OF_CHILD
+from littlehorse.runs.fallback.messages import OF_CHILD, awaited_worker
 from littlehorse.runs.fallback.tracebacks import reason_of, shortened
 from littlehorse.runs.story.model import (
     STOPPED,
@@ -174,8 +174,7 @@ def _of_task(task: Task) -> tuple[Kind, str, str, Timestamp | None] | None:
     if task.turn is not None:
         return "turn", name, f"{name} waits for its turn: {_turn(task.turn, 'task')}", None
     if reason := _misfit(task):
-        needed = reason.removeprefix("The task needs ").replace(", and one does not:", ":", 1)
-        return "no worker", name, f"{name} waits for {'another worker: ' * (needed == reason)}{needed}", None
+        return "no worker", name, f"{name} waits for {awaited_worker(reason)}", None
     if task.workers is None:
         return "queue", name, f"{name} waits for a worker", None
     if not task.workers and task.workflow:
@@ -225,6 +224,8 @@ def _failures(story: Story) -> Iterator[WaitReason]:
     words = f"it failed at {step.place}" + (f": {OF_CHILD if is_of_child else ''}{text}" if text else "")
     if story.cancellation is not None:
         words = f"it was {story.cancellation.name} at {step.place}{story.cancellation.details}{_remaining_work(story)}"
+    elif story.outcome.rerun:
+        words += f"; the rerun {story.outcome.rerun} has taken over"
     yield WaitReason("failure", step.name, words, thread.number, step.position, story.ended)
 
 

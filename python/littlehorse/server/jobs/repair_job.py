@@ -105,6 +105,8 @@ class RepairJob:
     step: str = ""
     variables: dict[str, Any] = field(default_factory=dict)
     principal: str = ""
+    # For `rerun`: whether it may repeat completed work (03/E-1570).
+    force: bool = False
     # For `migrate`: the number of `good` runs that still had threads on the old version.
     pending: int = 0
     # For `migrate`: whether failed runs are rescued.
@@ -129,6 +131,7 @@ class RepairJob:
             "step",
             "variables",
             "principal",
+            "force",
             "pending",
             "rescues",
             "is_ended_early",

@@ -312,9 +312,7 @@ class RepairRunner:
         }  # fmt: skip
         if repair.does == RERUN:
             new_id = new_run_id(self._services.keys, index.tenant, repair.id, failure.run)
-            commands[RERUN] = {
-                "rerun_wf_run": rerun_command(id, new_id, repair.step, repair.variables, repair.principal)
-            }
+            commands[RERUN] = {"rerun_wf_run": rerun_command(id, new_id, repair)}
         command = Command(tenant=index.tenant, **commands[repair.does])
         return Command(
             tenant=index.tenant,

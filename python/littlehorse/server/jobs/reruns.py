@@ -10,7 +10,6 @@ import hashlib
 import itertools
 from collections import deque
 from collections.abc import Callable, Iterator
-from typing import Any
 
 from google.protobuf.json_format import ParseDict
 
@@ -20,6 +19,7 @@ from littlehorse.server.cluster.placement.slot_plan import SLOTS
 from littlehorse.server.engine_port import KeyLayout
 from littlehorse.server.internal.command_pb2 import Command, RerunWfRun
 from littlehorse.server.jobs.failures import FailurePoint, RunWithNodes, failure_of
+from littlehorse.server.jobs.repair_job import RepairJob
 
 
 def new_run_id(keys: KeyLayout, tenant: str, repair: str, run: str) -> str:
@@ -49,10 +49,17 @@ def relatives_of(run: str, links: Callable[[str], tuple[str | None, list[str]]])
         pending += reruns
 
 
-def rerun_command(id: WfRunId, new_id: str, step: str, variables: dict[str, Any], principal: str) -> RerunWfRun:
-    """Returns the command that reruns a WfRun from a step; `variables` are values in protobuf's JSON form."""
-    values = {name: ParseDict(value, VariableValue()) for name, value in variables.items()}
-    return RerunWfRun(wf_run_id=id, id=new_id, node_name=step, variables=values, principal=principal)
+def rerun_command(id: WfRunId, new_id: str, repair: RepairJob) -> RerunWfRun:
+    """Returns the command that reruns a WfRun from the step of a repair."""
+    values = {name: ParseDict(value, VariableValue()) for name, value in repair.variables.items()}
+    return RerunWfRun(
+        wf_run_id=id,
+        id=new_id,
+        node_name=repair.step,
+        variables=values,
+        principal=repair.principal,
+        avoids_repeats=not repair.force,
+    )
 
 
 def is_repetition(rejection: str, command: Command) -> bool:

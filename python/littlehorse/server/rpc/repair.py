@@ -76,8 +76,8 @@ def create(services: Services, call: Call, request: CreateRepairRequest) -> Repa
     does = request.does or RESCUE
     if does not in STATUS_BY_ACTION:
         raise invalid(f"does must be one of {', '.join(STATUS_BY_ACTION)}, but is {does[:50]!r}.")
-    if bool(request.step) != (does == RERUN) or (request.variables and does != RERUN):
-        raise invalid("step must be given for rerun, and step and variables for nothing else.")
+    if bool(request.step) != (does == RERUN) or ((request.variables or request.force) and does != RERUN):
+        raise invalid("step must be given for rerun, and step, variables and force for nothing else.")
     repair = RepairJob(
         id=uuid.uuid4().hex,
         created_ms=services.clock_ms(),
@@ -95,6 +95,7 @@ def create(services: Services, call: Call, request: CreateRepairRequest) -> Repa
         plan=request.plan,
         rescues=request.rescues,
         step=request.step,
+        force=request.force,
         variables={name: MessageToDict(value) for name, value in request.variables.items()},
         principal=call.principal if does == RERUN else "",
     )
@@ -245,7 +246,7 @@ def _to_message(repair: RepairJob) -> Repair:
     for match in search.variable_filters:
         match.ClearField("value")
     fields = asdict(repair) | {"search": search, "variables": sorted(repair.variables)}
-    del fields["parts"], fields["principal"], fields["rescues"]
+    del fields["parts"], fields["principal"], fields["rescues"], fields["force"]
     fields |= {"pending": repair.pending or None, "is_ended_early": repair.is_ended_early or None}
     return Repair(**fields)
 

@@ -15,6 +15,7 @@ from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest, ListSc
 from littlehorse.connection.admin.schedules import CATCH_UPS, OUTCOMES, OVERLAPS, set_policies, start_now
 from littlehorse.durable.job_workflow import register_if_missing
 from littlehorse.model import DeleteScheduledWfRunRequest, ScheduledWfRunId, ScheduleWfRequest
+from littlehorse.runs.fallback.names import named_task
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import Schema
 from littlehorse.web.api import response_schemas as schemas
@@ -84,7 +85,7 @@ async def _put(call: Call) -> Response:
     fields = {"time_zone": "", "overlap": "allow", "catch_up": "all"} | await call.fields()
     if fields.keys().isdisjoint(_TIMING):
         raise Problem(422, "A schedule needs cron or every_seconds")
-    if (name := fields["workflow"]).startswith("task-"):
+    if named_task(name := fields["workflow"]):
         await call.connection.fetch_with(lambda rpc: register_if_missing(rpc, name))
 
     async def put(workflow: WorkflowInterface) -> Response:

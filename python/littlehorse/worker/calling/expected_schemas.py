@@ -11,6 +11,7 @@ from google.protobuf.unknown_fields import UnknownFieldSet
 
 from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.model.type_definition_pb2 import VariableValue
+from littlehorse.runs.fallback.names import is_job_workflow
 from littlehorse.utils import extract_value
 from littlehorse.values.converter.json_schema import Schema
 from littlehorse.values.schemas.comparison import Difference, Kind, differences
@@ -59,7 +60,7 @@ class Caller:
 
     def adapt_inputs(self, task: ScheduledTask) -> None:
         """Gives the inputs of a task the worker's field names. Raises CannotExecute if the worker does not fit it."""
-        is_job = task.source.wf_spec_id.name == f"task-{task.task_def_id.name}"
+        is_job = is_job_workflow(task.source.wf_spec_id.name, task.task_def_id.name)
         possible = self._unfit + self._cut_from_jobs if is_job else self._unfit
         unfit = (it for it in possible if self._is_exact or it.is_misread or _shows(it, task))
         if problems := [*(each.sentence("", "the run", "the worker") for each in unfit), *self._misread]:

@@ -22,10 +22,10 @@ use crate::ports::{
 /// Error text for a command that was forwarded to a server that has not responded.
 pub const OUTCOME_UNKNOWN: &str = "the leader of the shard does not answer; the command may still take effect";
 
-/// Converts an enum to another one whose variants have the same names and contents.
+/// Converts an enum to another one whose variants have the same names and contents, except for one `other`.
 macro_rules! same {
-    ($value:expr, $from:ident => $to:ident { $($name:ident)* }) => {
-        match $value { $($from::$name(content) => $to::$name(content),)* }
+    ($value:expr, $from:ident => $to:ident { $($name:ident)* } $($other:pat => $result:expr)?) => {
+        match $value { $($from::$name(content) => $to::$name(content),)* $($other => $result)? }
     };
 }
 
@@ -35,12 +35,13 @@ pub fn encode_request(message: &ShardMessage) -> Option<Vec<u8>> {
     let kind = match message {
         ShardMessage::Propose { command, .. } => Kind::Propose(command.encode_to_vec()),
         ShardMessage::Read { tenant, read, .. } => {
+            let omits_rescue = matches!(read, Read::HistoryWithoutPlan(_));
             let read = same!(read.clone(), Read => Stored {
                 WfRun InactiveThreadRun NodeRun TaskRun Variable NodeRuns TaskRuns Variables ExternalEvent CorrelatedEvent
                 ScheduledWfRun RefusedStart WorkflowEvent ExternalEvents WorkflowEvents AwaitedEvent CountTaskRun Checkpoint
                 UserTaskRun UserTaskRuns TaskWorkerGroup TaskAttempt Rows Limits History Moment KeyWaiters Schedule
-            });
-            Kind::Read(internal::RunRead { tenant: tenant.clone(), read: Some(read) })
+            } Read::HistoryWithoutPlan(id) => Stored::History(id));
+            Kind::Read(internal::RunRead { tenant: tenant.clone(), read: Some(read), omits_rescue })
         }
         ShardMessage::RemoteBacklog(backlogs) => {
             let queue = |TaskBacklog { tenant, task_def, tasks, since_ms }: TaskBacklog| {
@@ -83,12 +84,16 @@ pub fn decode_request(request: &[u8]) -> Option<(ShardMessage, PendingResponse)>
             let reply = Some(ReplySender::for_forwarded(reply));
             Some((ShardMessage::Propose { command, reply }, PendingResponse::Command(receiver)))
         }
-        Kind::Read(internal::RunRead { tenant, read }) => {
+        Kind::Read(internal::RunRead { tenant, read, omits_rescue }) => {
             let read = same!(read?, Stored => Read {
                 WfRun InactiveThreadRun NodeRun TaskRun Variable NodeRuns TaskRuns Variables ExternalEvent CorrelatedEvent
                 ScheduledWfRun RefusedStart WorkflowEvent ExternalEvents WorkflowEvents AwaitedEvent CountTaskRun Checkpoint
                 UserTaskRun UserTaskRuns TaskWorkerGroup TaskAttempt Rows Limits History Moment KeyWaiters Schedule
             });
+            let read = match read {
+                Read::History(id) if omits_rescue => Read::HistoryWithoutPlan(id),
+                read => read,
+            };
             let (reply, receiver) = oneshot::channel();
             Some((ShardMessage::Read { tenant, read, reply }, PendingResponse::Read(receiver)))
         }

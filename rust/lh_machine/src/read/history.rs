@@ -21,12 +21,13 @@ pub(super) fn history(
     state: &State,
     tenant: &str,
     id: &pb::WfRunId,
+    has_plan: bool,
     fetched: &FetchedRecords,
 ) -> Result<Vec<u8>, ReadInterrupt> {
     let (mut found, status) = stored_history(state, tenant, id, fetched)?;
-    if status == pb::LhStatus::Error {
+    if has_plan && status == pb::LhStatus::Error {
         found.rescue = rescue_plan::plan(state, tenant, id, fetched)?;
-    } else if status != pb::LhStatus::Exception {
+    } else if !matches!(status, pb::LhStatus::Error | pb::LhStatus::Exception) {
         found.taken_over_by = None;
     }
     Ok(found.encode_to_vec())

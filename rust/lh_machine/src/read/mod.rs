@@ -79,6 +79,8 @@ pub enum Read {
     Limits(internal::LimitRead),
     /// An `admin.WfRunHistory`.
     History(pb::WfRunId),
+    /// The same without the plan of a rescue.
+    HistoryWithoutPlan(pb::WfRunId),
     /// An `admin.WfRunMoment`.
     Moment(pb::NodeRunId),
 }
@@ -88,7 +90,7 @@ impl Read {
     /// correlation key, the schedule or the TaskDef for the other reads.
     pub fn root_id(&self) -> Option<&str> {
         let id = match self {
-            Self::WfRun(id) | Self::History(id) => Some(id),
+            Self::WfRun(id) | Self::History(id) | Self::HistoryWithoutPlan(id) => Some(id),
             Self::InactiveThreadRun(id) => id.wf_run_id.as_ref(),
             Self::NodeRun(id) | Self::Moment(id) => id.wf_run_id.as_ref(),
             Self::TaskRun(id) => id.wf_run_id.as_ref(),
@@ -176,7 +178,8 @@ pub fn read(state: &State, tenant: &str, read: &Read, fetched: &FetchedRecords, 
         Read::TaskAttempt(id) => task_attempt::task_attempt(state, tenant, id, fetched, now_ms),
         Read::Rows(request) => activation_rows::rows(state, tenant, request, fetched),
         Read::Limits(read) => permits::read(state, tenant, read, fetched),
-        Read::History(id) => history::history(state, tenant, id, fetched),
+        Read::History(id) => history::history(state, tenant, id, true, fetched),
+        Read::HistoryWithoutPlan(id) => history::history(state, tenant, id, false, fetched),
         Read::Moment(id) => moment::moment(state, tenant, id, fetched),
     };
     match answer {

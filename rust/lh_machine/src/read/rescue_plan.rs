@@ -40,6 +40,7 @@ pub(super) fn plan(
 ) -> Result<Option<RescuePlan>, ReadInterrupt> {
     let reader = PlanReader { state, tenant, fetched };
     let Some(mut run) = reader.failed_run(id)? else { return Ok(None) };
+    reader.fetch_line(&run)?;
     let mut above = RelatedRuns::default();
     for id in std::iter::successors(id.parent_wf_run_id.as_deref(), |id| id.parent_wf_run_id.as_deref()) {
         reader.run(id)?.into_iter().for_each(|ancestor| above.add_ancestor(ancestor));
@@ -139,7 +140,7 @@ impl PlanReader<'_> {
     /// Returns a copy of a run; `None` if there is none.
     fn run(&self, id: &pb::WfRunId) -> Result<Option<Box<Run>>, ReadInterrupt> {
         let run_key = key::run(self.tenant, id);
-        if self.state.is_deleted(&run_key) || self.state.record(&run_key).is_some() {
+        if self.is_in_memory(&run_key) {
             return Ok(self.state.run(&run_key).cloned().map(Box::new));
         }
         let Some(value) = latest_value(self.state, &run_key, self.fetched) else {
@@ -148,6 +149,25 @@ impl PlanReader<'_> {
         let stored = value.map(|value| record::decode(&value)).transpose().map_err(corrupt)?;
         let stored = stored.filter(|stored| stored.wf_run.is_some() && stored.spec_uid != 0);
         stored.map(|stored| self.state.bind(&run_key, stored, 0).map(Box::new).map_err(corrupt)).transpose()
+    }
+
+    /// Fetches the ancestors of a run, and the runs down to the origin of its failure, at once: a read begins again
+    /// after each fetch.
+    fn fetch_line(&self, run: &Run) -> Result<(), ReadInterrupt> {
+        let own = key::path(&run.id()).join("_");
+        let original = run.threads.get(&0).and_then(|main| main.outcome.as_ref()?.original.as_ref());
+        let below = original.map(|it| &it.run).filter(|name| name.starts_with(&format!("{own}_")));
+        let mut keys: Vec<Vec<u8>> = Vec::new();
+        for id in below.unwrap_or(&own).split('_') {
+            let root = || key::run(self.tenant, &pb::WfRunId { id: id.to_owned(), parent_wf_run_id: None });
+            keys.push(keys.last().map_or_else(root, |parent| key::child(parent, id)));
+        }
+        keys.retain(|key| !self.is_in_memory(key) && latest_value(self.state, key, self.fetched).is_none());
+        if keys.is_empty() { Ok(()) } else { Err(ReadInterrupt::Fetch(keys)) }
+    }
+
+    fn is_in_memory(&self, run_key: &[u8]) -> bool {
+        self.state.is_deleted(run_key) || self.state.record(run_key).is_some()
     }
 
     fn failed_run(&self, id: &pb::WfRunId) -> Result<Option<Box<Run>>, ReadInterrupt> {

@@ -129,8 +129,9 @@ def _add_filters(parser: argparse.ArgumentParser, does: str) -> None:
             metavar="NAME=VALUE",
             help="a new value to use from that step on; repeatable (`--var` selects the runs)",
         )
+        parser.add_argument("--force", action="store_true", help="even if that repeats work that a run has completed")
     unused = dict.fromkeys(("failure", "cause", "status", "step", "set"))
-    parser.set_defaults(carry_out=create, does=does, skip=False, **unused)
+    parser.set_defaults(carry_out=create, does=does, skip=False, force=False, **unused)
 
 
 def add_run_filters(parser: argparse.ArgumentParser) -> None:
@@ -182,6 +183,7 @@ def create(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         skips=arguments.skip,
         rate=arguments.rate,
         step=arguments.step,
+        force=arguments.force,
     )
     if arguments.set:
         wf_spec = get_wf_spec(connection, arguments.wf_spec, None, None)

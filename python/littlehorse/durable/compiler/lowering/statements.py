@@ -95,7 +95,7 @@ class Statements(Expressions):
 
     def _simple(self, node: Any) -> None:
         waits = [each for each in own_nodes(node) if isinstance(each, ast.Await)]
-        again, is_correctable = None, self.is_main and len(waits) == 1
+        again, is_correctable = None, (self.is_main or hasattr(self.node, "closure_")) and len(waits) == 1
         if is_correctable and is_repeatable(waits[0], node):
             (again,) = self.labels(1)
             self.jump(again, again)

@@ -34,7 +34,7 @@ from littlehorse.durable.compiler.interfaces import local_of
 from littlehorse.durable.compiler.lowering.blocks import Blocks
 from littlehorse.durable.compiler.lowering.liveness import successors
 from littlehorse.durable.compiler.lowering.templates import statements
-from littlehorse.durable.compiler.names import SCOPES, bound_names, names_in, own_nodes, static_value
+from littlehorse.durable.compiler.names import SCOPES, bound_names, local_names, names_in, own_nodes, static_value
 from littlehorse.durable.compiler.places import Places
 from littlehorse.durable.compiler.shortcuts import calls
 from littlehorse.durable.compiler.shortcuts.annotations import Opaque
@@ -84,6 +84,15 @@ class Shortcuts:
         bound += definition.signature.parameters
         bound += bound_names(it for it in nodes if isinstance(it, (ast.For, ast.AsyncFor, ast.While)))
         self._rebound = {name for name, count in Counter(bound).items() if count > 1}
+        self._shadowed: dict[ast.AST, set[str]] = {}
+        """The inner coroutine functions, each with the names that may not mean a variable of the workflow there."""
+        for outer in (it for it in nodes if isinstance(it, SCOPES)):
+            inner = list(walk(outer))
+            names = {name for it in inner if isinstance(it, SCOPES) for name in local_names(it)}
+            names.update(names_in(it.target for it in inner if isinstance(it, ast.comprehension)))
+            for closure in (it for it in inner if isinstance(it, ast.AsyncFunctionDef)):
+                self._shadowed[closure], vars(closure)["closure_"] = names, True
+        self._nonlocal = {name for it in walk(tree) if isinstance(it, ast.Nonlocal) for name in it.names}
 
     def add_to(self, graph: Graph, variables: dict[str, str], annotations: dict[str, Any]) -> dict[str, Any]:
         """Changes the WfSpec, adds to the annotations of the variables, and returns what a worker must know.
@@ -208,6 +217,17 @@ class Shortcuts:
             with contextlib.suppress(Unsupported):
                 inputs = calls.correctable(step, variables, variables.stored.keys() - unknown, is_repeatable)
                 node.CopyFrom(calls.filled(node, inputs))
+        for step in (it for it in self._graph.steps if it.place.kind == TASK and it.place.function in self._shadowed):
+            self._add_closure_corrections(step, variables)
+
+    def _add_closure_corrections(self, step: Step, variables: Locals) -> None:
+        """Lets corrections reach a call in an inner function, through the variables that keep their values."""
+        call, node = step.place.call, self._graph.thread.nodes[step.name]
+        outer, changing = variables.stored.keys() - self._shadowed[step.place.function], self._rebound | self._nonlocal
+        site = next((it for it in step.place.function.blocks_.sites.values() if it.operand is call), None)
+        is_repeatable = site is not None and site.is_correctable and (outer & changing).isdisjoint(names_in([call]))
+        with contextlib.suppress(Unsupported):
+            node.CopyFrom(calls.filled(node, calls.correctable(step, variables, outer - changing, is_repeatable)))
 
     def _point_data(self, plan: Plan, point: Point, annotations: dict[str, Any]) -> dict[str, Any]:
         """Returns what a worker must know of a point, and adds the annotations of its hidden variables."""

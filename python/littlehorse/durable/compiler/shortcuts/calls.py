@@ -149,13 +149,18 @@ def correctable(step: Step, variables: Locals, visible: set[str], is_repeatable:
     `visible` has the variables that mean the same as when the call was made. A worker can evaluate the call again if
     it `is_repeatable`.
     """
-    inputs = {}
-    for name, (expression, operand) in inputs_of(step).items():
+    inputs, given = {}, dict[str, tuple[Any, Operand | None]]()
+    try:
+        given |= inputs_of(step)
+    except Unsupported:  # `*` or `**` may give any input
+        given = {input_name(each): (step.place.call, None) for each in step.target.signature.parameters.values()}
+    for name, (expression, operand) in given.items():
         read = {it.id for it in walk(expression) if isinstance(it, ast.Name) and not hasattr(it, "static_")}
         stored = sorted(variables.stored[each] for each in read & visible if is_repeatable)
         inputs[name] = term("argument", *map(variable, stored))
         with contextlib.suppress(Unsupported):
-            inputs[name] = _from_variables(operand, variables) if read and read <= visible else inputs[name]
+            if operand and read and read <= visible:
+                inputs[name] = _from_variables(operand, variables)
     return inputs
 
 

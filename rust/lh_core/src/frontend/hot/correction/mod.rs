@@ -6,7 +6,7 @@ pub mod moment;
 use bytes::Bytes;
 use lh_machine::{
     Read, Reply,
-    admin::{CancelWfRunRequest, RerunWfRunRequest, SetVariableRequest, WfRunHistory},
+    admin::{CancelWfRunRequest, HistoryOptions, RerunWfRunRequest, SetVariableRequest, WfRunHistory},
     internal::{CancelWfRun, RerunWfRun, SetVariable, command},
     pb,
 };
@@ -92,9 +92,11 @@ fn client_name(caller: &Caller) -> String {
 
 /// Handles `GetWfRunHistory`. Errors: `INVALID_ARGUMENT` without id; `NOT_FOUND`.
 pub async fn get_wf_run_history(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
+    let options: HistoryOptions = decode("GetWfRunHistory", request.clone())?;
     let id: pb::WfRunId = decode("GetWfRunHistory", request)?;
     let shard = frontend.shard_of_tree(&caller.tenant, placement::root_id(required_wf_run_id(Some(&id), "id")?));
-    let found = frontend.read(shard, caller, Read::History(id.clone())).await?;
+    let read = if options.omits_rescue { Read::HistoryWithoutPlan(id) } else { Read::History(id) };
+    let found = frontend.read(shard, caller, read).await?;
     let Some(tracer) = &frontend.tracer else { return Ok(EncodedFrames::from_serialized(&found)) };
     let mut history = WfRunHistory::decode(&*found).map_err(|_| status::unexpected_reply())?;
     history.trace_url = tracer.trace_url(&history.trace_id);
