@@ -17,7 +17,7 @@ LIBRARY_TESTS = (
     "tests/client/test_direct.py",
     "tests/client/test_many_calls.py",
     "tests/client/test_runs.py",
-    "tests/durable/compiler/test_records.py",
+    "tests/durable/values/test_records.py",
     "tests/sdk/test_channel_cache.py",
     "tests/sdk/test_config.py",
     "tests/sdk/test_interceptors.py",
