@@ -4,8 +4,10 @@ import shutil
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from datetime import datetime
+from functools import partial
 from itertools import islice, takewhile
 from random import Random
 from typing import Any
@@ -103,8 +105,11 @@ def library_times(cron: str, zone: str, after_ms: int) -> Iterator[int]:
     day, weekday = day.replace("*/", "1-31/"), weekday.replace("*/", "0-6/")
     # It begins earlier, because the library does not know that a repeated hour has occurred before.
     begin = datetime.fromtimestamp(after_ms // 1000 - 3 * 3600, ZoneInfo(zone))
-    for found in CronSim(f"{minute} {hour} {day} {month} {weekday}", begin):
-        if (time_ms := int(found.timestamp()) * 1000) > after_ms:
+    # With a single minute, it steps by hours, and overlooks one when clocks change by half an hour.
+    has_extra = hour == "*" and zone == "Australia/Lord_Howe"
+    minutes = CronSim(f"{minute} * * * *", begin).minutes
+    for found in CronSim(f"{minute}{',0,1' * has_extra} {hour} {day} {month} {weekday}", begin):
+        if (time_ms := int(found.timestamp()) * 1000) > after_ms and (found.minute in minutes or not has_extra):
             yield (after_ms := time_ms)
 
 
@@ -164,8 +169,8 @@ def after_outage(
     server.start()
     with admin_calls(server) as call, grpc.insecure_channel(server.address, CHANNEL_OPTIONS) as channel:
         LittleHorseStub(channel).PutWfSpec(Workflow("nothing", lambda thread: None).compile(), wait_for_ready=True)
-        for request in requests:
-            call("ChangeSchedule", request)
+        with ThreadPoolExecutor(32) as pool:
+            list(pool.map(partial(call, "ChangeSchedule"), requests))
     server.kill()
     set_clock(outage.stop // 1000 - int(time.time()))
     server.start()
@@ -175,27 +180,28 @@ def after_outage(
             found = call("ListSchedules", ListSchedulesRequest(exact=True)).schedules
             return list(found) if found[0].next_ms > outage.stop else None
 
-        return eventually(caught_up, "the schedules catch up", pause=0.3)
+        return eventually(caught_up, "the schedules catch up", pause=1)
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(1800)
-def test_ten_thousand_schedules_equal_the_library(
-    fresh_server: ServerProcess, set_clock: Callable[[int], None]
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("moment", MOMENTS)
+def test_schedules_equal_the_library(
+    fresh_server: ServerProcess, set_clock: Callable[[int], None], moment: str
 ) -> None:
-    """Each moment has two outages: one that begins or ends close to it, and one of up to days around it."""
-    random, seen = Random(1), Counter[str]()
-    for text, zones in MOMENTS.items():
-        moment_ms = int(datetime.fromisoformat(text).timestamp()) * 1000
-        for hours in (2, random.choice([6, 30, 80])):
-            before, after = (random.randrange(5 * MINUTE_MS, hours * HOUR_MS) for _ in range(2))
-            outage = range(moment_ms - before, moment_ms + after)
-            requests = [generate(random, f"s{it}", random.choice(zones), moment_ms, outage) for it in range(500)]
-            for found in after_outage(fresh_server, set_clock, requests, outage):
-                compare(found)
-                seen.update(["schedules", *(ScheduleStart.Outcome.Name(it.outcome) for it in found.starts)])
-                offsets = [it.utc_offset_seconds for it in (*(start.time for start in found.starts), found.next)]
-                seen.update({"forward": offsets[0] < offsets[-1], "back": offsets[0] > offsets[-1]})
+    """1,000 schedules for each moment, in two outages around it: one of hours, and one of up to days."""
+    random, seen = Random(moment), Counter[str]()
+    zones, moment_ms = MOMENTS[moment], int(datetime.fromisoformat(moment).timestamp()) * 1000
+    for hours in (2, random.choice([6, 30, 80])):
+        before, after = (random.randrange(5 * MINUTE_MS, hours * HOUR_MS) for _ in range(2))
+        outage = range(moment_ms - before, moment_ms + after)
+        requests = [generate(random, f"s{it}", random.choice(zones), moment_ms, outage) for it in range(500)]
+        for found in after_outage(fresh_server, set_clock, requests, outage):
+            compare(found)
+            seen.update(["schedules", *(ScheduleStart.Outcome.Name(it.outcome) for it in found.starts)])
+            offsets = {it.utc_offset_seconds for it in (*(start.time for start in found.starts), found.next)}
+            seen["with both offsets"] += len(offsets) > 1
     print(seen)
-    assert seen["schedules"] == 10_000
-    assert min(seen[name] for name in ("STARTED", "MISSED", "forward", "back")) > 500
+    assert seen["schedules"] == 1000
+    assert min(seen["STARTED"], seen["MISSED"]) > 50
+    assert seen["with both offsets"] > 20 or "UTC" in zones
