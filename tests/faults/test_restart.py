@@ -5,10 +5,12 @@ import re
 import subprocess
 import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import grpc
 import pytest
+from google.protobuf.duration_pb2 import Duration
 from google.protobuf.empty_pb2 import Empty
 
 import littlehorse.worker.transport
@@ -238,3 +240,41 @@ def test_a_damaged_log_is_refused_and_unchanged(fresh_server: ServerProcess, loo
     fresh_server.start()
     with connect(fresh_server, loop_thread) as client:
         eventually(lambda: all(client.stub.GetWfRun(run.id) == run for run in runs), "all runs are back")
+
+
+@pytest.mark.slow
+def test_a_long_queue_drains_beside_new_work(fresh_server: ServerProcess, loop_thread: EventLoopThread) -> None:
+    """Fault 34: tasks wait for an hour and a restart. Runs of another task complete while half of them are left."""
+    fresh_server.arguments = ("--movable-clock",)
+    fresh_server.start()
+    done: list[int] = []
+    may_go_on, numbers = asyncio.Event(), list(range(2000))
+
+    async def old(number: int) -> None:
+        if len(done) >= len(numbers) // 2:
+            await may_go_on.wait()
+        done.append(number)
+
+    async def new() -> None:
+        pass
+
+    with connect(fresh_server, loop_thread) as client:
+        old_task, new_task = client.register("old", old), client.register("new", new)
+        old_spec = client.deploy("old", lambda thread: thread.execute(old_task, thread.declare_int("number")))
+        new_spec = client.deploy("new", lambda thread: thread.execute(new_task))
+        with ThreadPoolExecutor(100) as clients:
+            runs = list(clients.map(lambda number: client.start(old_spec, number=number), numbers))
+    with grpc.insecure_channel(fresh_server.address) as channel:
+        skip = channel.unary_unary("/littlehorse.testing.Clock/Skip", Duration.SerializeToString)
+        skip(Duration(seconds=3600), timeout=DEADLINE_SECONDS)
+    fresh_server.kill()
+    fresh_server.start()
+    with connect(fresh_server, loop_thread) as client:
+        client.serve(old_task, old)
+        client.serve(new_task, new)
+        eventually(lambda: len(done) >= len(numbers) // 2, "half of the queue is done")
+        client.run(new_spec)
+        client.call_soon(may_go_on.set)
+        with ThreadPoolExecutor(16) as readers:
+            list(readers.map(client.wait, runs))
+    assert sorted(done) == numbers

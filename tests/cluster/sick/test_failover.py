@@ -6,19 +6,32 @@ import asyncio
 import contextlib
 import signal
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
+import grpc.aio
 import pytest
 
-from littlehorse.client import AsyncClient
+from littlehorse import create_workflow_spec
+from littlehorse.client import AsyncClient, Client, TimedOut, Unreachable
 from littlehorse.config import LHConfig
+from littlehorse.connection.admin.admin_pb2 import ShardStatus
+from littlehorse.model import LittleHorseStub, PollTaskRequest, PutTaskDefRequest, TaskDefId
 from littlehorse.worker import Workers
+from littlehorse.workflow import Workflow
+from tests.cluster.growth.calls import Caller
+from tests.cluster.growth.load import start_request
+from tests.cluster.growth.servers import status_at
 from tests.cluster.links import Links
+from tests.cluster.nemesis.customers import connect
+from tests.cluster.probe import ALONE
 from tests.cluster.servers import cluster
 from tests.sdk.worker.runs import SECONDS, attempts, start, until
 from tests.sdk.worker.session.test_heartbeats import Job
+from tests.support.driver import ServerProcess, eventually
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 
 @pytest.fixture
@@ -58,3 +71,66 @@ def test_work_continues_at_other_servers(
             await config.aclose()
 
         asyncio.run(scenario())
+
+
+def test_work_continues_while_each_new_leader_is_cut_off(tmp_path: Path, links: Links) -> None:
+    """Fault 19: each leader acknowledges a run before it is isolated, and the last one has them all."""
+    with cluster(tmp_path, links=links) as servers:
+        servers.start_first()
+        servers.grow()
+        with connect(servers.addresses) as config, Client(config) as client:
+            create_workflow_spec(Workflow("nothing", lambda _thread: None), config)
+
+            def start_run(key: str) -> bool:
+                with contextlib.suppress(TimedOut, Unreachable):
+                    return bool(client.start("nothing", key=key))
+                return False
+
+            leader, keys = servers.leader() + 1, [f"run-{number}" for number in range(5)]
+            for key in keys:
+                links.heal()
+                others = {1, 2, 3} - {leader}
+                links.cut(*((leader, other) for other in others), *((other, leader) for other in others))
+                eventually(partial(start_run, key), f"the others work without server {leader}")
+                leader = max((it.term, it.leader) for at in others for it in _shard_0(servers.servers[at - 1]))[1]
+                assert leader in others
+            assert sorted(run.id for run in client.runs("nothing")) == keys
+
+
+def _shard_0(server: ServerProcess) -> list[ShardStatus]:
+    return [shard for shard in status_at(server.address).shards if shard.shard == "0"]
+
+
+def test_a_thousand_workers_reconnect_after_a_failover(tmp_path: Path) -> None:
+    """Fault 33: each has a connection of its own, loses it at the same moment, and gets a task from another server."""
+    polling, runs = list[str](), [f"run-{number}" for number in range(1000)]
+
+    async def take_task(address: str) -> str:
+        async with grpc.aio.insecure_channel(address, options=ALONE) as channel:
+            stream = LittleHorseStub(channel).PollTask(wait_for_ready=True)
+            await stream.write(PollTaskRequest(task_def_id=TaskDefId(name="job"), client_id="crowd"))
+            polling.append(address)
+            return str((await stream.read()).result.task_run_id.wf_run_id.id)
+
+    async def work(first: str, second: str) -> str:
+        with pytest.raises(grpc.aio.AioRpcError):
+            await take_task(first)
+        return await take_task(second)
+
+    async def scenario(leader: ServerProcess, others: list[str]) -> None:
+        workers = asyncio.gather(*(work(leader.address, others[number % 2]) for number in range(len(runs))))
+        await until(lambda: len(polling) == len(runs), "all workers poll the leader")
+        leader.kill()
+        with contextlib.closing(Caller(lambda: others)) as caller, ThreadPoolExecutor(100) as clients:
+            starts = [clients.submit(caller.call, "RunWf", start_request("job", id)) for id in runs]
+            await asyncio.gather(*map(asyncio.wrap_future, starts))
+        assert sorted(await asyncio.wait_for(workers, SECONDS)) == sorted(runs)
+
+    with cluster(tmp_path) as servers:
+        servers.start_first()
+        servers.grow()
+        leader = servers.servers[servers.leader()]
+        with connect(leader.address) as config:
+            config.stub().PutTaskDef(PutTaskDefRequest(name="job"))
+            create_workflow_spec(Workflow("job", lambda thread: thread.execute("job")), config)
+        asyncio.run(scenario(leader, [server.address for server in servers.servers if server is not leader]))

@@ -13,6 +13,7 @@ from littlehorse import create_workflow_spec
 from littlehorse.client import Client, TimedOut, Unreachable
 from littlehorse.config import LHConfig
 from littlehorse.connection.server_choice import Health, probe_channel
+from littlehorse.model import LittleHorseStub, RunWfRequest
 from littlehorse.workflow import Workflow
 from tests.cluster.servers import Cluster, cluster
 from tests.cluster.sick.disks import control_disks, delay
@@ -65,3 +66,15 @@ def test_only_a_leader_with_a_worse_disk_hands_over(servers: Cluster) -> None:
         assert servers.leader() != hanging
     with grpc.insecure_channel(servers.servers[hanging].address) as channel:  # 03/E-1330
         eventually(lambda: probe_channel(channel, DEADLINE_SECONDS) is Health.NOT_SERVING, "clients avoid it")
+
+
+def test_a_follower_whose_disk_hangs_delays_no_write(servers: Cluster) -> None:
+    """Fault 10: its syncs never return, so no start can have waited for one."""
+    leader = servers.leader()
+    delay(servers, (leader + 1) % 3, 3600)
+    with grpc.insecure_channel(servers.servers[leader].address) as channel:
+        stub = LittleHorseStub(channel)
+        for _ in range(40):
+            stub.RunWf(RunWfRequest(wf_spec_name="nap"), timeout=DEADLINE_SECONDS)
+    shard = servers.shards()["0"]
+    assert min(other["matched"] for other in shard["others"]) < shard["last"] - 20
