@@ -27,15 +27,16 @@ def main() -> int:
     for name, default in dataclasses.asdict(Settings()).items():
         parser.add_argument(f"--{name}", type=type(default), default=default, help="(%(default)s)")
     parser.add_argument("--overload", type=float, metavar="SECONDS", help="no faults: count the changes of leaders")
+    parser.add_argument("--flood", type=int, default=600, help="concurrent starts of the overload (%(default)s)")
     parser.add_argument("--busy", type=int, default=2 * (os.cpu_count() or 1), help="processes beside the overload")
     parser.add_argument("--checker", type=Path, default=ROOT / "target/sim/lh_sim", help="the built history checker")
     chosen = vars(parser.parse_args())
-    seconds, busy, checker = chosen.pop("overload"), chosen.pop("busy"), chosen.pop("checker")
+    seconds, flood, busy, checker = map(chosen.pop, ("overload", "flood", "busy", "checker"))
     # Clients warn of every server that they leave.
     logging.disable(logging.WARNING)
     folder, settings = Path(tempfile.mkdtemp(prefix="lh-nemesis-")), Settings(**chosen)
     print(f"data and logs are in {folder}", flush=True)
-    soak = Overload(folder, settings, seconds, busy) if seconds else Nemesis(folder, settings)
+    soak = Overload(folder, settings, seconds, flood, busy) if seconds else Nemesis(folder, settings)
     soak.run()
     soak.check_history(checker)
     soak.violations += [f"too slow: {round}" for round in soak.rounds if round.is_too_slow]

@@ -30,6 +30,7 @@ CHARGE_SECONDS_MAX = 3.0
 """Long enough that each fault meets running functions, and far below their heartbeat timeout."""
 RETRY_SECONDS = 0.1
 BATCH_SIZE = 30
+READERS = 16
 
 
 def connect(addresses: str) -> LHConfig:
@@ -130,8 +131,10 @@ class Customers:
                 return result
 
     def _compare(self) -> None:
-        with connect(self._addresses) as config, Client(config) as client:
-            results = {order: _result(client, order) for order in self.acknowledged}
+        with connect(self._addresses) as config, Client(config) as client, ThreadPoolExecutor(READERS) as readers:
+            results = dict(
+                zip(self.acknowledged, readers.map(partial(_result, client), self.acknowledged), strict=True)
+            )
             self.violations += faults_of_search(search(client), self.acknowledged)
         notes = self._bank.read_text().splitlines()
         self.violations += faults_of_payments(results, notes)

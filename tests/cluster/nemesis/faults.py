@@ -16,7 +16,7 @@ from pathlib import Path
 
 import grpc
 
-from littlehorse.server.storage.damage import SET_ASIDE
+from littlehorse.server.storage.damage import SET_ASIDE, recorded
 from tests.cluster.growth.servers import status_at
 from tests.cluster.nemesis.scene import STATUS_PAUSE, Scene
 from tests.cluster.servers import EXIT_CONFIG, JOIN_SECONDS, is_running
@@ -146,7 +146,7 @@ def _healing(server: ServerProcess, is_harmless: Callable[[], bool]) -> Iterator
     def is_over() -> bool:
         if aside.exists() or not is_running(server):
             return True
-        return is_harmless() and not any(server.data_dir.glob(f"{SET_ASIDE}*"))
+        return is_harmless() and not (recorded(server.data_dir) or any(server.data_dir.glob(f"{SET_ASIDE}*")))
 
     def supervise() -> bool:
         with contextlib.suppress(AssertionError):  # it may end before it is ready

@@ -21,7 +21,6 @@ from tests.cluster.nemesis.soak import SHARDS, Nemesis, Settings
 from tests.cluster.servers import JOIN_SECONDS
 from tests.support.driver import DEADLINE_SECONDS, eventually
 
-IN_FLIGHT = 600
 STEPS = 100
 """Of each run, so that the servers are the bottleneck, and not the client."""
 PROGRESS_SECONDS = 30.0
@@ -39,9 +38,9 @@ def count_up(thread: WorkflowThread) -> None:
 class Overload(Nemesis):
     """The load of the soak, a flood of runs, and processes that compete for the processors."""
 
-    def __init__(self, folder: Path, settings: Settings, seconds: float, busy: int) -> None:
+    def __init__(self, folder: Path, settings: Settings, seconds: float, in_flight: int, busy: int) -> None:
         super().__init__(folder, settings, has_proxies=False)
-        self._seconds, self._busy = seconds, busy
+        self._seconds, self._in_flight, self._busy = seconds, in_flight, busy
 
     @property
     def needless_handovers(self) -> int:
@@ -83,7 +82,7 @@ class Overload(Nemesis):
         request, calls = RunWfRequest(wf_spec_name="count-up"), deque[Any]()
         began = printed = time.monotonic()
         while (is_on := time.monotonic() - began < self._seconds) or calls:
-            while is_on and len(calls) < IN_FLIGHT:
+            while is_on and len(calls) < self._in_flight:
                 stubs.append(stubs.pop(0))
                 calls.append(stubs[0].RunWf.future(request, timeout=DEADLINE_SECONDS))
             self.counts[f"starts {calls.popleft().code().name}"] += 1

@@ -52,10 +52,11 @@ class Scene:
         def healthy_view() -> ClusterView | None:
             for server in self.servers.servers:
                 assert is_running(server), f"{server.data_dir.name} has ended"
-            view = self.view()
-            if view is None or summary(view).tone != "good" or _findings(view) or view.moves:
+            if (view := self.view()) is None or len(view.reports) != len(self.servers.servers):
                 return None
-            return view if len(view.servers) == len(self.servers.servers) else None
+            self._remove_abandoned_joins(view)
+            is_whole = summary(view).tone == "good" and view.servers.keys() == view.reports.keys()
+            return view if is_whole and not _findings(view) and not view.moves else None
 
         try:
             view = eventually(healthy_view, "the cluster is healthy", JOIN_SECONDS, STATUS_PAUSE)
@@ -63,6 +64,13 @@ class Scene:
             raise AssertionError(f"{error}\n{self.status()}") from error
         self.numbers = [self.servers.number(at) for at in range(len(self.servers.servers))]
         return view
+
+    def _remove_abandoned_joins(self, view: ClusterView) -> None:
+        """A sick server may accept a request to join after its sender has turned to another one."""
+        for number, entry in view.servers.items():
+            if number not in view.reports and not entry.peer_address:
+                with contextlib.suppress(grpc.RpcError):  # it is removed already, or the next call does that
+                    self.servers.call_admin(self.servers.servers[0], "RemoveServer", server=number)
 
 
 def _findings(view: ClusterView) -> list[Advice]:
