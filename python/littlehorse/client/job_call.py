@@ -173,13 +173,13 @@ def _job(
     expires: float | timedelta | None = None,
 ) -> Job:
     """Returns the job. The options of the call take precedence over those of the task's decorator, if it is known."""
-    timeout_seconds = own and (own.timeout_seconds or TIMEOUT_SECONDS_DEFAULT)
+    timeout_seconds = None if own is None else own.timeout_seconds or TIMEOUT_SECONDS_DEFAULT
     return Job(
         inputs,
         own.retries if own and retries is None else retries,
         timeout_seconds if timeout is None else whole_seconds(timeout, "timeout"),
         whole_seconds(delay, "delay"),
-        own and own.backoff,
+        None if own is None else own.backoff,
         None if expires is None else whole_seconds(expires, "expiry"),
     )
 
