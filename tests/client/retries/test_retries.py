@@ -20,7 +20,7 @@ from littlehorse.model import (
 from littlehorse.testing import Server, async_until
 from littlehorse.worker import Workers
 from littlehorse.workflow import Workflow, WorkflowThread, create_workflow_spec
-from tests.client import retried_tasks as tasks
+from tests.client.retries import retried_tasks as tasks
 from tests.support.driver import ServerProcess, eventually
 
 
