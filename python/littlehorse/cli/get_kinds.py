@@ -15,6 +15,7 @@ from littlehorse.cli.display.show_any import message_blocks
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.ids import parse_quota_id
 from littlehorse.cli.input.values import id_number, id_parts, parse_wf_run_id
+from littlehorse.connection.reads import all_results
 from littlehorse.model import (
     BulkJobId,
     CheckpointId,
@@ -156,13 +157,7 @@ def _versioned(id: list[str]) -> tuple[str, int | None]:
 
 def _latest_struct_def(connection: Connection, name: str) -> int:
     """Searches for the latest version, because the contract has no RPC for it."""
-    request, versions = SearchStructDefRequest(name=name), list[int]()
-    while True:
-        page = connection.call("SearchStructDef", request)
-        versions += [found.version for found in page.results]
-        if not page.HasField("bookmark"):
-            break
-        request.bookmark = page.bookmark
-    if not versions:
+    found: list[StructDefId] = all_results(connection.call, "SearchStructDef", SearchStructDefRequest(name=name))
+    if not found:
         raise CliError(f"There is no struct {name!r}.")
-    return max(versions)
+    return max(it.version for it in found)

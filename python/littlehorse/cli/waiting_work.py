@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.lookup import find
+from littlehorse.connection.reads import all_results
 from littlehorse.model import (
     HALTED,
     HALTING,
@@ -54,14 +55,10 @@ def _line(kind: str, ids: Iterable[str]) -> str:
 
 def _users(connection: Connection, task_def: str) -> dict[str, list[WfSpecId]]:
     """Returns the versions of WfSpecs that have a step with the task, by name."""
-    request, users = SearchWfSpecRequest(task_def_name=task_def), defaultdict(list)
-    while True:
-        page = connection.call("SearchWfSpec", request)
-        for id in page.results:
-            users[id.name].append(id)
-        if not page.HasField("bookmark"):
-            return users
-        request.bookmark = page.bookmark
+    users = defaultdict(list)
+    for id in all_results(connection.call, "SearchWfSpec", SearchWfSpecRequest(task_def_name=task_def)):
+        users[id.name].append(id)
+    return users
 
 
 def _open_runs(connection: Connection, name: str, versions: list[WfSpecId]) -> Iterator[str]:

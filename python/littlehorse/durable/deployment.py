@@ -13,6 +13,7 @@ from google.protobuf.message import Message
 
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
+from littlehorse.connection.reads import NOT_FOUND, PERMISSION_DENIED, ignoring
 from littlehorse.connection.trouble import is_connection_failure
 from littlehorse.definitions.spec_extensions import PYTHON_RULES, is_resumable, needs_worker
 from littlehorse.definitions.spec_schemas import schemas_of, set_schemas
@@ -140,12 +141,9 @@ class _Registration(Workflow):
 
     def is_outdated(self, config: LHConfig) -> bool:
         """Returns whether the version of a newer release is known to be in force."""
-        try:
+        with ignoring(PERMISSION_DENIED):
             return self.release is not None and is_outdated(self.release, self._stored(config) or WfSpec())
-        except grpc.RpcError as error:
-            if error.code() is not grpc.StatusCode.PERMISSION_DENIED:
-                raise
-            return False
+        return False
 
     def _stored(self, config: LHConfig) -> Any:
         return _find(config.stub().GetLatestWfSpec, GetLatestWfSpecRequest(name=self.name))
@@ -356,12 +354,9 @@ def _find_child_at_run_time(request: PutWfSpecRequest, child: str) -> None:
 
 def _find(rpc: Callable[..., Any], id: Message) -> Any:
     """Returns a definition; None if the server has none."""
-    try:
+    with ignoring(NOT_FOUND):
         return rpc(id, timeout=_CALL_SECONDS)
-    except grpc.RpcError as error:
-        if error.code() is not grpc.StatusCode.NOT_FOUND:
-            raise
-        return None
+    return None
 
 
 def _register_event_or_form(request: Any, config: LHConfig, has_schema: bool) -> None:

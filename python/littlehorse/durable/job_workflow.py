@@ -15,6 +15,7 @@ from typing import Any
 
 import grpc
 
+from littlehorse.connection.reads import NOT_FOUND, PERMISSION_DENIED, ignoring
 from littlehorse.definitions.retry_policy import NEEDS_UPGRADE
 from littlehorse.definitions.spec_extensions import EXPIRES
 from littlehorse.definitions.spec_schemas import task_of_jobs
@@ -233,23 +234,17 @@ def register_if_missing(call: Call, workflow: str) -> None:
 
     Does nothing if there is no such task, or the caller may not read it: the start of the workflow reports that.
     """
-    try:
+    with ignoring(NOT_FOUND, PERMISSION_DENIED):
         task_def = call("GetTaskDef", TaskDefId(name=named_task(workflow)))
         if _find_latest(call, task_def, workflow) is None:
             register_job_workflow(call, task_def, Job({}))
-    except grpc.RpcError as error:
-        if error.code() not in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.PERMISSION_DENIED):
-            raise
 
 
 def _find_latest(call: Call, task_def: TaskDef, name: str) -> JobWorkflow | None:
     """Returns the latest version; None if there is none, or the caller may not read it."""
-    try:
+    with ignoring(NOT_FOUND, PERMISSION_DENIED):
         return JobWorkflow(task_def, call("GetLatestWfSpec", GetLatestWfSpecRequest(name=name)))
-    except grpc.RpcError as error:
-        if error.code() not in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.PERMISSION_DENIED):
-            raise
-        return None
+    return None
 
 
 def _entrypoint(spec: WfSpec | PutWfSpecRequest) -> ThreadSpec:

@@ -12,6 +12,7 @@ import grpc
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.connection.admin.task_schema_pb2 import PutTaskDefWithSchemaRequest
+from littlehorse.connection.reads import UNIMPLEMENTED, ignoring
 from littlehorse.definitions.spec_extensions import stable_module_name
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.durable.job_workflow import stored_options
@@ -46,11 +47,8 @@ def put_with_schemas(task: TaskDefinition[..., Any], config: LHConfig, timeout: 
     def call(rpc: str, request: Any) -> Any:
         if rpc == "PutTaskDef":
             put = PutTaskDefWithSchemaRequest(name=request.name, task_def=request, schema=schema)
-            try:
+            with ignoring(UNIMPLEMENTED):
                 return rpc_on(config.channel(), "PutTaskDefWithSchema")(put, timeout=timeout)
-            except grpc.RpcError as error:
-                if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
-                    raise
         return getattr(config.stub(), rpc)(request, timeout=timeout)
 
     put_task_def(call, task.implementation, task.name)

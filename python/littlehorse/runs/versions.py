@@ -7,9 +7,8 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-import grpc
-
 from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest, ListSchedulesRequest, Schedule
+from littlehorse.connection.reads import PERMISSION_DENIED, find, ignoring
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK, is_resumable, needs_worker, step_queue
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import GetLatestWfSpecRequest, Node, TaskDefId, WfSpec, WfSpecId
@@ -80,25 +79,12 @@ class Version:
                 )
 
 
-def find(call: Call, rpc: str, request: Any) -> Any:
-    """Returns a definition; None if it does not exist. Runs outlive their version."""
-    try:
-        return call(rpc, request)
-    except grpc.RpcError as error:
-        if error.code() is not grpc.StatusCode.NOT_FOUND:
-            raise
-        return None
-
-
 def workers_of(call: Call, queue: str) -> int | None:
     """Returns how many workers have called the server for a queue in the last 90 seconds; None without the right."""
-    try:
+    with ignoring(PERMISSION_DENIED):
         group = find(call, "GetTaskWorkerGroup", TaskDefId(name=queue))
-    except grpc.RpcError as error:
-        if error.code() is not grpc.StatusCode.PERMISSION_DENIED:
-            raise
-        return None
-    return 0 if group is None else len(group.task_workers)
+        return 0 if group is None else len(group.task_workers)
+    return None
 
 
 class VersionsInUse:

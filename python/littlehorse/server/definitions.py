@@ -12,6 +12,8 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Generic, TypeVar
 
+from google.protobuf.empty_pb2 import Empty
+
 from littlehorse.server.engine_port import EnginePort, KeyLayout
 from littlehorse.server.errors import Code, RpcError, invalid
 
@@ -103,6 +105,15 @@ class MetadataChange(Generic[Response]):
         """Deletes this entry, provided that it has not changed since it was `seen`."""
         self.writes.append((seen.key, None))
         self.expects.setdefault(seen.key, seen.version)
+
+
+def deletion(stored: StoredDefinition | None, absent: RpcError) -> MetadataChange[Empty]:
+    """Returns the change that deletes an entry. Raises `absent` if there is none."""
+    if stored is None:
+        raise absent
+    change = MetadataChange(Empty())
+    change.delete(stored)
+    return change
 
 
 class Definitions:

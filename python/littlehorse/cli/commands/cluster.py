@@ -33,6 +33,7 @@ from littlehorse.connection.admin.admin_pb2 import (
 from littlehorse.connection.admin.cluster_advice import advice, reported_problems, size_text, summary
 from littlehorse.connection.admin.cluster_view import SLOTS, ClusterView, ReplicaMove
 from littlehorse.connection.admin.struct_form import to_struct
+from littlehorse.connection.reads import ignoring
 
 # A server that takes longer to report state from its memory counts as unavailable.
 CALL_TIMEOUT = 3.0
@@ -106,11 +107,8 @@ def _collected_status(connection: Connection) -> ClusterStatusResponse:
     """Asks the listed servers in turn: one may answer probes, and still be unable to collect the status."""
     *earlier, last = dict.fromkeys([connection.settings.address, *connection.settings.listed])
     for address in earlier:
-        try:
+        with ignoring(*UNANSWERED):
             return _status_at(connection, address, COLLECT_TIMEOUT, with_others=True)
-        except grpc.RpcError as error:
-            if error.code() not in UNANSWERED:
-                raise
     return _status_at(connection, last, LAST_COLLECT_TIMEOUT, with_others=True)
 
 

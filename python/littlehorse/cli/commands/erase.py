@@ -6,7 +6,6 @@ import argparse
 from collections.abc import Iterator
 
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.commands.listing import all_pages
 from littlehorse.cli.display.erasure import PersonalData, erasure_result
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.errors import CliError
@@ -21,23 +20,20 @@ from littlehorse.connection.admin.admin_pb2 import (
     ListWebhooksResponse,
     ValueMention,
 )
+from littlehorse.connection.reads import all_results
 from littlehorse.model import (
     CorrelatedEventId,
     DeleteCorrelatedEventRequest,
     DeleteScheduledWfRunRequest,
     ExternalEventDefId,
-    ExternalEventList,
     LHStatus,
     ListExternalEventsRequest,
     ListUserTaskRunRequest,
     ListWorkflowEventsRequest,
     SearchWfSpecRequest,
-    UserTaskRunList,
     WfRun,
     WfRunId,
     WfSpec,
-    WfSpecIdList,
-    WorkflowEventList,
 )
 from littlehorse.text.run_ids import run_id_of, run_name
 from littlehorse.values.readers.durations import second_text
@@ -144,7 +140,7 @@ def _delete(
 def _correlated_by(connection: Connection, variable: str, value: str) -> Iterator[CorrelatedEventId]:
     """Yields the CorrelatedEvents with this key that a WfSpec awaits by this variable, also unclaimed ones."""
     names = set()
-    for id in all_pages(connection, "SearchWfSpec", SearchWfSpecRequest(), WfSpecIdList()).results:
+    for id in all_results(connection.call, "SearchWfSpec", SearchWfSpecRequest()):
         wf_spec: WfSpec | None = find(connection, "GetWfSpec", id)
         for thread in [] if wf_spec is None else wf_spec.thread_specs.values():
             waits = [node.external_event for node in thread.nodes.values()]
@@ -181,15 +177,15 @@ def _describe(connection: Connection, left: FindWfRunsByValueResponse, found: Pe
 
 def _cells(connection: Connection, id: WfRunId) -> list[str]:
     """Returns workflow, status and start of a run, and the numbers of its events and user tasks."""
-    received = all_pages(connection, "ListExternalEvents", ListExternalEventsRequest(wf_run_id=id), ExternalEventList())
+    received = all_results(connection.call, "ListExternalEvents", ListExternalEventsRequest(wf_run_id=id))
     run: WfRun | None = find(connection, "GetWfRun", id)
     if run is None:
-        return ["", "only events" if received.results else "only changes", "", str(len(received.results)), "0"]
-    thrown = all_pages(connection, "ListWorkflowEvents", ListWorkflowEventsRequest(wf_run_id=id), WorkflowEventList())
-    user_tasks = all_pages(connection, "ListUserTaskRuns", ListUserTaskRunRequest(wf_run_id=id), UserTaskRunList())
-    events = len(received.results) + len(thrown.results)
+        return ["", "only events" if received else "only changes", "", str(len(received)), "0"]
+    thrown = all_results(connection.call, "ListWorkflowEvents", ListWorkflowEventsRequest(wf_run_id=id))
+    user_tasks = all_results(connection.call, "ListUserTaskRuns", ListUserTaskRunRequest(wf_run_id=id))
+    events = len(received) + len(thrown)
     status, start = LHStatus.Name(run.status), second_text(run.start_time)
-    return [run.wf_spec_id.name, status, start, str(events), str(len(user_tasks.results))]
+    return [run.wf_spec_id.name, status, start, str(events), str(len(user_tasks))]
 
 
 def _object_of(mention: ValueMention) -> tuple[str, str]:

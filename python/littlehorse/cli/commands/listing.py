@@ -13,6 +13,7 @@ from littlehorse.cli.display import show, show_user_task
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.input.values import parse_wf_run_id
 from littlehorse.cli.parser import whole_number
+from littlehorse.connection.reads import all_results
 from littlehorse.model import (
     ExternalEventList,
     ListExternalEventsRequest,
@@ -108,17 +109,7 @@ def _by_time(found: Any, time: str) -> Any:
 
 def _all_of_run(connection: Connection, rpc: str, request: Any, found: Any) -> Any:
     """Fetches all pages. If they are empty, calls GetWfRun, because only it returns NOT_FOUND for a missing run."""
-    all_pages(connection, rpc, request, found)
+    found.results.extend(all_results(connection.call, rpc, request))
     if not found.results:
         connection.call("GetWfRun", request.wf_run_id)
     return found
-
-
-def all_pages(connection: Connection, rpc: str, request: Any, found: Any) -> Any:
-    """Appends the results of all pages to the list `found`, and returns it."""
-    while True:
-        page = connection.call(rpc, request)
-        found.results.extend(page.results)
-        if not page.HasField("bookmark"):
-            return found
-        request.bookmark = page.bookmark

@@ -30,6 +30,7 @@ from littlehorse.connection.admin.schedules import (
     start_now,
     timing_text,
 )
+from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, ignoring
 from littlehorse.model import (
     DeleteScheduledWfRunRequest,
     ScheduledWfRun,
@@ -225,12 +226,9 @@ def _next_text(row: Schedule) -> str:
 
 def _schedules(connection: Connection, wf_spec: str) -> list[Schedule]:
     """Returns the schedules of a WfSpec with details that the contract lacks; empty if the server has no such RPC."""
-    try:
+    with ignoring(UNIMPLEMENTED, PERMISSION_DENIED):
         return list(connection.call_admin("ListSchedules", ListSchedulesRequest(wf_spec=wf_spec, exact=True)).schedules)
-    except grpc.RpcError as error:
-        if error.code() not in (grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.PERMISSION_DENIED):
-            raise
-        return []
+    return []
 
 
 def _row(row: Schedule) -> list[str]:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import argparse
 
-import grpc
-
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display import show_user_task
 from littlehorse.cli.display.output import CommandResult
@@ -13,6 +11,7 @@ from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.values import parse_user_task_run_id, parse_value, time_text
 from littlehorse.cli.parser import Assignments
 from littlehorse.client.forms import has_answers
+from littlehorse.connection.reads import find
 from littlehorse.model import (
     CANCELLED,
     DONE,
@@ -115,11 +114,8 @@ def complete(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     previous: UserTaskRun = connection.call("GetUserTaskRun", user_task_run_id)
     request = CompleteUserTaskRunRequest(user_task_run_id=user_task_run_id, results=results, user_id=arguments.user)
     connection.call("CompleteUserTaskRun", request)
-    try:
-        current: UserTaskRun = connection.call("GetUserTaskRun", user_task_run_id)
-    except grpc.RpcError as error:
-        if error.code() is not grpc.StatusCode.NOT_FOUND:
-            raise
+    current: UserTaskRun | None = find(connection.call, "GetUserTaskRun", user_task_run_id)
+    if current is None:
         # The run has gone on and deleted the task, as `continue_as_new` does.
         current = UserTaskRun.FromString(previous.SerializeToString())
         if previous.status not in (DONE, CANCELLED):

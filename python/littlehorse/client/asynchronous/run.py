@@ -559,7 +559,7 @@ class AsyncRun(Generic[R]):
             history = await self._connection.fetch_with(partial(fetch_history, wf_run_id=self.wf_run_id))
         except ClientError:  # e.g. a server without this RPC; the failure of the run is what the caller needs
             return None
-        return cast(ExceptionDetails, history.exception)
+        return history.exception
 
     async def _current_story(self, run: WfRun | None = None) -> Story:
         """Returns the story with the current steps only, which is enough for wait reasons and failures."""

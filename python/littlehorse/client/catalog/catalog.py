@@ -13,6 +13,7 @@ from littlehorse.client.catalog.workflow import Workflow, is_function, needs_sou
 from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
 from littlehorse.client.errors import ClientError, NotAllowed, NotFound
 from littlehorse.connection.admin.admin_pb2 import GetWfSpecSourceRequest, WfSpecSource
+from littlehorse.connection.reads import ABSENT_CODES
 from littlehorse.definitions.spec_schemas import task_of_jobs
 from littlehorse.model import (
     GetLatestWfSpecRequest,
@@ -22,7 +23,6 @@ from littlehorse.model import (
     WfSpec,
     WfSpecId,
 )
-from littlehorse.runs.story.event_schema import ABSENT_CODES
 
 CALLS_AT_ONCE = 16
 """Maximum number of definitions that are fetched at the same time."""

@@ -555,7 +555,7 @@ class Run(Generic[R]):
             history = self._connection.fetch_with(partial(fetch_history, wf_run_id=self.wf_run_id))
         except ClientError:  # e.g. a server without this RPC; the failure of the run is what the caller needs
             return None
-        return cast(ExceptionDetails, history.exception)
+        return history.exception
 
     def _current_story(self, run: WfRun | None = None) -> Story:
         """Returns the story with the current steps only, which is enough for wait reasons and failures."""

@@ -13,6 +13,7 @@ import grpc
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import is_admin_rpc, rpc_on
 from littlehorse.connection.admin.workflow_code_pb2 import ListWfSpecCodeRequest, ListWfSpecCodeResponse, WfSpecCode
+from littlehorse.connection.reads import find
 from littlehorse.definitions.compatibility import breaks_callers
 from littlehorse.definitions.numbers import widened
 from littlehorse.definitions.spec_extensions import (
@@ -43,7 +44,7 @@ from littlehorse.model import (
     WfSpec,
 )
 from littlehorse.runs.fallback.names import is_job_workflow
-from littlehorse.runs.versions import Version, VersionsInUse, counted, find
+from littlehorse.runs.versions import Version, VersionsInUse, counted
 from littlehorse.values.schemas.comparison import Difference, differences
 from littlehorse.worker.task_registration import fixed_differences, type_text
 

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import grpc
-
-from littlehorse.model import Checkpoint, CheckpointId
+from littlehorse.connection.reads import PERMISSION_DENIED, find
+from littlehorse.model import CheckpointId
 from littlehorse.runs.story.model import CheckpointLog
 from littlehorse.runs.story.run_data import Call, RunData
 
@@ -20,11 +19,8 @@ def fetch_checkpoints(call: Call, data: RunData) -> None:
         left -= task.total_checkpoints - first
         logs = [CheckpointLog(0, None, f"{first} earlier checkpoints are not shown")] if first else []
         for number in range(first, task.total_checkpoints):
-            try:
-                found: Checkpoint = call("GetCheckpoint", CheckpointId(task_run=task.id, checkpoint_number=number))
-            except grpc.RpcError as error:
-                if error.code() not in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.PERMISSION_DENIED):
-                    raise
+            id = CheckpointId(task_run=task.id, checkpoint_number=number)
+            if (found := find(call, "GetCheckpoint", id, PERMISSION_DENIED)) is None:
                 logs.append(CheckpointLog(number, None, "the checkpoints were deleted, or you may not read them"))
                 break
             if found.logs:

@@ -4,10 +4,7 @@ from __future__ import annotations
 
 from littlehorse.definitions.spec_extensions import is_resumable
 from littlehorse.model import (
-    InactiveThreadRun,
-    InactiveThreadRunId,
     ListVariablesRequest,
-    ThreadRun,
     VariableDef,
     VariableType,
     VariableValue,
@@ -16,7 +13,7 @@ from littlehorse.model import (
     WfSpec,
 )
 from littlehorse.runs.fallback.names import named_variables
-from littlehorse.runs.story.run_data import Call
+from littlehorse.runs.story.run_data import Call, archived_thread
 
 _VARIABLES_MAX = 1_000
 _TYPES = {name: VariableType.Value(name.upper()) for name in ("bool", "int", "double", "str", "json_arr", "json_obj")}
@@ -25,7 +22,8 @@ _TYPES = {name: VariableType.Value(name.upper()) for name in ("bool", "int", "do
 def declared_variables(call: Call, wf_run_id: WfRunId, thread: int = 0) -> dict[str, VariableDef]:
     """Returns the definitions of the variables of a thread by name, in the version that it is bound to."""
     wf_run: WfRun = call("GetWfRun", wf_run_id)
-    thread_run = next((it for it in wf_run.thread_runs if it.number == thread), None) or _inactive(call, wf_run, thread)
+    thread_run = next((it for it in wf_run.thread_runs if it.number == thread), None)
+    thread_run = thread_run or archived_thread(call, wf_run, thread)
     wf_spec: WfSpec = call("GetWfSpec", thread_run.wf_spec_id)
     declared = named_variables(wf_spec, thread_run.thread_spec_name)
     found = {variable.var_def.name: variable.var_def for variable in declared}
@@ -48,10 +46,3 @@ def _as_present(local: VariableDef, value: VariableValue) -> VariableDef:
     if present is None or (present, declared) == (VariableType.INT, VariableType.DOUBLE):
         present = declared or None
     return VariableDef(name=local.name, type_def={"primitive_type": present, "masked": local.type_def.masked})
-
-
-def _inactive(call: Call, wf_run: WfRun, thread: int) -> ThreadRun:
-    found: InactiveThreadRun = call(
-        "GetInactiveThreadRun", InactiveThreadRunId(wf_run_id=wf_run.id, thread_run_number=thread)
-    )
-    return found.thread_run

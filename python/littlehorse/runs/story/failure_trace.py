@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import grpc
-
+from littlehorse.connection.reads import PERMISSION_DENIED, ignoring
 from littlehorse.definitions.spec_extensions import RAISE, TASK_FRAMES
 from littlehorse.model import ERROR, EXCEPTION
 from littlehorse.runs.fallback.tracebacks import with_frames
 from littlehorse.runs.story.build import describe_run
 from littlehorse.runs.story.model import ChildRun, Problem, Step, Story, Task
-from littlehorse.runs.story.outcome import FAILED, failure_path, problem_of
+from littlehorse.runs.story.outcome import FAILED, cancellation_of, failure_path, problem_of
 from littlehorse.runs.story.program import Frame
 from littlehorse.runs.story.run_data import Call, fetch_exception_fields, fetch_failed_steps, find_run
 
@@ -65,13 +64,8 @@ def _failed_child(call: Call, step: Step) -> Story | None:
     """Returns the story of the child run for which a step has waited, if it failed and the caller may read it."""
     if not isinstance(step.detail, ChildRun) or not step.detail.is_awaited or step.detail.id is None:
         return None
-    try:
+    with ignoring(PERMISSION_DENIED):
         run = find_run(call, step.detail.id)
-        if run is None or run.status not in (ERROR, EXCEPTION):
-            return None
-        story = describe_run(fetch_failed_steps(call, run))
-    except grpc.RpcError as error:
-        if error.code() is not grpc.StatusCode.PERMISSION_DENIED:
-            raise
-        return None
-    return None if story.cancellation else story
+        if run is not None and run.status in (ERROR, EXCEPTION) and cancellation_of(run) is None:
+            return describe_run(fetch_failed_steps(call, run))
+    return None

@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
-import grpc
-
 from littlehorse.connection.admin.admin_pb2 import RescuePlan, WfRunHistory
+from littlehorse.connection.reads import UNIMPLEMENTED, ignoring
 from littlehorse.model import ERROR, RescueThreadRunRequest, WfRun, WfRunId
 from littlehorse.runs.story.outcome import outcome_of
 from littlehorse.runs.story.run_data import Call, find_run, list_node_runs
@@ -16,14 +15,10 @@ from littlehorse.text.run_ids import run_id_of
 
 def rescue_plan(call: Call, wf_run_id: WfRunId) -> RescuePlan:
     """Returns how a run is rescued, or why it must not be (03/E-1200). An older server gives no reasons."""
-    try:
+    with ignoring(UNIMPLEMENTED):
         history: WfRunHistory = call("GetWfRunHistory", wf_run_id)
-    except grpc.RpcError as error:
-        if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
-            raise
-        history = WfRunHistory()
-    if history.HasField("rescue"):
-        return history.rescue
+        if history.HasField("rescue"):
+            return history.rescue
     run, thread = rescue_target(call, wf_run_id)
     return RescuePlan(wf_run_id=run, thread_run_number=thread, origin_wf_run_id=run, origin_thread_run_number=thread)
 

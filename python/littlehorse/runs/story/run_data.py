@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 import grpc
@@ -17,6 +18,8 @@ from littlehorse.connection.admin.admin_pb2 import (
     WfRunHistory,
     WfSpecSource,
 )
+from littlehorse.connection.reads import ABSENT_CODES, PERMISSION_DENIED, UNIMPLEMENTED, all_results, find, ignoring
+from littlehorse.connection.reads import Call as Call
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK, RAISE, step_queue
 from littlehorse.model import (
     COMPLETED,
@@ -28,7 +31,6 @@ from littlehorse.model import (
     STARTING,
     TASK_SCHEDULED,
     ExternalEvent,
-    ExternalEventList,
     InactiveThreadRun,
     InactiveThreadRunId,
     ListExternalEventsRequest,
@@ -39,21 +41,16 @@ from littlehorse.model import (
     ListWorkflowEventsRequest,
     NodeRun,
     NodeRunId,
-    NodeRunList,
     TaskDefId,
     TaskRun,
-    TaskRunList,
     TaskWorkerGroup,
     ThreadRun,
     UserTaskRun,
-    UserTaskRunList,
     Variable,
-    VariableList,
     WfRun,
     WfRunId,
     WfSpecId,
     WorkflowEvent,
-    WorkflowEventList,
 )
 from littlehorse.runs.fallback.names import is_branch
 from littlehorse.runs.story.model import CheckpointLog
@@ -63,9 +60,6 @@ from littlehorse.runs.story.python_values import raised_in
 from littlehorse.runs.story.resumable.step_context import TracebackEntry, traceback_entries
 from littlehorse.text.keys import id_of_key
 from littlehorse.text.run_ids import is_run_name, run_id_of
-
-# Calls an RPC of the contract or an administrative one by name. Raises grpc.RpcError.
-Call = Callable[[str, Any], Any]
 
 # Default limit of archived threads. Each costs a call, and a run may have thousands.
 ARCHIVED_THREADS = 100
@@ -119,16 +113,16 @@ def fetch_run_data(call: Call, wf_run_id: WfRunId, archived_threads: int = ARCHI
     data = RunData(
         run,
         nodes=list_node_runs(call, wf_run_id),
-        tasks=_all(call, "ListTaskRuns", ListTaskRunsRequest(wf_run_id=wf_run_id), TaskRunList()),
-        user_tasks=_all(call, "ListUserTaskRuns", ListUserTaskRunRequest(wf_run_id=wf_run_id), UserTaskRunList()),
-        variables=_all(call, "ListVariables", ListVariablesRequest(wf_run_id=wf_run_id), VariableList()),
-        events=_all(call, "ListExternalEvents", ListExternalEventsRequest(wf_run_id=wf_run_id), ExternalEventList()),
-        thrown=_all(call, "ListWorkflowEvents", ListWorkflowEventsRequest(wf_run_id=wf_run_id), WorkflowEventList()),
+        tasks=all_results(call, "ListTaskRuns", ListTaskRunsRequest(wf_run_id=wf_run_id)),
+        user_tasks=all_results(call, "ListUserTaskRuns", ListUserTaskRunRequest(wf_run_id=wf_run_id)),
+        variables=all_results(call, "ListVariables", ListVariablesRequest(wf_run_id=wf_run_id)),
+        events=all_results(call, "ListExternalEvents", ListExternalEventsRequest(wf_run_id=wf_run_id)),
+        thrown=all_results(call, "ListWorkflowEvents", ListWorkflowEventsRequest(wf_run_id=wf_run_id)),
     )
     present = {thread.number for thread in run.thread_runs}
     archived = sorted({node.id.thread_run_number for node in data.nodes} - present)
     data.left_out = max(0, len(archived) - archived_threads)
-    data.archived = [_archived_thread(call, run, number) for number in archived[data.left_out :]]
+    data.archived = [archived_thread(call, run, number) for number in archived[data.left_out :]]
     _add_origin(call, data)
     _fetch_workers(call, data)
     fetch_permit_waits(call, data)
@@ -163,12 +157,9 @@ def fetch_history(call: Call, wf_run_id: WfRunId) -> WfRunHistory:
 
 def fetch_exception_fields(call: Call, wf_run_id: WfRunId) -> dict[str, Any]:
     """Fetches the fields of the exception that has ended a run; none if the caller cannot read them."""
-    try:
+    fields = ""
+    with ignoring(PERMISSION_DENIED, UNIMPLEMENTED):
         fields = fetch_history(call, wf_run_id).exception.fields
-    except grpc.RpcError as error:
-        if error.code() not in (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNIMPLEMENTED):
-            raise
-        return {}
     return dict(json.loads(fields)) if fields.startswith("{") else {}
 
 
@@ -183,7 +174,7 @@ def _add_origin(call: Call, data: RunData) -> None:
         if node.task.HasField("task_run_id") and all(it.id != node.task.task_run_id for it in data.tasks):
             data.tasks += _list_if_permitted(call, "GetTaskRun", node.task.task_run_id)
         if all(it.number != number for it in (*data.run.thread_runs, *data.archived)):
-            data.archived.append(_archived_thread(call, data.run, number))
+            data.archived.append(archived_thread(call, data.run, number))
 
 
 def fetch_program(call: Call, id: WfSpecId) -> Program | None:
@@ -194,14 +185,8 @@ def fetch_program(call: Call, id: WfSpecId) -> Program | None:
 
 def fetch_source(call: Call, id: WfSpecId) -> WfSpecSource | None:
     """Fetches the source of a version; None if the server has none, or the caller may not read it."""
-    absent = grpc.StatusCode.NOT_FOUND, grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNIMPLEMENTED
-    try:
-        source: WfSpecSource = call("GetWfSpecSource", GetWfSpecSourceRequest(wf_spec_id=id))
-        return source
-    except grpc.RpcError as error:
-        if error.code() not in absent:
-            raise
-        return None
+    source: WfSpecSource | None = find(call, "GetWfSpecSource", GetWfSpecSourceRequest(wf_spec_id=id), *ABSENT_CODES)
+    return source
 
 
 def fetch_failed_steps(call: Call, run: WfRun) -> RunData:
@@ -214,13 +199,13 @@ def fetch_failed_steps(call: Call, run: WfRun) -> RunData:
         data.nodes = list_node_runs(call, run.id)
     else:
         data.nodes = fetch_newest_steps(call, run, _NEWEST_STEPS).nodes
-    data.variables = _all(call, "ListVariables", ListVariablesRequest(wf_run_id=run.id), VariableList())
+    data.variables = all_results(call, "ListVariables", ListVariablesRequest(wf_run_id=run.id))
     tasks = [it for it in data.nodes if it.failures and it.task.HasField("task_run_id")]
     for node in sorted(tasks, key=lambda it: it.arrival_time.ToNanoseconds())[-THREADS_MAX:]:
         data.tasks += _list_if_permitted(call, "GetTaskRun", node.task.task_run_id)
     present = {thread.number for thread in run.thread_runs}
     failed = sorted({node.id.thread_run_number for node in data.nodes if node.failures} - present)
-    data.archived = [_archived_thread(call, run, number) for number in failed[-THREADS_MAX:]]
+    data.archived = [archived_thread(call, run, number) for number in failed[-THREADS_MAX:]]
     _add_origin(call, data)
     return with_programs(call, data)
 
@@ -233,17 +218,12 @@ def count_steps(run: WfRun) -> int:
 
 def list_node_runs(call: Call, wf_run_id: WfRunId) -> list[NodeRun]:
     """Fetches all NodeRuns of a WfRun."""
-    return _all(call, "ListNodeRuns", ListNodeRunsRequest(wf_run_id=wf_run_id), NodeRunList())
+    return all_results(call, "ListNodeRuns", ListNodeRunsRequest(wf_run_id=wf_run_id))
 
 
 def find_run(call: Call, wf_run_id: WfRunId) -> WfRun | None:
     """Fetches a WfRun; returns None if it was deleted."""
-    try:
-        run: WfRun = call("GetWfRun", wf_run_id)
-    except grpc.RpcError as error:
-        if error.code() is not grpc.StatusCode.NOT_FOUND:
-            raise
-        return None
+    run: WfRun | None = find(call, "GetWfRun", wf_run_id)
     return run
 
 
@@ -253,12 +233,9 @@ def run_name_of_key(call: Call, text: str) -> str:
         return text
 
     def exists(name: str) -> bool:
-        try:
+        with ignoring(grpc.StatusCode.INVALID_ARGUMENT, PERMISSION_DENIED):
             return is_run_name(name) and find_run(call, run_id_of(name)) is not None
-        except grpc.RpcError as error:
-            if error.code() not in (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.PERMISSION_DENIED):
-                raise
-            return False
+        return False
 
     return id if exists(id) and not exists(text) else text
 
@@ -314,28 +291,20 @@ def fetch_newest_steps(call: Call, run: WfRun, most: int) -> RunData:
 
 
 def _fetch_workers(call: Call, data: RunData) -> None:
-    def find(name: str) -> list[TaskWorkerGroup | None]:
-        try:
-            return _list_if_permitted(call, "GetTaskWorkerGroup", TaskDefId(name=name))
-        except grpc.RpcError as error:
-            if error.code() is not grpc.StatusCode.NOT_FOUND:
-                raise
-            return [None]
-
-    add_workers(find, data)
+    add_workers(lambda name: _list_if_permitted(partial(find, call), "GetTaskWorkerGroup", TaskDefId(name=name)), data)
 
 
-def add_workers(find: Callable[[str], list[TaskWorkerGroup | None]], data: RunData) -> None:
-    """Adds the workers that can get the run's waiting tasks. `find` returns no group if the caller may not read it."""
+def add_workers(groups_of: Callable[[str], list[TaskWorkerGroup | None]], data: RunData) -> None:
+    """Adds the workers that can get the run's waiting tasks. `groups_of` returns none if the caller may not read it."""
     for name in sorted({task.task_def_id.name for task in data.tasks if task.status == TASK_SCHEDULED}):
         # Built-in steps go to the workers of their workflow, and to those that name none (04/TW-81).
         workflows = (data.run.wf_spec_id.name, "") if name == COMPUTING_TASK else ()
-        groups = [group for workflow in workflows for group in find(step_queue(workflow)) if group is not None]
+        groups = [group for workflow in workflows for group in groups_of(step_queue(workflow)) if group is not None]
         if len(groups) == 2:
             workers = {id: worker for group in groups for id, worker in group.task_workers.items()}
             data.workers[name] = TaskWorkerGroup(id=groups[0].id, task_workers=workers)
         else:
-            for group in find(name):
+            for group in groups_of(name):
                 data.workers[name] = group
 
 
@@ -363,25 +332,13 @@ def fetch_permit_waits(call: Call, data: RunData) -> None:
 
 def _list_if_permitted(call: Call, rpc: str, request: Any) -> list[Any]:
     """Returns the response in a list; an empty list if the caller lacks the right for this part of the run (08/A-7)."""
-    try:
+    with ignoring(PERMISSION_DENIED):
         return [call(rpc, request)]
-    except grpc.RpcError as error:
-        if error.code() is not grpc.StatusCode.PERMISSION_DENIED:
-            raise
-        return []
+    return []
 
 
-def _all(call: Call, rpc: str, request: Any, found: Any) -> list[Any]:
-    """Returns the results of all pages."""
-    while True:
-        page = call(rpc, request)
-        found.results.extend(page.results)
-        if not page.HasField("bookmark"):
-            return list(found.results)
-        request.bookmark = page.bookmark
-
-
-def _archived_thread(call: Call, run: WfRun, number: int) -> ThreadRun:
+def archived_thread(call: Call, run: WfRun, number: int) -> ThreadRun:
+    """Fetches a thread that has left the record of its run."""
     inactive: InactiveThreadRun = call(
         "GetInactiveThreadRun", InactiveThreadRunId(wf_run_id=run.id, thread_run_number=number)
     )

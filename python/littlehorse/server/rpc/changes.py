@@ -17,7 +17,7 @@ from littlehorse.connection.admin.admin_pb2 import (
 )
 from littlehorse.connection.admin.admin_pb2 import Webhook as WebhookResponse
 from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import Kind, MetadataChange
+from littlehorse.server.definitions import Kind, MetadataChange, deletion
 from littlehorse.server.delivery.http_post import InvalidWebhookUrl, parse_url
 from littlehorse.server.delivery.signature import Signature, is_standard_secret, new_secret
 from littlehorse.server.errors import Code, RpcError, invalid, not_found
@@ -106,11 +106,7 @@ def delete_webhook(services: Services, call: Call, request: DeleteWebhookRequest
 
     def evaluate() -> MetadataChange[Empty]:
         stored = services.definitions.get(Kind.WEBHOOK, call.tenant, name)
-        if stored is None:
-            raise not_found(f"Couldn't find the webhook {name[:100]!r}.")
-        change = MetadataChange(Empty())
-        change.delete(stored)
-        return change
+        return deletion(stored, not_found(f"Couldn't find the webhook {name[:100]!r}."))
 
     return services.definitions.change_unread(evaluate)
 

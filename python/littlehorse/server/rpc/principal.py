@@ -33,7 +33,7 @@ from littlehorse.server.permissions import ANONYMOUS, GROUP_PREFIX, granting_pri
 from littlehorse.server.rpc import cluster_objects
 from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.search.paging import by_name
-from littlehorse.server.search.run_index import time_range
+from littlehorse.server.search.run_index import requested_times
 from littlehorse.server.services import Services
 
 # Objects outside tenants, over which no rights can be granted within a tenant (P-5).
@@ -103,10 +103,7 @@ def get(services: Services, _call: Call, request: PrincipalId) -> Principal:
 
 def search(services: Services, _call: Call, request: SearchPrincipalRequest) -> PrincipalIdList:
     """Returns the ids of the matching principals, ascending (P-9)."""
-    times = time_range(
-        request.earliest_start if request.HasField("earliest_start") else None,
-        request.latest_start if request.HasField("latest_start") else None,
-    )
+    times = requested_times(request)
     criterion = request.WhichOneof("principal_criteria")
 
     def matches(stored: StoredDefinition) -> bool:

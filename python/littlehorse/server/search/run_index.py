@@ -8,6 +8,7 @@ import heapq
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from enum import IntEnum
+from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
@@ -232,6 +233,13 @@ def time_range(earliest: Timestamp | None, latest: Timestamp | None) -> TimeRang
     return TimeRange(
         earliest_ms=0 if earliest is None else max(_milliseconds(earliest), 0),
         latest_ms=TIME_MS_MAX if latest is None else _milliseconds(latest),
+    )
+
+
+def requested_times(request: Any) -> TimeRange:
+    """Returns the `time_range` of a search with `earliest_start` and `latest_start`."""
+    return time_range(
+        *(getattr(request, it) if request.HasField(it) else None for it in ("earliest_start", "latest_start"))
     )
 
 

@@ -9,7 +9,7 @@ from littlehorse.model import SearchTaskRunRequest, TaskStatus
 from littlehorse.server.data_services import DataServices
 from littlehorse.server.internal.record_pb2 import IndexEntry
 from littlehorse.server.search.paging import limit_of, start_of
-from littlehorse.server.search.run_index import Index, RunIndex, open_index, page_of, time_range
+from littlehorse.server.search.run_index import Index, RunIndex, open_index, page_of, requested_times
 from littlehorse.shard.scan import FoundEntry
 
 T = TypeVar("T")
@@ -28,10 +28,7 @@ def find_task_runs(
     if not request.task_def_name:
         return [], None
     statuses = [request.status] if request.HasField("status") else TaskStatus.values()
-    times = time_range(
-        request.earliest_start if request.HasField("earliest_start") else None,
-        request.latest_start if request.HasField("latest_start") else None,
-    )
+    times = requested_times(request)
     shards: dict[bytes, int] = {}
 
     def accept(found: FoundEntry, entry: IndexEntry) -> bool:

@@ -14,7 +14,14 @@ from littlehorse.server.internal.record_pb2 import IndexEntry
 from littlehorse.server.search.definition_lookup import resolve
 from littlehorse.server.search.masked_variables import require_unmasked_access
 from littlehorse.server.search.paging import limit_of, start_of
-from littlehorse.server.search.run_index import Index, RunIndex, decode, open_index, page_of, time_range
+from littlehorse.server.search.run_index import (
+    Index,
+    RunIndex,
+    decode,
+    open_index,
+    page_of,
+    requested_times,
+)
 from littlehorse.server.search.variable_filters import VariableFilters, entrypoint_variables, of_its_run
 from littlehorse.shard.intersect import Source, intersect
 from littlehorse.shard.scan import LAST, FoundEntry, Position, TimeRange, encode_position
@@ -105,10 +112,7 @@ class WfRunSearch:
         self._call = call
         self._request = request
         self._index = index
-        self._times = time_range(
-            request.earliest_start if request.HasField("earliest_start") else None,
-            request.latest_start if request.HasField("latest_start") else None,
-        )
+        self._times = requested_times(request)
         self._prefixes = [
             index.prefix(Index.WF_RUN, name, str(status)) for name in self._names() for status in self._statuses()
         ]

@@ -13,7 +13,6 @@ from littlehorse.model import (
     ERROR,
     EXCEPTION,
     LHStatus,
-    ListVariablesRequest,
     ThreadVarDef,
     Variable,
     VariableValue,
@@ -34,7 +33,6 @@ _ABOUT_MAX = 4
 # Names and subjects fit; a whole letter does not.
 _ABOUT_LENGTH_MAX = 160
 _OBJECT_VALUES_MAX = 3
-_VARIABLES_MAX = 1000
 
 
 def row(client: ServerClient, id: WfRunId) -> dict[str, Any] | None:
@@ -46,7 +44,7 @@ def row(client: ServerClient, id: WfRunId) -> dict[str, Any] | None:
         fetch = fetch_failed_steps if run.status in (ERROR, EXCEPTION) else fetch_current_steps
         data = fetch(client.call, run)
         if not data.variables:
-            data.variables += client.results("ListVariables", ListVariablesRequest(wf_run_id=run.id), _VARIABLES_MAX)
+            data.variables += client.variables(run.id)
     except grpc.RpcError as error:
         if error.code() is grpc.StatusCode.NOT_FOUND and client.find("GetWfRun", id) is None:
             return None
@@ -125,6 +123,15 @@ def row_of(
     client: ServerClient, run: WfRun, variables: Iterable[Variable], waits: list[dict[str, Any]]
 ) -> dict[str, Any]:
     """Builds the row of a run from its `wait_reason_rows`."""
+    return summary_of(run) | {
+        "about": _about(client, run, variables),
+        "stands": waits[0] if waits else None,
+        "others": max(len(waits) - 1, 0),
+    }
+
+
+def summary_of(run: WfRun) -> dict[str, Any]:
+    """Returns what all pages say about a run."""
     return {
         "id": run_name(run.id),
         "workflow": run.wf_spec_id.name,
@@ -132,16 +139,12 @@ def row_of(
         "status": LHStatus.Name(run.status),
         "started": to_milliseconds(run.start_time),
         "ended": to_milliseconds(run.end_time) if run.HasField("end_time") else None,
-        "about": _about(client, run, variables),
-        "stands": waits[0] if waits else None,
-        "others": max(len(waits) - 1, 0),
     }
 
 
 def key_values(client: ServerClient, run: WfRun) -> list[dict[str, Any]]:
     """Returns the values by which people identify this run."""
-    listed = client.results("ListVariables", ListVariablesRequest(wf_run_id=run.id), _VARIABLES_MAX)
-    return _about(client, run, listed)
+    return _about(client, run, client.variables(run.id))
 
 
 def title_variables(spec: WfSpec) -> list[ThreadVarDef]:

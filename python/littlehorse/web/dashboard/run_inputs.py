@@ -8,12 +8,11 @@ from dataclasses import dataclass
 import grpc
 
 from littlehorse.connection.admin.admin_pb2 import WfRunMoment
+from littlehorse.connection.reads import ignoring
 from littlehorse.definitions.spec_extensions import is_resumable
-from littlehorse.model import ListVariablesRequest, Node, NodeRunId, ThreadSpec, VariableValue, WfRun, WfRunId
+from littlehorse.model import Node, NodeRunId, ThreadSpec, VariableValue, WfRun, WfRunId
 from littlehorse.web.dashboard.graph import inputs_of
 from littlehorse.web.dashboard.server_client import ServerClient
-
-_VARIABLES_MAX = 1000
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +32,7 @@ def inputs_of_run(client: ServerClient, id: WfRunId) -> RunInputs:
     # An activation may change any variable.
     changed |= declared.keys() if is_resumable(spec) else set()
     changed_late = changed - _changed_after(_before_first_step(spec.thread_specs[spec.entrypoint_thread_name]))
-    listed = client.results("ListVariables", ListVariablesRequest(wf_run_id=id), _VARIABLES_MAX)
+    listed = client.variables(id)
     variables = [it for it in listed if it.id.name not in changed]
     if changed_late & declared.keys():
         start = _at_first_step(client, id)
@@ -68,10 +67,8 @@ def _before_first_step(thread: ThreadSpec) -> list[Node]:
 
 def _at_first_step(client: ServerClient, id: WfRunId) -> WfRunMoment:
     """Returns the run as it was then; without variables if it has no step yet, or too many (03/E-757)."""
-    try:
-        moment: WfRunMoment = client.call_admin("GetWfRunMoment", NodeRunId(wf_run_id=id, position=1))
-    except grpc.RpcError as error:
-        if error.code() is not grpc.StatusCode.FAILED_PRECONDITION:
-            raise
-        return WfRunMoment()
-    return moment
+    step = NodeRunId(wf_run_id=id, position=1)
+    with ignoring(grpc.StatusCode.FAILED_PRECONDITION):
+        moment: WfRunMoment = client.call_admin("GetWfRunMoment", step)
+        return moment
+    return WfRunMoment()

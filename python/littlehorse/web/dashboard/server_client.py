@@ -5,14 +5,17 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterator
 from typing import TYPE_CHECKING, Any, TypeVar
 
-import grpc
 from google.protobuf.message import Message
 
 from littlehorse.connection.admin.client import is_admin_rpc
 from littlehorse.connection.event_ids import event_metadata
+from littlehorse.connection.reads import PERMISSION_DENIED, find, ignoring
 from littlehorse.model import (
+    ListVariablesRequest,
     TaskDefId,
     TaskWorkerGroup,
+    Variable,
+    WfRunId,
     WfSpec,
     WfSpecId,
 )
@@ -40,6 +43,7 @@ _CREATION_TIMES_CACHED = 5000
 _CREATION_TIME_SECONDS = 600.0
 # Lets all rows of a page share one request.
 _WORKERS_SECONDS = 1.0
+_VARIABLES_MAX = 1000
 _TENANT_LENGTH_MAX = 250
 # The server accepts 16 KiB of headers, and the others of a call take more than 512 bytes.
 _TOKEN_LENGTH_MAX = (16 << 10) - 512
@@ -121,21 +125,13 @@ class ServerClient:
 
     def find(self, rpc: str, request: Any) -> Any:
         """Calls an RPC; returns its response, or None if the object does not exist."""
-        try:
-            return self.call(rpc, request)
-        except grpc.RpcError as error:
-            if error.code() is not grpc.StatusCode.NOT_FOUND:
-                raise
-            return None
+        return find(self.call, rpc, request)
 
     def list_if_permitted(self, read: Callable[[], T]) -> list[T]:
         """Returns the result of `read` in a list; an empty list if the user may not read this part (08/A-7)."""
-        try:
+        with ignoring(PERMISSION_DENIED):
             return [read()]
-        except grpc.RpcError as error:
-            if error.code() is not grpc.StatusCode.PERMISSION_DENIED:
-                raise
-            return []
+        return []
 
     def results(self, rpc: str, request: Any, most: int) -> Iterator[Any]:
         """Yields up to `most` results of a search or list, page by page."""
@@ -148,6 +144,10 @@ class ServerClient:
             if not page.HasField("bookmark"):
                 return
             request.bookmark = page.bookmark
+
+    def variables(self, id: WfRunId) -> Iterator[Variable]:
+        """Yields the variables of a run, as many as a page can use."""
+        return self.results("ListVariables", ListVariablesRequest(wf_run_id=id), _VARIABLES_MAX)
 
     def wf_spec(self, id: WfSpecId) -> WfSpec:
         """Returns a version of a workflow. If it was deleted, which its runs survive, it has no threads."""

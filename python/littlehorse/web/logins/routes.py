@@ -15,6 +15,7 @@ from google.protobuf.empty_pb2 import Empty
 from starlette.requests import Request
 from starlette.responses import Response
 
+from littlehorse.connection.reads import UNIMPLEMENTED, ignoring
 from littlehorse.web.dashboard.pages import Viewer
 from littlehorse.web.dashboard.response import RequestError, as_json
 from littlehorse.web.dashboard.server_channel import ServerChannel
@@ -197,12 +198,9 @@ def require_same_origin(page_url: Any, origin: str) -> str:
 
 def _user_id(client: ServerClient) -> str:
     """Returns the user's own name, also if the principal is `anonymous`; empty if the server reports none."""
-    try:
+    with ignoring(UNIMPLEMENTED):  # an older server
         return str(client.call_admin("GetCallerProfile", Empty()).user_id)
-    except grpc.RpcError as error:
-        if error.code() is not grpc.StatusCode.UNIMPLEMENTED:  # an older server
-            raise
-        return ""
+    return ""
 
 
 def _is_unauthenticated(error: RequestError | grpc.RpcError) -> bool:

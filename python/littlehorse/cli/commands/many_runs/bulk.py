@@ -8,10 +8,10 @@ import time
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.commands.listing import all_pages
 from littlehorse.cli.commands.many_runs.repair import ENDED
 from littlehorse.cli.display.output import CommandResult, FieldList, Table
 from littlehorse.cli.lookup import find
+from littlehorse.connection.reads import all_results
 from littlehorse.model import (
     BULK_JOB_COMPLETED,
     BULK_JOB_RUNNING,
@@ -95,7 +95,7 @@ def show(connection: Connection, arguments: argparse.Namespace) -> CommandResult
 
 def list_all(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls SearchBulkJob, and GetBulkJob for each job."""
-    found: BulkJobIdList = all_pages(connection, "SearchBulkJob", SearchBulkJobRequest(), BulkJobIdList())
+    found = BulkJobIdList(results=all_results(connection.call, "SearchBulkJob", SearchBulkJobRequest()))
     table = Table(["JOB", "STATUS", "WF SPEC", word("DELETES", "OF"), "CREATED"])
     ids = found.results if is_current() or arguments.output != "json" else []
     fetched: list[BulkJob] = [connection.call("GetBulkJob", GetBulkJobRequest(id=id)) for id in ids]

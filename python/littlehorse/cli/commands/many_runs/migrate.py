@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.many_runs import repair
 from littlehorse.cli.commands.run import get_wf_spec
+from littlehorse.cli.commands.runs.filters import search_request
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.errors import CliError
 from littlehorse.connection.admin.admin_pb2 import CreateRepairRequest
@@ -68,7 +69,7 @@ def migrate(connection: Connection, arguments: argparse.Namespace) -> CommandRes
         plan=migration.request.name,
         rescues=arguments.rescue,
         node=arguments.node,
-        search=repair.search_of(connection, arguments),
+        search=search_request(connection, arguments),
         rate=arguments.rate,
     )
     result = repair.create_and_try(connection, request)

@@ -11,8 +11,8 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.many_runs.causes import present_causes
 from littlehorse.cli.commands.run import get_wf_spec, parse_assignment
+from littlehorse.cli.commands.runs.filters import search_request
 from littlehorse.cli.display.output import Block, CommandResult, FieldList, Table
-from littlehorse.cli.input.values import parse_wf_run_id
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.cli.parser import Assignments, whole_number
 from littlehorse.connection.admin.admin_pb2 import (
@@ -24,7 +24,7 @@ from littlehorse.connection.admin.admin_pb2 import (
     Repair,
 )
 from littlehorse.connection.admin.repair_outcome import count_left_behind, is_incomplete
-from littlehorse.model import STARTING, SearchWfRunRequest, SearchWfSpecRequest, VariableMatch
+from littlehorse.model import STARTING, SearchWfRunRequest, SearchWfSpecRequest
 from littlehorse.runs.display.spelling import status_word, word
 from littlehorse.runs.display.statuses import run_status, status_words
 from littlehorse.runs.fallback.names import node_title
@@ -147,27 +147,12 @@ def add_run_filters(parser: argparse.ArgumentParser) -> None:
         "--latest", type=latest, metavar="TIME", help="latest start: a date (the whole day counts), a time, or an age"
     )
     parser.add_argument("--parent", metavar="RUN", help="only children of this run")
+    parser.set_defaults(major=None, revision=None, full_tree=False)
     _add_rate(parser)
 
 
 def _add_rate(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rate", type=whole_number, metavar="N", help="runs per second, 1 to 100 (default: 5)")
-
-
-def search_of(connection: Connection, arguments: argparse.Namespace) -> SearchWfRunRequest:
-    """Returns the filters of a command line."""
-    search = SearchWfRunRequest(
-        status=arguments.status,
-        earliest_start=arguments.earliest,
-        latest_start=arguments.latest,
-        parent_wf_run_id=None if arguments.parent is None else parse_wf_run_id(arguments.parent),
-    )
-    if arguments.var:
-        wf_spec = get_wf_spec(connection, arguments.wf_spec, None, None)
-        for text in arguments.var:
-            name, value = parse_assignment(text, wf_spec, connection.struct_def)
-            search.variable_filters.append(VariableMatch(var_name=name, value=value))
-    return search
 
 
 def create(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -179,7 +164,7 @@ def create(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         failure=arguments.failure,
         ended_since_ms=since.ToMilliseconds() if (since := getattr(arguments, "ended_since", None)) else 0,
         cause=arguments.cause,
-        search=search_of(connection, arguments),
+        search=search_request(connection, arguments),
         skips=arguments.skip,
         rate=arguments.rate,
         step=arguments.step,

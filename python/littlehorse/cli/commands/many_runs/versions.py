@@ -17,8 +17,9 @@ from littlehorse.cli.errors import CliError
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.connection.admin.admin_pb2 import ChangeRepairRequest, CreateRepairRequest, GetRepairRequest, Repair
 from littlehorse.connection.admin.repair_outcome import count_left_behind
+from littlehorse.connection.reads import all_results
 from littlehorse.definitions.spec_schemas import schemas_of
-from littlehorse.model import GetLatestWfSpecRequest, SearchWfSpecRequest, WfSpec, WfSpecId
+from littlehorse.model import GetLatestWfSpecRequest, SearchWfSpecRequest, WfSpec
 from littlehorse.runs.fallback.names import queue_title
 from littlehorse.runs.versions import Version, VersionsInUse, counted, workers_of
 from littlehorse.values.schemas.comparison import Kind, differences
@@ -39,7 +40,8 @@ def versions(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     name = arguments.workflow
     in_use = if_permitted(partial(VersionsInUse, connection.call), None) or VersionsInUse(connection.call, [name])
     found = {it.spec.id.SerializeToString(): it for it in in_use.versions if name in ("", it.workflow)}
-    ids = _ids(connection, name) if name else [each.spec.id for each in found.values()]
+    search = SearchWfSpecRequest(name=name)
+    ids = all_results(connection.call, "SearchWfSpec", search) if name else [each.spec.id for each in found.values()]
     if name and not ids:
         raise CliError(f"There is no workflow {name}. To see what exists: lh workflows list")
     workers, rows = cache(partial(workers_of, connection.call)), list[dict[str, Any]]()
@@ -64,16 +66,6 @@ def versions(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     content = Struct()
     content.update({"versions": rows})
     return CommandResult(content, [table])
-
-
-def _ids(connection: Connection, name: str) -> list[WfSpecId]:
-    request, ids = SearchWfSpecRequest(name=name), list[WfSpecId]()
-    while True:
-        page = connection.call("SearchWfSpec", request)
-        ids += page.results
-        if not page.HasField("bookmark"):
-            return ids
-        request.bookmark = page.bookmark
 
 
 def migrate_all(connection: Connection, workflows: Sequence[str]) -> tuple[Table, list[dict[str, Any]]]:

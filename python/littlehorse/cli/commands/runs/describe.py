@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 
-import grpc
 from google.protobuf.message import Message
 from google.protobuf.timestamp_pb2 import Timestamp
 
@@ -16,6 +15,7 @@ from littlehorse.cli.display.wait_reasons import reasons
 from littlehorse.cli.input.values import parse_wf_run_id, time_text, value_text
 from littlehorse.connection.admin.admin_pb2 import RescuePlan, WfRunHistory
 from littlehorse.connection.admin.scheduled_time import origin_text
+from littlehorse.connection.reads import UNIMPLEMENTED, find
 from littlehorse.definitions.spec_extensions import ACTIVATION_NODE
 from littlehorse.model import (
     ExternalEventList,
@@ -66,7 +66,7 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
         return CommandResult(_messages(data), [])
     fetch_checkpoints(connection.call, data)
     story = describe_run(data)
-    history = _history(connection, data)
+    history = find(connection.call, "GetWfRunHistory", data.run.id, UNIMPLEMENTED) or WfRunHistory()
     tree = RunTree(story, arguments.all, folds_loops=is_current() and not arguments.all)
     trees = list(tree.trees())
     notes = []
@@ -135,16 +135,6 @@ def _activations(data: RunData) -> str:
 
 def _seconds(start: Timestamp, end: Timestamp) -> float:
     return max(0, end.ToMilliseconds() - start.ToMilliseconds()) / 1000
-
-
-def _history(connection: Connection, data: RunData) -> WfRunHistory:
-    try:
-        history: WfRunHistory = connection.call_admin("GetWfRunHistory", data.run.id)
-    except grpc.RpcError as error:
-        if error.code() is not grpc.StatusCode.UNIMPLEMENTED:  # an older server
-            raise
-        return WfRunHistory()
-    return history
 
 
 def _corrections(history: WfRunHistory) -> list[Table]:

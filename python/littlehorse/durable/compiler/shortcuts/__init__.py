@@ -225,7 +225,9 @@ class Shortcuts:
         call, node = step.place.call, self._graph.thread.nodes[step.name]
         outer, changing = variables.stored.keys() - self._shadowed[step.place.function], self._rebound | self._nonlocal
         site = next((it for it in step.place.function.blocks_.sites.values() if it.operand is call), None)
-        is_repeatable = site is not None and site.is_correctable and (outer & changing).isdisjoint(names_in([call]))
+        is_repeatable = (
+            site is not None and site.is_correctable and (outer & changing).isdisjoint(names_in([site.operand]))
+        )
         with contextlib.suppress(Unsupported):
             node.CopyFrom(calls.filled(node, calls.correctable(step, variables, outer - changing, is_repeatable)))
 

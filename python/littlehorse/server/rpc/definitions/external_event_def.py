@@ -13,7 +13,7 @@ from littlehorse.model import (
     SearchExternalEventDefRequest,
 )
 from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import Kind, MetadataChange
+from littlehorse.server.definitions import Kind, MetadataChange, deletion
 from littlehorse.server.errors import missing
 from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.rpc.definitions.store_definition import expect_struct_defs
@@ -60,10 +60,6 @@ def delete(services: Services, call: Call, request: DeleteExternalEventDefReques
 
     def evaluate() -> MetadataChange[Empty]:
         stored = services.definitions.get(Kind.EXTERNAL_EVENT_DEF, call.tenant, name)
-        if stored is None:
-            raise missing("ExternalEventDef", name, verb="provided")
-        change = MetadataChange(Empty())
-        change.delete(stored)
-        return change
+        return deletion(stored, missing("ExternalEventDef", name, verb="provided"))
 
     return deploy(services, evaluate)

@@ -16,7 +16,7 @@ from littlehorse.model import (
     WorkflowMigrationPlanIdList,
 )
 from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
+from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition, deletion
 from littlehorse.server.errors import RpcError, missing
 from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.rpc.principal import expect_grant
@@ -73,11 +73,7 @@ def delete(services: Services, call: Call, request: DeleteWorkflowMigrationPlanR
 
     def evaluate() -> MetadataChange[Empty]:
         stored = services.definitions.get(Kind.MIGRATION_PLAN, call.tenant, request.id.name)
-        if stored is None:
-            raise _no_such_plan(request.id.name)
-        change = MetadataChange(Empty())
-        change.delete(stored)
-        return change
+        return deletion(stored, _no_such_plan(request.id.name))
 
     return deploy(services, evaluate)
 

@@ -15,7 +15,7 @@ from littlehorse.model import (
     ValidateStructDefEvolutionResponse,
 )
 from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
+from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition, deletion
 from littlehorse.server.errors import missing
 from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.rpc.definitions.store_definition import store_once
@@ -71,10 +71,6 @@ def delete(services: Services, call: Call, request: DeleteStructDefRequest) -> E
 
     def evaluate() -> MetadataChange[Empty]:
         stored = services.definitions.get(Kind.STRUCT_DEF, call.tenant, name, version)
-        if stored is None:
-            raise missing("StructDef", name, f"version {version}", verb="provided")
-        change = MetadataChange(Empty())
-        change.delete(stored)
-        return change
+        return deletion(stored, missing("StructDef", name, f"version {version}", verb="provided"))
 
     return deploy(services, evaluate)

@@ -17,7 +17,7 @@ from littlehorse.model import (
     VariableType,
 )
 from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import Kind, MetadataChange
+from littlehorse.server.definitions import Kind, MetadataChange, deletion
 from littlehorse.server.errors import missing
 from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.rpc.definitions.store_definition import expect_struct_defs, require_upgraded_members, store_once
@@ -93,10 +93,7 @@ def delete(services: Services, call: Call, request: DeleteTaskDefRequest) -> Emp
 
     def evaluate() -> MetadataChange[Empty]:
         stored = services.definitions.get(Kind.TASK_DEF, call.tenant, name)
-        if stored is None:
-            raise missing("TaskDef", name, verb="provided")
-        change = MetadataChange(Empty())
-        change.delete(stored)
+        change = deletion(stored, missing("TaskDef", name, verb="provided"))
         if (schema := services.definitions.get(Kind.TASK_DEF_SCHEMA, call.tenant, name)) is not None:
             change.delete(schema)
         else:

@@ -14,7 +14,7 @@ from littlehorse.model import (
     UserTaskDefIdList,
 )
 from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import Kind, MetadataChange
+from littlehorse.server.definitions import Kind, MetadataChange, deletion
 from littlehorse.server.errors import missing
 from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.rpc.definitions.store_definition import store_once
@@ -66,10 +66,6 @@ def delete(services: Services, call: Call, request: DeleteUserTaskDefRequest) ->
 
     def evaluate() -> MetadataChange[Empty]:
         stored = services.definitions.get(Kind.USER_TASK_DEF, call.tenant, name, version)
-        if stored is None:
-            raise missing("UserTaskDef", name, f"version {version}", verb="provided")
-        change = MetadataChange(Empty())
-        change.delete(stored)
-        return change
+        return deletion(stored, missing("UserTaskDef", name, f"version {version}", verb="provided"))
 
     return deploy(services, evaluate)

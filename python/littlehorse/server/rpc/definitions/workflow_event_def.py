@@ -13,7 +13,7 @@ from littlehorse.model import (
     WorkflowEventDefIdList,
 )
 from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import Kind, MetadataChange
+from littlehorse.server.definitions import Kind, MetadataChange, deletion
 from littlehorse.server.errors import missing
 from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.rpc.definitions.store_definition import store_once
@@ -53,10 +53,6 @@ def delete(services: Services, call: Call, request: DeleteWorkflowEventDefReques
 
     def evaluate() -> MetadataChange[Empty]:
         stored = services.definitions.get(Kind.WORKFLOW_EVENT_DEF, call.tenant, name)
-        if stored is None:
-            raise missing("WorkflowEventDef", name, verb="provided")
-        change = MetadataChange(Empty())
-        change.delete(stored)
-        return change
+        return deletion(stored, missing("WorkflowEventDef", name, verb="provided"))
 
     return deploy(services, evaluate)

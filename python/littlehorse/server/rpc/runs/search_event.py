@@ -24,9 +24,9 @@ from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind
 from littlehorse.server.errors import invalid
 from littlehorse.server.search.paging import limit_of, start_of
-from littlehorse.server.search.run_index import Index, SearchPage, open_index, page_of, time_range
+from littlehorse.server.search.run_index import Index, SearchPage, open_index, page_of, requested_times
 from littlehorse.server.services import Services
-from littlehorse.shard.scan import PAGE_BYTES_MAX, Position, TimeRange, encode_position, result_bytes
+from littlehorse.shard.scan import PAGE_BYTES_MAX, Position, encode_position, result_bytes
 
 # Index component for whether an ExternalEvent was claimed.
 CLAIMED = {True: "true", False: "false"}
@@ -83,7 +83,7 @@ def node_runs(services: Services, call: Call, request: SearchNodeRunRequest) -> 
 
 def _node_runs_by_status(services: Services, call: Call, request: SearchNodeRunRequest) -> NodeRunIdList:
     """Reads runs in the order of their start, until all later NodeRuns follow the page."""
-    limit, start, times = limit_of(request), start_of(request), _times(request)
+    limit, start, times = limit_of(request), start_of(request), requested_times(request)
     # NodeRuns of the runs that were read, without those of the page.
     following: list[tuple[Position, bytes]] = []
     response = NodeRunIdList()
@@ -132,14 +132,7 @@ def _search(
     services: Services, call: Call, request: Request, kind: Index, components: list[tuple[str, ...]]
 ) -> SearchPage:
     """Returns the requested page of index entries with these components."""
-    limit, start, times = limit_of(request), start_of(request), _times(request)
+    limit, start, times = limit_of(request), start_of(request), requested_times(request)
     with open_index(services, call.tenant) as index:
         prefixes = [index.prefix(kind, *of_prefix) for of_prefix in components]
         return page_of(index.entries(prefixes, times, start), limit, lambda _found, _entry: True)
-
-
-def _times(request: Request) -> TimeRange:
-    return time_range(
-        request.earliest_start if request.HasField("earliest_start") else None,
-        request.latest_start if request.HasField("latest_start") else None,
-    )

@@ -9,7 +9,7 @@ from littlehorse.server.data_services import Call
 from littlehorse.server.errors import invalid
 from littlehorse.server.internal.record_pb2 import IndexEntry
 from littlehorse.server.search.paging import limit_of, start_of
-from littlehorse.server.search.run_index import Index, RunIndex, open_index, page_of, time_range
+from littlehorse.server.search.run_index import Index, RunIndex, open_index, page_of, requested_times
 from littlehorse.server.services import Services
 from littlehorse.shard.scan import FoundEntry
 
@@ -29,10 +29,7 @@ def search(services: Services, call: Call, request: SearchUserTaskRunRequest) ->
     if not criteria and not request.HasField("status"):
         raise invalid("Must provide at least one of status, user_task_def_name, user_id and user_group.")
     statuses = [request.status] if request.HasField("status") else UserTaskRunStatus.values()
-    times = time_range(
-        request.earliest_start if request.HasField("earliest_start") else None,
-        request.latest_start if request.HasField("latest_start") else None,
-    )
+    times = requested_times(request)
     first, *others = criteria or [EVERY]
     with open_index(services, call.tenant) as index:
         required = [_prefixes(index, criterion, statuses) for criterion in others]

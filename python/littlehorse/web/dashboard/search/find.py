@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import re
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
 import grpc
 
 from littlehorse.connection.admin.admin_pb2 import ListSchedulesRequest, ListSchedulesResponse
+from littlehorse.connection.reads import find
 from littlehorse.model import (
     ASSIGNED,
     UNASSIGNED,
@@ -26,7 +26,7 @@ from littlehorse.runs.story.run_data import run_name_of_key
 from littlehorse.text.run_ids import is_run_name, run_id_of, run_name
 from littlehorse.web.dashboard.gaps import first_of, first_results, note_gap
 from littlehorse.web.dashboard.query import Query
-from littlehorse.web.dashboard.search.recent_runs import RECENT, runs_like
+from littlehorse.web.dashboard.search.recent_runs import RECENT, runs_like, words_of
 from littlehorse.web.dashboard.search.value_search import Hit, ValueSearch
 from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.dashboard.views import access, definitions, events
@@ -36,7 +36,6 @@ SECONDS_MAX = 8.0
 # Maximum number of results per kind.
 MOST = 20
 _DEFINITIONS_MAX = 1000
-_WORDS = re.compile(r"[\W_]+")
 
 
 @dataclass(slots=True)
@@ -100,7 +99,7 @@ def fetch_known(client: ServerClient) -> Known:
 def add_exact(client: ServerClient, text: str, known: Known, found: Results) -> None:
     """Adds the run, schedule, worker or definition with exactly this id, key or name."""
     run = run_name_of_key(client.call, text)
-    if is_run_name(run) and _exists(lambda: client.find("GetWfRun", run_id_of(run))):
+    if is_run_name(run) and find(client.call, "GetWfRun", run_id_of(run), grpc.StatusCode.INVALID_ARGUMENT) is not None:
         found.add(Hit("run", text, "run", {"id": run}))
         return
     for id, workflow in known.schedules:
@@ -109,15 +108,6 @@ def add_exact(client: ServerClient, text: str, known: Known, found: Results) -> 
     for kind, name, newest in known.definitions:
         if name == text:
             found.add(_definition(kind, name, newest))
-
-
-def _exists(read: Callable[[], Any]) -> bool:
-    try:
-        return read() is not None
-    except grpc.RpcError as error:
-        if error.code() is not grpc.StatusCode.INVALID_ARGUMENT:
-            raise
-        return False
 
 
 def _schedules(client: ServerClient) -> Iterator[tuple[str, str]]:
@@ -143,13 +133,8 @@ def _definition(kind: str, name: str, newest: str) -> Hit:
     return Hit(kind, name, "definitions", {"kind": kind, "name": name, "version": newest})
 
 
-def _words(text: str) -> str:
-    """Returns a name as pages show it in titles: `inspect-parcel` is displayed as `Inspect parcel`."""
-    return _WORDS.sub(" ", text).strip().casefold()
-
-
 def _matches(text: str, name: str) -> bool:
-    return bool(_words(text)) and _words(text) in _words(name)
+    return bool(words_of(text)) and words_of(text) in words_of(name)
 
 
 def add_names(text: str, known: Known, found: Results) -> None:
@@ -182,7 +167,7 @@ def _add_keys(client: ServerClient, text: str, found: Results) -> None:
     """Adds events with this key, and runs that wait for one."""
     for id in client.results("SearchExternalEventDef", SearchExternalEventDefRequest(), _DEFINITIONS_MAX):
         key = CorrelatedEventId(key=text, external_event_def_id=ExternalEventDefId(name=id.name))
-        if _exists(lambda key=key: client.find("GetCorrelatedEvent", key)):  # type: ignore[misc]
+        if find(client.call, "GetCorrelatedEvent", key, grpc.StatusCode.INVALID_ARGUMENT) is not None:
             found.add(Hit("event", f"{id.name}, key {text}", "events", {"name": id.name}))
     waiting = events.view(client, Query({}))["waiting"]
     if max(Counter(row["event"] for row in waiting if row["key"]).values(), default=0) >= events.MOST:

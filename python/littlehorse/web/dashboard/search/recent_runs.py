@@ -57,7 +57,7 @@ def runs_like(client: ServerClient, text: str, deadline: float, most: int) -> It
 
     At most `most` recent runs are yielded. Examples of each workflow are read until the deadline.
     """
-    wanted = _words(text)
+    wanted = words_of(text)
     if not wanted:
         return
     recent = _latest_runs(client, SearchWfRunRequest(limit=RECENT + 1))
@@ -70,12 +70,12 @@ def runs_like(client: ServerClient, text: str, deadline: float, most: int) -> It
         )
     # The text is the larger part of a short title.
     recent.sort(key=lambda run: len(run.label))
-    whole = [run for run in recent if f" {wanted} " in f" {_words(run.label)} "]
+    whole = [run for run in recent if f" {wanted} " in f" {words_of(run.label)} "]
     yield from (Hit("run", run.label, "run", {"id": run.id}) for run in whole[:most])
     if len(whole) < most and _DIGITS.search(text):
         older = _older_runs(client, text, [*recent, *_examples(client, text, recent, deadline)])
         yield from (hit for hit in older if hit.fields.get("id") not in {run.id for run in whole})
-    parts = [run for run in recent if run not in whole and wanted in _words(run.label)]
+    parts = [run for run in recent if run not in whole and wanted in words_of(run.label)]
     yield from (Hit("run", run.label, "run", {"id": run.id}) for run in parts[: max(0, most - len(whole))])
     if has_older:
         yield from _lists_like(client, wanted, [*whole, *parts], most)
@@ -87,7 +87,7 @@ def _lists_like(client: ServerClient, wanted: str, runs: list[RecentRun], most: 
         (title.workflow.name, title.variable.var_def.name, title.text): title
         for run in runs
         for title in run.titles
-        if wanted in _words(title.text)
+        if wanted in words_of(title.text)
     }
     for title in list(titles.values())[: min(most, _TRIED_MAX)]:
         hits = runs_with(client, title.workflow, [(title.variable, title.text)], is_latest=True)
@@ -113,9 +113,9 @@ def _examples(client: ServerClient, text: str, known: list[RecentRun], deadline:
     They are cached, so that later searches find more in time.
     """
     seen = {title.workflow.name for run in known for title in run.titles}
-    wanted = set(_words(text).split())
+    wanted = set(words_of(text).split())
     names = dict.fromkeys(part.workflow for part in run_counts(client, 0))
-    for name in sorted(names, key=lambda name: wanted.isdisjoint(_words(name).split())):
+    for name in sorted(names, key=lambda name: wanted.isdisjoint(words_of(name).split())):
         if name in seen:
             continue
         if time.monotonic() > deadline:
@@ -127,7 +127,7 @@ def _examples(client: ServerClient, text: str, known: list[RecentRun], deadline:
 def _older_runs(client: ServerClient, text: str, examples: list[RecentRun]) -> Iterator[Hit]:
     """Tries the ids and titles of the examples with the number in the text."""
     # `order 4711` may mean `order-4711` even if the latest orders have generated ids.
-    joined = _words(text).replace(" ", "-") if " " in text else None
+    joined = words_of(text).replace(" ", "-") if " " in text else None
     ids = dict.fromkeys([joined, *(_with_number_of(text, run.id) for run in examples)])
     for id in list(filter(None, ids))[:_TRIED_MAX]:
         run = _run_with_id(client, id)
@@ -163,8 +163,9 @@ def _with_number_of(text: str, example: str) -> str | None:
     if len(_DIGITS.findall(example)) != 1:
         return None
     result = _DIGITS.sub(_DIGITS.findall(text)[-1], example)
-    return result if _words(text) in _words(result) else None
+    return result if words_of(text) in words_of(result) else None
 
 
-def _words(text: str) -> str:
+def words_of(text: str) -> str:
+    """Returns a name as pages show it in titles: `inspect-parcel` is displayed as `Inspect parcel`."""
     return _SEPARATORS.sub(" ", text).strip().casefold()

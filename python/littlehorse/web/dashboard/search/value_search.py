@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 import grpc
 
+from littlehorse.connection.reads import ignoring
 from littlehorse.model import (
     SearchVariableRequest,
     SearchWfRunRequest,
@@ -115,15 +116,12 @@ class ValueSearch:
         except RequestError:  # the text is no value of this type
             return
         for value in values:
-            try:
+            found = []
+            with ignoring(*_SKIPPED):
                 request = SearchVariableRequest(wf_spec_name=id.name, var_name=name, value=value)
                 found = first_results(
                     self._client, "SearchVariable", request, _RUNS_MAX, f"runs of {id.name} with this value"
                 )
-            except grpc.RpcError as error:
-                if error.code() not in _SKIPPED:
-                    raise
-                continue
             for run in dict.fromkeys(run_name(one.wf_run_id) for one in found):
                 title = f"{id.name}: {name.replace('_$', '')} = {self._text}, {run}"
                 yield Hit("run", title, "run", {"id": run})

@@ -13,8 +13,6 @@ from littlehorse.model import (
     COMPLETED,
     ERROR,
     EXCEPTION,
-    LHStatus,
-    ListVariablesRequest,
     NodeRunId,
     SearchWfRunRequest,
     VariableValue,
@@ -27,9 +25,9 @@ from littlehorse.runs.story.program import variable_title
 from littlehorse.text.run_ids import run_name
 from littlehorse.web.dashboard.expressions import condition_of
 from littlehorse.web.dashboard.gaps import note_gap
-from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, to_milliseconds, value_text, version
+from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, value_text
 from littlehorse.web.dashboard.query import Query
-from littlehorse.web.dashboard.rows import key_values
+from littlehorse.web.dashboard.rows import key_values, summary_of
 from littlehorse.web.dashboard.run_pages import search_of_version
 from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.dashboard.timeline.recording import (
@@ -44,7 +42,6 @@ from littlehorse.web.dashboard.timeline.recording import (
 from littlehorse.web.dashboard.timeline.step_totals import compare_totals, totals_of
 from littlehorse.web.dashboard.timeline.ways import END, Visit, way_of
 
-_VARIABLES_MAX = 1000
 # Results are compared up to this number of tasks. Each costs four calls.
 _RESULTS_MAX = 30
 # The steps of child runs are compared up to this number of pairs. Each costs six calls.
@@ -92,15 +89,7 @@ def _latest_good(client: ServerClient, run: WfRun) -> WfRunId | None:
 
 
 def _run(client: ServerClient, run: WfRun) -> dict[str, Any]:
-    return {
-        "id": run_name(run.id),
-        "workflow": run.wf_spec_id.name,
-        "version": version(run.wf_spec_id),
-        "status": LHStatus.Name(run.status),
-        "about": key_values(client, run),
-        "started": to_milliseconds(run.start_time),
-        "ended": to_milliseconds(run.end_time) if run.HasField("end_time") else None,
-    }
+    return summary_of(run) | {"about": key_values(client, run)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -270,7 +259,7 @@ def _different_variables(client: ServerClient, one: WfRun, other: WfRun) -> list
     """Returns the variables of the first threads whose values differ now."""
     sides = []
     for run in (one, other):
-        listed = client.results("ListVariables", ListVariablesRequest(wf_run_id=run.id), _VARIABLES_MAX)
+        listed = client.variables(run.id)
         own = (it for it in listed if not it.id.thread_run_number and variable_title(None, it.id.name))
         sides.append({variable.id.name: variable.value for variable in own})
     one_values, other_values = sides

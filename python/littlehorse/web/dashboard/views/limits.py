@@ -14,6 +14,7 @@ from littlehorse.connection.admin.admin_pb2 import (
     ListLimitUseRequest,
     ListLimitUseResponse,
 )
+from littlehorse.connection.reads import ignoring
 from littlehorse.definitions.limit_numbers import has_numbers, starts_text
 from littlehorse.web.dashboard.gaps import note_gap
 from littlehorse.web.dashboard.server_client import ServerClient
@@ -69,13 +70,10 @@ def name_limits(client: ServerClient, rows: list[dict[str, Any]]) -> None:
 
 def _full_limits(client: ServerClient) -> list[dict[str, Any]]:
     """Lists the limits for which something waits. A list of runs is useful without them, too."""
-    try:
+    with ignoring(grpc.StatusCode.UNAVAILABLE):
         return [limit for limit in limits(client) if limit["waiting"]]
-    except grpc.RpcError as error:
-        if error.code() is not grpc.StatusCode.UNAVAILABLE:
-            raise
-        note_gap("Limits cannot be read at the moment, so the list does not say which tasks they delay.")
-        return []
+    note_gap("Limits cannot be read at the moment, so the list does not say which tasks they delay.")
+    return []
 
 
 def _held_back(limit: dict[str, Any]) -> str:

@@ -6,9 +6,6 @@ from dataclasses import replace
 from typing import Any
 
 from littlehorse.model import (
-    InactiveThreadRunId,
-    LHStatus,
-    ListVariablesRequest,
     NodeRun,
     NodeRunId,
     RescueThreadRunRequest,
@@ -27,7 +24,7 @@ from littlehorse.runs.story.outcome import outcome_of
 from littlehorse.runs.story.positions import positions
 from littlehorse.runs.story.program import Program
 from littlehorse.runs.story.rescue_target import refusal_of_request, rescue_plan
-from littlehorse.runs.story.run_data import count_steps, with_programs
+from littlehorse.runs.story.run_data import archived_thread, count_steps, with_programs
 from littlehorse.runs.story.wait_reasons import handled_events
 from littlehorse.text.run_ids import run_name
 from littlehorse.web.dashboard.gaps import first_results
@@ -40,7 +37,7 @@ from littlehorse.web.dashboard.json_view import (
     to_milliseconds,
 )
 from littlehorse.web.dashboard.query import Query
-from littlehorse.web.dashboard.rows import key_values, wait_reason_row, wait_reason_rows
+from littlehorse.web.dashboard.rows import key_values, summary_of, wait_reason_row, wait_reason_rows
 from littlehorse.web.dashboard.run_inputs import inputs_of_run
 from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.dashboard.source_graph import lines_of
@@ -49,7 +46,6 @@ from littlehorse.web.dashboard.views.run_history import run_history
 # Of a run with more steps, the page has only the newest ones, except in the timeline.
 STEPS_MAX = 3000
 NEWEST_STEPS = 30
-_VARIABLES_MAX = 1000
 _WAITS_MAX = 20
 _CHILDREN_MAX = 50
 
@@ -101,7 +97,7 @@ def _fetch(client: ServerClient, query: Query) -> tuple[RunData, int]:
     if steps <= STEPS_MAX:
         return fetch_run_data(client.call, run.id), 0
     data = fetch_newest_steps(client.call, run, NEWEST_STEPS)
-    data.variables += client.results("ListVariables", ListVariablesRequest(wf_run_id=run.id), _VARIABLES_MAX)
+    data.variables += client.variables(run.id)
     return with_programs(client.call, data), steps - len(data.nodes)
 
 
@@ -130,8 +126,7 @@ def view_step(client: ServerClient, query: Query) -> dict[str, Any]:
     node: NodeRun = client.call("GetNodeRun", node_run_id)
     data = RunData(run, nodes=[node])
     if node_run_id.thread_run_number not in {thread.number for thread in run.thread_runs}:
-        archived = InactiveThreadRunId(wf_run_id=id, thread_run_number=node_run_id.thread_run_number)
-        data.archived.append(client.call("GetInactiveThreadRun", archived).thread_run)
+        data.archived.append(archived_thread(client.call, run, node_run_id.thread_run_number))
     if node.task.HasField("task_run_id"):
         data.tasks.append(client.call("GetTaskRun", node.task.task_run_id))
     if node.user_task.HasField("user_task_run_id"):
@@ -199,11 +194,5 @@ def _step(step: Step) -> dict[str, Any]:
 
 def _children(client: ServerClient, run: WfRun) -> list[dict[str, Any]]:
     """Returns the child runs, the oldest first."""
-    found = []
-    search = SearchWfRunRequest(parent_wf_run_id=run.id)
-    for id in first_results(client, "SearchWfRun", search, _CHILDREN_MAX, "child runs"):
-        child: WfRun | None = client.find("GetWfRun", id)
-        if child is not None:
-            status = LHStatus.Name(child.status)
-            found.append({"id": run_name(child.id), "workflow": child.wf_spec_id.name, "status": status})
-    return found
+    ids = first_results(client, "SearchWfRun", SearchWfRunRequest(parent_wf_run_id=run.id), _CHILDREN_MAX, "child runs")
+    return [summary_of(child) for id in ids if (child := client.find("GetWfRun", id)) is not None]

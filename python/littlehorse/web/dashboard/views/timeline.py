@@ -5,11 +5,11 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from littlehorse.model import LHStatus, SearchWfRunRequest, WfRun
-from littlehorse.text.run_ids import run_name
-from littlehorse.web.dashboard.json_view import to_milliseconds, version
+from littlehorse.model import SearchWfRunRequest, WfRun
+from littlehorse.web.dashboard.json_view import to_milliseconds
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.response import RequestError
+from littlehorse.web.dashboard.rows import summary_of
 from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.dashboard.timeline.lanes import Timeline, Window
 from littlehorse.web.dashboard.timeline.recording import Recording, fetch_recording
@@ -42,13 +42,7 @@ def _timeline(client: ServerClient, query: Query, recording: Recording) -> dict[
     lanes, left_out = timeline.lanes()
     children = _children(client, run)
     opened = [timeline.opened(*_numbers(text)) for text in query.all("open")[:_OPENED_MAX]]
-    return {
-        "id": run_name(run.id),
-        "workflow": run.wf_spec_id.name,
-        "version": version(run.wf_spec_id),
-        "status": LHStatus.Name(run.status),
-        "started": started,
-        "ended": ended,
+    return summary_of(run) | {
         "steps": recording.steps,
         "isComplete": recording.is_complete,
         "nodes": timeline.nodes,
@@ -74,14 +68,4 @@ def _children(client: ServerClient, run: WfRun) -> list[dict[str, Any]]:
     """Returns the child runs, the oldest first."""
     ids = client.results("SearchWfRun", SearchWfRunRequest(parent_wf_run_id=run.id), CHILDREN_MAX + 1)
     found: list[WfRun | None] = [client.find("GetWfRun", id) for id in ids]
-    return [
-        {
-            "id": run_name(child.id),
-            "workflow": child.wf_spec_id.name,
-            "status": LHStatus.Name(child.status),
-            "started": to_milliseconds(child.start_time),
-            "ended": to_milliseconds(child.end_time) if child.HasField("end_time") else None,
-        }
-        for child in found
-        if child is not None
-    ]
+    return [summary_of(child) for child in found if child is not None]

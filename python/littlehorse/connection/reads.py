@@ -1,0 +1,48 @@
+"""Reads what may be missing or forbidden, and what comes in pages."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+import grpc
+
+Call = Callable[[str, Any], Any]
+"""Calls an RPC of the contract or an administrative one by name. Raises grpc.RpcError."""
+
+NOT_FOUND = grpc.StatusCode.NOT_FOUND
+PERMISSION_DENIED = grpc.StatusCode.PERMISSION_DENIED
+UNIMPLEMENTED = grpc.StatusCode.UNIMPLEMENTED
+ABSENT_CODES = NOT_FOUND, PERMISSION_DENIED, UNIMPLEMENTED
+"""The statuses with which a caller does without an optional part, such as a schema or a source."""
+
+
+class ignoring:  # named like `contextlib.suppress`
+    """Leaves its block without an error if a call fails with one of these statuses."""
+
+    def __init__(self, *codes: grpc.StatusCode) -> None:
+        self._codes = codes
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, cls: object, error: BaseException | None, traceback: object) -> bool:
+        return isinstance(error, grpc.RpcError) and error.code() in self._codes
+
+
+def find(call: Call, rpc: str, request: Any, *others: grpc.StatusCode) -> Any:
+    """Returns the response; None if the object does not exist, or for one of the other statuses."""
+    with ignoring(NOT_FOUND, *others):
+        return call(rpc, request)
+    return None
+
+
+def all_results(call: Call, rpc: str, request: Any) -> list[Any]:
+    """Returns the results of all pages. Changes the bookmark of the request."""
+    found: list[Any] = []
+    while True:
+        page = call(rpc, request)
+        found += page.results
+        if not page.HasField("bookmark"):
+            return found
+        request.bookmark = page.bookmark
