@@ -186,6 +186,7 @@ def test_http(server: Server) -> None:
         assert (first, first["run"], second["outcome"]) == (again, "a", "waiting")
         assert ok(api.post("/schedules/naps/resume"))["starts"] == [first, second]
         assert "no time zone" in problem(api.patch("/schedules/naps", json={"time_zone": "Mars"}), 422)
+        assert "inputs.minutes" in problem(api.put("/schedules/naps", json=body | {"inputs": {"minutes": "x"}}), 422)
         assert "needs cron" in problem(api.put("/schedules/naps", json={"workflow": "nap"}), 422)
         assert api.delete("/schedules/naps").status_code == 204
         problem(api.get("/schedules/naps"), 404)

@@ -105,7 +105,7 @@ class _Resource:
 def _problem(error: Exception, scope: Scope) -> Problem:
     if isinstance(error, Problem):
         return error
-    if isinstance(error, InvalidRequest | ValueMismatch) and scope["method"] != "POST":
+    if isinstance(error, InvalidRequest | ValueMismatch) and scope["method"] in ("GET", "HEAD", "DELETE"):
         return Problem(400, str(error))  # without a body, the cause is a parameter
     if isinstance(error, ClientError):
         return problem_of(error)

@@ -8,7 +8,6 @@ from typing import Any
 
 from starlette.responses import Response
 
-from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.keys import new_id
 from littlehorse.client.schedule_status import ScheduleStart, ScheduleStatus
 from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest, ListSchedulesRequest, Schedule
@@ -21,7 +20,7 @@ from littlehorse.values.converter.json_schema import Schema
 from littlehorse.web.api import response_schemas as schemas
 from littlehorse.web.api.interfaces import WorkflowInterface
 from littlehorse.web.api.operation import Call, Operation
-from littlehorse.web.api.responses import Problem, json_response, problem_of, refusals_at
+from littlehorse.web.api.responses import Problem, json_response, refusals_at
 
 _PATH = "/schedules/{schedule}"
 _TIMING: dict[str, Schema] = {
@@ -74,11 +73,8 @@ def _request(call: Call, fields: dict[str, Any]) -> ChangeScheduleRequest:
 
 
 async def _change(call: Call, request: ChangeScheduleRequest) -> Response:
-    try:
-        with refusals_at("inputs"):
-            return json_response(_schedule_json(await call.connection.call_admin("ChangeSchedule", request)))
-    except InvalidRequest as error:
-        raise ValueMismatch(f"is refused: {problem_of(error).detail}") from error
+    with refusals_at("inputs"):
+        return json_response(_schedule_json(await call.connection.call_admin("ChangeSchedule", request)))
 
 
 async def _put(call: Call) -> Response:
