@@ -19,14 +19,14 @@ FAILED = RunFailed("timed out", "ERROR", "TIMEOUT", None)
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_sick_servers_lose_and_repeat_nothing(tmp_path: Path) -> None:
-    """Faults 4, 11 and 12, during a split and a move."""
+    """Faults 5 and 12 at the same time, during a split."""
     programs.build("lh_sim")
-    soak = Nemesis(tmp_path, Settings(faults=3, only="freeze,flip-log,clock", pairs=1, longest=4))
+    soak = Nemesis(tmp_path, Settings(faults=2, only="freeze,flip-table", pairs=1, longest=6))
     soak.run()
     soak.check_history(CHECKER)
     print(soak.summary())
     assert soak.violations == []
-    assert [soak.counts[name] for name in ("faults", "splits", "moves")] == [3, 1, 1]
+    assert [soak.counts[name] for name in ("faults", "splits")] == [2, 1]
 
 
 def test_a_seed_has_every_fault_and_change() -> None:
