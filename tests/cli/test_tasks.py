@@ -55,7 +55,9 @@ def test_workers_of_a_file_execute_single_tasks(real_lh: Lh, program: Path) -> N
         assert "Working on charge-card, ship for the server" in workers.stdout.readline()
         paid = real_lh("run-task charge-card --var amount=9.9 --var note=gift --id paid --wait")
         assert (paid.exit_code, "9.9 gift" in real_lh("describe wf-run paid").out) == (0, True), paid.err
-        plain = real_lh("run-task charge-card --var amount=1.5 --id plain --retries 2 --timeout 10m --wait")
+        plain = real_lh(
+            "run-task charge-card --var amount=1.5 --id plain --retries 2 --timeout 10m --expires 1h --wait"
+        )
         assert (plain.exit_code, "1.5 none" in real_lh("describe wf-run plain").out) == (0, True), plain.err
         (task,) = json.loads(real_lh("list task-runs plain -o json").out)["results"]
         assert (task["totalAttempts"], task["timeoutSeconds"]) == (3, 600)
@@ -75,6 +77,7 @@ def test_mistakes_name_the_cause(real_lh: Lh, program: Path, tmp_path: Path) -> 
     assert "has no tasks: decorate the functions" in real_lh(f"work {tmp_path / 'no_tasks.py'}").err
     assert "NOT_FOUND" in real_lh("run-task no-such-task").err
     assert "give more than 0" in real_lh("run-task charge-card --timeout 0s").err
+    assert "expires is 0 s" in real_lh("run-task charge-card --expires 0s").err
 
 
 def test_a_task_def_that_work_needs_is_not_deleted(real_lh: Lh) -> None:
