@@ -101,7 +101,7 @@ def test_user_task_takes_every_letter(open_page: Callable[..., Any], task: UserT
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_start_form_takes_every_letter(open_page: Callable[..., Any], shop: Client) -> None:
-    """All types of inputs, also optional and composite ones, the schedule and the id."""
+    """All types of inputs, also optional and composite ones, and the schedule with its id, zone and replacement."""
     name = shop.name("inputs")
     create_workflow_spec(Workflow(name, every_input), shop.config)
     page = open_page(f"workflow?name={name}")
@@ -110,7 +110,7 @@ def test_start_form_takes_every_letter(open_page: Callable[..., Any], shop: Clie
             detail.click()
     for add in page.locator("main form").get_by_role("button", name="Add").all():
         add.click()  # an item of the array, and a key and a value of the map
-    assert type_everywhere(page) == len(INPUT_TYPES) + 4 + 2
+    assert type_everywhere(page) == len(INPUT_TYPES) + 4 + 4
 
 
 @pytest.mark.slow

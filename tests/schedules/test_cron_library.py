@@ -28,7 +28,7 @@ from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
 Call = Callable[[str, Any], Any]
 
 MINUTE_MS, HOUR_MS = 60_000, 3_600_000
-# Moments in the past, on which recent releases of the IANA database agree, with the zones whose clocks change near them.
+# Moments in the past, on which recent releases of the IANA database agree, with zones whose clocks change then.
 EUROPE = ("Europe/Berlin", "Europe/London", "Atlantic/Azores", "Antarctica/Troll", "Europe/Athens")
 AMERICA = ("America/New_York", "America/St_Johns", "America/Havana", "America/Chicago")
 PACIFIC = ("Australia/Lord_Howe", "Australia/Sydney", "Australia/Adelaide")
