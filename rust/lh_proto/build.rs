@@ -70,7 +70,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".lhinternal.RunHistory.trace").boxed(".lhinternal.RunWf.trace").boxed(".lhinternal.RerunWfRun.trace");
     config.boxed(".lhinternal.RunHistory.taken_over_by");
     config.boxed(".lhinternal.RunHistory.scheduled").boxed(".lhinternal.RunWf.scheduled");
-    config.boxed(".lhinternal.Command.kind.change_schedule");
+    config.boxed(".lhinternal.Command.kind.change_schedule").boxed(".lhinternal.Command.kind.start_wf_run");
     for message in ["RunHistory", "RunWf", "RerunWfRun"] {
         config.boxed(format!(".lhinternal.{message}.unsampled_trace"));
     }

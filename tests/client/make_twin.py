@@ -13,6 +13,8 @@ REPLACEMENTS = (
     (r"\bawait ", ""),
     (r"\basync (def|for|with) ", r"\1 "),
     (r"\bAsync(?=[A-Z])", ""),
+    (r"\bAwaitable\[(\w+)\]", r"\1"),
+    (r"\bAwaitable, ", ""),
     (r"__a(enter|exit)__", r"__\1__"),
     (r"littlehorse\.client\.asynchronous", "littlehorse.client.synchronous"),
 )

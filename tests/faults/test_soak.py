@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from tests import programs
+from tests.faults.soak.keys import violations
 from tests.faults.soak.run import Outcome, Plan, Soak
 from tests.support.driver import ROOT
 
@@ -37,6 +38,7 @@ def test_six_kills_lose_and_repeat_nothing(soak: Outcome) -> None:
     """03/E-001, E-220, E-222, E-961, 04/TW-3, TW-22, TW-23, TW-24, 06/U-29: and the rules of simulator.md."""
     verdict = check(soak.history)
     assert verdict.returncode == 0, verdict.stdout
+    assert violations(soak.keys) == []
     assert soak.kills >= PLAN.kills
     assert soak.acknowledged >= PLAN.operations
     # 07/C-1: each `lh doctor` compares the counters with a recount, for the last time after all kills.

@@ -45,7 +45,8 @@ def test_a_follower_sees_the_step_that_an_event_ends(api: httpx.Client) -> None:
     assert api.get(f"/runs/{run}/follow", headers={"Last-Event-ID": "end"}).status_code == 204
     assert not ok(api.post(send, json={"content": "Ada"}, headers=key))["is_new"]
     assert "other content" in problem(api.post(send, json={"content": "Bob"}, headers=key), 422)
-    assert not ok(api.post(send, json={"content": "Bob"}), 201)["is_taken"]
+    late = ok(api.post(send, json={"content": "Bob"}), 201)
+    assert (late["is_taken"], late["is_lost"]) == (False, True)
 
 
 def test_a_follower_that_leaves_makes_room(api: httpx.Client, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -217,3 +217,23 @@ def test_a_repetition_may_have_another_spelling_than_the_run(api: httpx.Client) 
     body = {"customer": "spelled", "order": {**ORDER, "lines": lines}}
     assert [api.post(**request, json=body).status_code for _ in range(2)] == [201, 200]
     assert "another order" in problem(api.post(**request, json=body | {"order": {**ORDER, "note": "a"}}), 422)
+
+
+def test_a_start_has_options_for_its_key_and_may_carry_an_event(api: httpx.Client) -> None:
+    """03/E-1660, E-1663, E-1665, E-1667: the Idempotency-Key then identifies the request."""
+    start, send = "/workflows/parcel/runs?key=parcel 7", "/workflows/parcel/events/signed"
+    first = ok(api.post(f"{start}&delay=3600"), 201)
+    assert (first["status"], ok(api.post(start))["run"]) == ("STARTING", first["run"])
+    assert ok(api.post(f"{start}&if_open=refuse"), 409)["run"] == first["run"]
+    second = ok(api.post(f"{start}&if_open=replace", headers={"Idempotency-Key": "a"}), 201)["run"]
+    assert ok(api.post(f"{start}&if_open=replace", headers={"Idempotency-Key": "a"}))["run"] == second != first["run"]
+    assert ok(api.post("/workflows/parcel/runs", headers={"Idempotency-Key": "parcel 7"}))["run"] == second
+    assert "if_open needs a key" in problem(api.post("/workflows/parcel/runs?if_open=replace"), 400)
+    event = {"key": "parcel 7", "content": "Ada"}
+    sent = ok(api.post(f"{send}?wait=50", json=event, headers={"Idempotency-Key": "b"}), 201)
+    assert (sent["run"], sent["is_new_run"], sent["is_taken"]) == (second, False, True)
+    assert ok(api.get(f"/runs/{second}?wait=50"))["result"] == "Ada"
+    assert ok(api.post(send, json=event, headers={"Idempotency-Key": "b"})) == sent | {"is_new": False}
+    assert ok(api.post(f"{send}?if_ended=return", json=event), 201)["is_lost"]
+    assert ok(api.post(send, json=event | {"inputs": {"size": 1}}), 422)["pointer"].startswith("/inputs")
+    assert ok(api.post(send, json=event), 201)["is_new_run"]

@@ -28,6 +28,8 @@ from littlehorse.workflow import Workflow, WorkflowThread
 from tests.mcp_server.test_tools import call, error_of, with_assistant
 from tests.pydantic_ai.earlier_agent import RECORDING
 
+OPTIONS = ["run_key", "run_if_ended", "run_delay"]
+
 pytestmark = pytest.mark.usefixtures("lh_server")
 
 TOOL_RULES = {
@@ -96,7 +98,7 @@ async def test_an_agent_offers_only_its_inputs(client: Client) -> None:
     """Also one that an earlier release has registered."""
     await asyncio.to_thread(DurableAgent(Agent("test", name="support")).register)
     tool = next(tool for tool in (await client.list_tools()).tools if tool.name == "support")
-    assert list(tool.input_schema["properties"]) == ["prompt", "deps", "conversation", "run_key"]
+    assert list(tool.input_schema["properties"]) == ["prompt", "deps", "conversation", *OPTIONS]
     assert "has no input _decisions" in await error_of(client, "support", prompt="hi", _decisions=[])
     earlier = ParseDict(json.loads(RECORDING.read_text())["wf_spec"], WfSpec(), ignore_unknown_fields=True)
     assert list(OfferedWorkflow(earlier).inputs) == ["prompt", "deps", "conversation"]
@@ -117,7 +119,7 @@ async def test_a_function_offers_its_parameters(client: Client) -> None:
     """Its other variables can only be searched, and those of the compiler are hidden."""
     await asyncio.to_thread(deploy, add_up)
     tool = next(tool for tool in (await client.list_tools()).tools if tool.name == "add-up")
-    assert list(tool.input_schema["properties"]) == ["numbers", "note", "_start", "run_key"]
+    assert list(tool.input_schema["properties"]) == ["numbers", "note", "_start", *OPTIONS]
     assert (tool.input_schema["required"], tool.input_schema["properties"]["note"]) == (["numbers"], {"type": "string"})
     assert str(tool.description).endswith("\n\nAdds numbers.")
     async with Workers([add_up]):
@@ -181,7 +183,7 @@ async def test_a_function_offers_its_annotations(client: Client) -> None:
     await asyncio.to_thread(deploy, send)
     schema = next(tool for tool in (await client.list_tools()).tools if tool.name == "send").input_schema
     assert (list(schema["properties"]), schema["required"]) == (
-        ["parcel", "reference", "note", "run_key"],
+        ["parcel", "reference", "note", *OPTIONS],
         ["parcel", "reference"],
     )
     fields = schema["properties"]["parcel"]["properties"]

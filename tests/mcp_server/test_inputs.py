@@ -60,7 +60,7 @@ async def test_inputs_of_all_types(client: Client) -> None:
     """Structs have their fields in the schema. Values return as they were sent, except masked ones."""
     schema = next(tool.input_schema for tool in (await client.list_tools()).tools if tool.name == "types")
     properties = schema["properties"]
-    assert properties.keys() == {"car", "prices", "due", "scan", "password", "run_key"}
+    assert properties.keys() == {"car", "prices", "due", "scan", "password", "run_key", "run_if_ended", "run_delay"}
     assert schema["required"] == ["car"]
     assert properties["car"]["properties"]["engine"]["properties"] == {"power": {"type": "integer"}}
     assert properties["prices"] == {"type": "object", "additionalProperties": {"type": "number"}}

@@ -104,6 +104,7 @@ async def test_wrong_arguments_are_explained(client: Client) -> None:
     """The message names the input, and no run starts."""
     assert "no input colour; it has: receipt, item, tags" in await error_of(client, "echo", colour="green")
     assert "tags is invalid" in await error_of(client, "echo", tags="green")
+    assert "run_delay is -1 s" in await error_of(client, "echo", run_delay=-1)
     assert "run_key is not a text" in await error_of(client, "echo", run_key=7)
     assert "Couldn't find" in await error_of(client, "missing")
     assert "run" in await error_of(client, "wait_for_run")
@@ -163,3 +164,11 @@ async def test_a_tool_does_not_wait_for_ever(client: Client) -> None:
     await async_until(is_completed)
     variables = (await call(client, "explain_run", run=waiting["run"]))["variables"]
     assert variables == {"reference": "A-1", "amount": 9.5}
+
+
+@with_assistant()
+async def test_a_key_can_start_again_after_a_delay(client: Client) -> None:
+    """03/E-1660."""
+    for _ in range(2):
+        again = await call(client, "echo", run_key="again", run_if_ended="start", run_delay=0.01)
+        assert (again["status"], "note" in again) == ("COMPLETED", False)

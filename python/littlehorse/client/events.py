@@ -52,17 +52,24 @@ class SentEvent(_Truth):  # type: ignore[misc]
     runs: tuple[str, ...]
     """Ids of the runs that have taken the event, as in `run.id`."""
 
-    def __new__(cls, is_new: bool, is_taken: bool | None = None, runs: tuple[str, ...] = ()) -> Self:
+    is_lost: bool | None
+    """Whether the run has ended for good without taking the event. None if that is unknown, e.g. because there is no
+    such run. An event for a correlation key is never lost: it waits for a run."""
+
+    def __new__(
+        cls, is_new: bool, is_taken: bool | None = None, runs: tuple[str, ...] = (), is_lost: bool | None = False
+    ) -> Self:
         sent: Any = super().__new__(cls, is_new)
         sent.is_taken = is_taken
         sent.runs = runs
+        sent.is_lost = is_lost
         return sent  # type: ignore[no-any-return]
 
     def __str__(self) -> str:
-        return f"<SentEvent is_new={bool(self)} is_taken={self.is_taken}>"
+        return f"<SentEvent is_new={bool(self)} is_taken={self.is_taken}{' is_lost=True' if self.is_lost else ''}>"
 
     def __getnewargs__(self) -> tuple[Any, ...]:
-        return bool(self), self.is_taken, self.runs
+        return bool(self), self.is_taken, self.runs, self.is_lost
 
     @classmethod
     def to_key(cls, event: CorrelatedEvent | None, is_new: bool) -> Self:
@@ -81,11 +88,11 @@ class SentEvent(_Truth):  # type: ignore[misc]
         return cls.to_key(None if is_unknown else newest, is_new=False)
 
     @classmethod
-    def to_run(cls, event: ExternalEvent | None, is_new: bool) -> Self:
-        """Returns the result for an event for one run; None if it could not be read."""
+    def to_run(cls, event: ExternalEvent | None, is_new: bool, is_over: bool | None = None) -> Self:
+        """Returns the result for an event for one run; None if it could not be read. `is_over` is true of the run."""
         if event is None:
-            return cls(is_new)
-        return cls(is_new, event.claimed, (run_name(event.id.wf_run_id),) if event.claimed else ())
+            return cls(is_new, is_lost=None)
+        return cls(is_new, True, (run_name(event.id.wf_run_id),)) if event.claimed else cls(is_new, False, (), is_over)
 
 
 def read_reply(event: ExternalEvent, annotation: Any, run: str, name: str) -> Any:

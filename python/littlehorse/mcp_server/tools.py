@@ -31,6 +31,7 @@ from littlehorse.client.catalog.workflow import Workflow
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.forms import answers_for, answers_in
 from littlehorse.client.keys import user_task_id_of
+from littlehorse.client.start_options import IF_ENDED
 from littlehorse.client.values import timestamp
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import InboxTask
@@ -49,14 +50,31 @@ RunId = Annotated[str, Field(description="id of the run", min_length=1)]
 Limit = Annotated[int, Field(description="maximum number of results", ge=1, le=RESULTS_MAX)]
 State = dict[str, Any]
 
+START_OPTIONS: dict[str, tuple[str, Schema]] = {
+    "run_if_ended": (
+        "if_ended",
+        {"type": "string", "enum": list(IF_ENDED), "description": f"What to do if the run with the {KEY} has ended."},
+    ),
+    "run_delay": ("delay", {"type": "number", "minimum": 0, "description": "Seconds until the run begins."}),
+}
+"""Further arguments of a start, with the client's options. None ends an open run: an assistant cannot cancel one."""
+
 
 def start_schema(workflow: Workflow) -> Schema:
     """Returns the schema of the arguments that start a workflow."""
     schema = workflow.input_schema()
     if KEY not in workflow.inputs:
-        text = "Any text that identifies the purpose, e.g. an order number. The same key never starts a second run."
+        text = "Any text that identifies the purpose, e.g. an order number. By default, a key starts one run only."
         schema["properties"][KEY] = {"type": "string", "minLength": 1, "description": text}
+    for name, (_, described) in _options_of(workflow).items():
+        schema["properties"][name] = described
     return schema
+
+
+def _options_of(workflow: Workflow) -> dict[str, tuple[str, Schema]]:
+    """Returns those of `START_OPTIONS` that no input hides."""
+    hidden = {*workflow.inputs, *(["run_if_ended"] if KEY in workflow.inputs else [])}
+    return {name: option for name, option in START_OPTIONS.items() if name not in hidden}
 
 
 class Tools:
@@ -75,13 +93,20 @@ class Tools:
         key = None if KEY in workflow.inputs else inputs.pop(KEY, None)
         if key is not None and not (isinstance(key, str) and key):
             raise InvalidRequest(f"{KEY} is not a text")
+        options = {option: inputs.pop(name, None) for name, (option, _) in _options_of(workflow).items()}
+        options = {option: value for option, value in options.items() if value is not None}
         values = workflow.read_inputs(inputs)
         # With an id of its own, a start that may have been executed can be found and repeated.
         key = key or uuid.uuid4().hex
         try:
-            run = await self._client.start(name, key=key, inputs=values)
+            starter = self._client.workflow(name, key=key, **options)
+        except (TypeError, ValueError) as error:
+            raise InvalidRequest(f"run_{error}") from error
+        try:
+            run = await starter(**values)
         except (Unreachable, TimedOut) as error:
             hint = f"The run may still have started. Repeat the call with {KEY} {key!r}: it starts no second run"
+            hint += " if you leave out run_if_ended" if "if_ended" in options else ""
             raise type(error)(f"{error.message}. {hint}" if KEY not in workflow.inputs else error.message) from error
         state = await self._state_after_waiting(run)
         if not run.is_new:

@@ -143,6 +143,8 @@ pub enum Reply {
         /// Name of the limit, or names with "or" between them.
         limit: String,
     },
+    /// `StartWfRun`.
+    Start(Box<crate::admin::StartWfRunResponse>),
     /// `PutCorrelatedEvent`.
     CorrelatedEvent(Box<pb::CorrelatedEvent>),
     /// `ScheduleWf`.

@@ -26,6 +26,11 @@ pub fn shard_of(tenant: &str, root_id: &str, run_shards: usize) -> usize {
     slot(tenant, ["", root_id]) as usize % run_shards
 }
 
+/// Returns whether the trees with these root ids are in the same shard, however slots move.
+pub fn have_same_slot(tenant: &str, one: &str, other: &str) -> bool {
+    slot(tenant, ["", one]) == slot(tenant, ["", other])
+}
+
 /// Returns the run shard that stores the worker group of this TaskDef.
 pub fn shard_of_task_def(tenant: &str, name: &str, run_shards: usize) -> usize {
     slot(tenant, ["taskdef/", name]) as usize % run_shards

@@ -468,6 +468,18 @@ impl MachineVersion {
         self.0 >= 14
     }
 
+    /// Returns whether a start can have options for its key, a delay or an event. Before version 14, the command for it
+    /// was rejected (03/E-1660).
+    pub fn knows_start_options(self) -> bool {
+        self.0 >= 14
+    }
+
+    /// Returns whether the events that a Python workflow has not read when it returns are unclaimed. Before version 14,
+    /// those that had arrived at a node were claimed (03/E-1668).
+    pub fn releases_unread_events(self) -> bool {
+        self.0 >= 14
+    }
+
     /// Returns whether a worker can decline a task. Before version 12, it could only fail the attempt (04/E-1300).
     pub fn knows_misfits(self) -> bool {
         self.0 >= 12

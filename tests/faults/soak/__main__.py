@@ -6,6 +6,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from tests.faults.soak.keys import violations
 from tests.faults.soak.operator import SERVE_SECONDS
 from tests.faults.soak.run import Plan, Soak
 from tests.support.driver import ROOT
@@ -51,7 +52,11 @@ def main() -> int:
         )
         print(f"{outcome.doctors} times `lh doctor`: the counters equal a recount, at last of {outcome.recounted} runs")
         sufficient = ["--acknowledged", str(plan.operations), "--ended", str(plan.kills)]
-        return subprocess.run([chosen.checker, "check", outcome.history, *sufficient]).returncode
+        broken = violations(outcome.keys)
+        print(
+            f"{len(outcome.keys.requests)} starts with options, {len(broken)} violations", *broken, sep="\n", flush=True
+        )
+        return subprocess.run([chosen.checker, "check", outcome.history, *sufficient]).returncode or int(bool(broken))
 
 
 if __name__ == "__main__":

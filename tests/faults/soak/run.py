@@ -6,6 +6,7 @@ import subprocess
 import sys
 import threading
 import time
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
@@ -15,6 +16,7 @@ import grpc
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from tests.faults.soak import specs
 from tests.faults.soak.history import Recorder, merge
+from tests.faults.soak.keys import KeyCallers, KeyHistory
 from tests.faults.soak.operator import SERVE_SECONDS, Operator, doctor, recounted_runs
 from tests.support.driver import ROOT
 
@@ -55,6 +57,7 @@ class Outcome:
     recounted: int
     seconds: float
     replay: str
+    keys: KeyHistory
 
 
 class LoadProcess:
@@ -159,7 +162,9 @@ class Soak:
             define(self._operator.address, self._recorder)
             for number in range(1, self._plan.load_processes + 1):
                 self._load_processes.append(LoadProcess(self._plan, number, self._operator.address, self._folder))
-            self._kill_under_load()
+            with closing(KeyCallers(self._operator.address, self._plan.seed)) as callers:
+                self._kill_under_load()
+                keys = callers.finish()
             self._settle()
             replay = self._recover_copy()
         finally:
@@ -182,6 +187,7 @@ class Soak:
             recounted=self._recounted,
             seconds=time.monotonic() - started,
             replay=replay,
+            keys=keys,
         )
 
     def _acknowledged(self) -> int:

@@ -91,7 +91,7 @@ def post_event(connection: Connection, arguments: argparse.Namespace) -> Command
         wf_run_id=parse_wf_run_id(arguments.wf_run),
         external_event_def_id=ExternalEventDefId(name=arguments.event),
         guid=arguments.guid,
-        content=_content(connection, arguments),
+        content=event_content(connection, arguments),
         thread_run_number=arguments.thread,
         node_run_position=arguments.node,
     )
@@ -124,7 +124,7 @@ def post_correlated_event(connection: Connection, arguments: argparse.Namespace)
     request = PutCorrelatedEventRequest(
         key=arguments.key,
         external_event_def_id=ExternalEventDefId(name=arguments.event),
-        content=_content(connection, arguments),
+        content=event_content(connection, arguments),
     )
     try:
         reply: CorrelatedEvent = connection.call("PutCorrelatedEvent", request, metadata=metadata)
@@ -136,7 +136,7 @@ def post_correlated_event(connection: Connection, arguments: argparse.Namespace)
     return CommandResult(reply, show.correlated_event(reply), note)
 
 
-def _content(connection: Connection, arguments: argparse.Namespace) -> VariableValue:
+def event_content(connection: Connection, arguments: argparse.Namespace) -> VariableValue:
     """Returns VALUE in the declared type, or else in that of --type; NULL without VALUE."""
     if arguments.value is None:
         if arguments.type is not None:

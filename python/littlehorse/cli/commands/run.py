@@ -8,12 +8,14 @@ import math
 import sys
 import time
 from collections.abc import Iterator
+from typing import TYPE_CHECKING
 
 import grpc
 
 from littlehorse.cli import grammar
 from littlehorse.cli.access.command_config import CommandConfig
 from littlehorse.cli.access.connection import Connection
+from littlehorse.cli.commands.post import event_content
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.display.wait_reasons import current_reasons
@@ -21,6 +23,7 @@ from littlehorse.cli.errors import CliError, explain
 from littlehorse.cli.input import json_file
 from littlehorse.cli.input.parameters import fetch_parameters
 from littlehorse.cli.input.required import raise_if_inputs_are_missing, required_inputs
+from littlehorse.cli.input.start_options import add_key_arguments, read_options
 from littlehorse.cli.input.values import find_variable, json_value, parse_value, parse_wf_run_id
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.cli.parser import Assignments, whole_number
@@ -46,6 +49,10 @@ from littlehorse.runs.story.run_data import fetch_program
 from littlehorse.text.run_ids import run_name
 from littlehorse.text.typed_text import trimmed
 from littlehorse.values.readers.composites import StructDefs
+from littlehorse.values.readers.durations import parse_duration
+
+if TYPE_CHECKING:
+    from littlehorse.client.start_options import StartOptions
 
 FINISHED = (COMPLETED, ERROR, EXCEPTION)
 # Delay between two status requests: short at first, since most runs are short, then growing to the maximum.
@@ -109,8 +116,16 @@ class RunProgress:
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh runs start`."""
     parser.add_argument("wf_spec", metavar="WORKFLOW", help="name of the workflow")
-    parser.add_argument("--id", help="id of the run; the server refuses an id that is already in use")
+    add_key_arguments(parser)
     add_input_arguments(parser)
+    parser.add_argument(
+        "--delay", dest="start_delay", type=parse_duration, metavar="TIME", help="begin after this time, e.g. 30s, 2h"
+    )
+    parser.add_argument(
+        "--event",
+        metavar="EVENT[=VALUE]",
+        help="send this event to the open run with this --id, which is started if necessary, in one atomic change",
+    )
     until = parser.add_mutually_exclusive_group()
     until.add_argument(
         "--wait", action="store_true", help="wait until the run ends; the exit code is 0 only if it completed"
@@ -141,7 +156,8 @@ def add_input_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls RunWf. With --wait or --await, waits for the end of the run or an event."""
+    """Starts a run. With --wait or --await, waits for the end of the run or an event."""
+    options = read_options(arguments)
     wf_spec = _workflow_to_start(connection, arguments)
     for name in arguments.awaited:
         connection.call("GetWorkflowEventDef", WorkflowEventDefId(name=name))  # fails before the run is started
@@ -154,7 +170,10 @@ def run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
         variables=read_inputs(connection, arguments, wf_spec),
     )
     try:
-        wf_run: WfRun = connection.call("RunWf", request)
+        if options or arguments.event is not None:
+            wf_run, is_new = _start_with_options(connection, arguments, request, options)
+        else:
+            wf_run, is_new = connection.call("RunWf", request), True
     except grpc.RpcError as error:
         raise_if_inputs_are_missing(connection, wf_spec, request.variables, error)
         is_invalid = error.code() is grpc.StatusCode.INVALID_ARGUMENT
@@ -162,16 +181,39 @@ def run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
         if not missing:
             raise
         raise CliError(f"{explain(error, connection.settings.address)}: add {missing}") from error
-    note = f"Next: lh runs describe {run_name(wf_run.id)}"
+    remark = "" if is_new else "The run had already been started, and keeps its inputs. "
+    note = f"{remark}Next: lh runs describe {run_name(wf_run.id)}"
     if not (arguments.awaited or arguments.wait or arguments.follow):
         return CommandResult(wf_run, show.wf_run(wf_run), note)
-    progress = RunProgress(wf_run, arguments.output)
+    progress = RunProgress(wf_run, arguments.output, is_new=is_new)
     if arguments.awaited:
         with progress.noting_interrupt():
             return _await_event(connection, wf_run, arguments.awaited, progress)
     progress.print_id()
     wf_run = wait_for_end(connection, wf_run, progress, follows=arguments.follow)
     return ended_result(connection, wf_run, arguments.output)
+
+
+def _start_with_options(
+    connection: Connection, arguments: argparse.Namespace, run: RunWfRequest, options: StartOptions
+) -> tuple[WfRun, bool]:
+    """Calls StartWfRun. Returns the run, and whether it is new. Raises CliError if the event is lost."""
+    from littlehorse.client.start_options import with_options  # slow to import
+
+    request = with_options(run, options)
+    if arguments.event is not None:
+        name, mark, value = arguments.event.partition("=")
+        typed = argparse.Namespace(event=name, value=value if mark else None, type=None)
+        request.event.external_event_def_id.name, request.event.guid = name, request.request_id
+        request.event.content.CopyFrom(event_content(connection, typed))
+    response = connection.call("StartWfRun", request)
+    id = response.wf_run_id
+    if response.is_event_lost:
+        raise CliError(f"Run {run_name(id)} has ended, so it will never take the event.")
+    if response.HasField("wf_run"):
+        return response.wf_run, True
+    unread = WfRun(id=id, wf_spec_id=WfSpecId(name=run.wf_spec_name))
+    return if_permitted(lambda: connection.call("GetWfRun", id), otherwise=unread), False
 
 
 def ended_result(connection: Connection, wf_run: WfRun, form: str) -> CommandResult:

@@ -10,7 +10,8 @@ from littlehorse.client.asynchronous.prepared import CORRECTABLE, AsyncPreparedS
 from littlehorse.client.asynchronous.run import AsyncRun
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import ClientError, Conflict, NotAllowed, NotFound, TimedOut, Unreachable, detached
-from littlehorse.model import RunWfRequest, WfRunId
+from littlehorse.client.start_options import run_with_key
+from littlehorse.model import RunWfRequest
 
 CONCURRENCY_DEFAULT = 256
 """Calls in a batch. They share the server's writes to disk; more of them gain little."""
@@ -74,6 +75,10 @@ class AsyncBulkStart:
         if self._outage is not None:
             return
         try:
+            if start._options:  # such starts may replace each other, so they keep their order
+                await self._send_batch()
+                self._outcomes[position] = await start._start()
+                return
             request = await start._request()
         except Exception as error:  # converting the inputs executes code of the program
             self._fail(position, error)
@@ -113,7 +118,7 @@ class AsyncBulkStart:
             self._fail(item.position, error)
 
     async def _find_existing(self, refused: list[tuple[_Item, Conflict]]) -> None:
-        runs = await self._connection.call_many("GetWfRun", [WfRunId(id=item.request.id) for item, _ in refused])
+        runs = await self._connection.call_many("GetWfRun", [run_with_key(item.request, why) for item, why in refused])
         for (item, conflict), run in zip(refused, runs, strict=True):
             if isinstance(run, ClientError) and not isinstance(run, (NotFound, NotAllowed)):
                 self._fail(item.position, run)

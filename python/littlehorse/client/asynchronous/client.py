@@ -6,12 +6,13 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mappin
 from datetime import datetime, timedelta
 from functools import partial
 from types import TracebackType
-from typing import Any, Literal, ParamSpec, Self, TypeVar, TypeVarTuple, overload
+from typing import Any, Literal, ParamSpec, Self, TypeVar, TypeVarTuple, Unpack, overload
 
 from littlehorse.client.asynchronous.bulk_start import CONCURRENCY_DEFAULT, AsyncBulkStart
 from littlehorse.client.asynchronous.completion import AsyncCompletionWait
 from littlehorse.client.asynchronous.prepared import AsyncJobStart, AsyncNamedStart, AsyncPreparedStart
 from littlehorse.client.asynchronous.run import AsyncRun
+from littlehorse.client.asynchronous.run_of_key import AsyncRunOfKey
 from littlehorse.client.asynchronous.schedule import AsyncSchedule, store_schedule
 from littlehorse.client.asynchronous.sending import adapt_to_waiters
 from littlehorse.client.asynchronous.starts import AsyncJobStarter, AsyncWorkflowStarter
@@ -25,6 +26,7 @@ from littlehorse.client.job_registry import JobRegistry
 from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text, new_id, user_task_id_of
 from littlehorse.client.other_versions import is_same_schedule, record_type
 from littlehorse.client.schedule_status import change_request
+from littlehorse.client.start_options import KeyOptions, StartOptions
 from littlehorse.client.values import (
     timestamp,
     to_request_value,
@@ -135,12 +137,16 @@ class AsyncClient:
         return await starter(*args, **named)
 
     @overload
-    def workflow(self, workflow: WorkflowDefinition[P, R], *, key: Key | None = None) -> AsyncWorkflowStarter[P, R]: ...
+    def workflow(
+        self, workflow: WorkflowDefinition[P, R], *, key: Key | None = None, **options: Unpack[StartOptions]
+    ) -> AsyncWorkflowStarter[P, R]: ...
 
     @overload
-    def workflow(self, workflow: str, *, key: Key | None = None) -> AsyncWorkflowStarter: ...
+    def workflow(
+        self, workflow: str, *, key: Key | None = None, **options: Unpack[StartOptions]
+    ) -> AsyncWorkflowStarter: ...
 
-    def workflow(self, workflow: AnyWorkflow, *, key: Key | None = None) -> AsyncWorkflowStarter:
+    def workflow(self, workflow: AnyWorkflow, *, key: Key | None = None, **options: Any) -> AsyncWorkflowStarter:
         """Returns a callable that starts the run with this key, like `start`. All its arguments are inputs.
 
             run = await client.workflow(checkout, key="2026/001")(order=order)
@@ -148,9 +154,12 @@ class AsyncClient:
         Args:
             workflow: The decorated function, or the name of the workflow; then all inputs are given by name.
             key: As for `start`.
+            options: `if_open` says what happens if the latest run of the key has not ended: "return" it, "refuse" with
+                Conflict, or "replace" it. `if_ended` is "return", "start" or "start-if-failed". Both are "return" by
+                default. Calls with the same `request_id` count as one. A new run waits for `delay` before it begins.
         """
         workflow_name(workflow)
-        return AsyncWorkflowStarter(self._connection, workflow, key)
+        return AsyncWorkflowStarter(self._connection, workflow, key, options)
 
     async def _start_by_name(
         self, workflow: str, *, key: Key | None = None, inputs: Mapping[str, Any] | None = None
@@ -233,6 +242,7 @@ class AsyncClient:
         timeout: float | timedelta | None = None,
         delay: float | timedelta = 0,
         expires: float | timedelta | None = None,
+        **of_key: Unpack[KeyOptions],
     ) -> AsyncJobStarter[P, R]: ...
 
     @overload
@@ -245,6 +255,7 @@ class AsyncClient:
         timeout: float | timedelta | None = None,
         delay: float | timedelta = 0,
         expires: float | timedelta | None = None,
+        **of_key: Unpack[KeyOptions],
     ) -> AsyncJobStarter: ...
 
     def task(
@@ -256,6 +267,7 @@ class AsyncClient:
         timeout: float | timedelta | None = None,
         delay: float | timedelta = 0,
         expires: float | timedelta | None = None,
+        **of_key: Unpack[KeyOptions],
     ) -> AsyncJobStarter:
         """Returns a callable that starts jobs with these options, like `run_task`. All its arguments are inputs.
 
@@ -272,9 +284,10 @@ class AsyncClient:
             timeout: Maximum time for each attempt, in seconds or as a timedelta; 60 seconds by default.
             delay: Time until the task starts, in seconds or as a timedelta.
             expires: Time after the delay within which a worker must take the job. Otherwise it fails with a timeout.
+            of_key: `if_open`, `if_ended` and `request_id`, as for `workflow`.
         """
         options = {"key": key, "retries": retries, "timeout": timeout, "delay": delay, "expires": expires}
-        return AsyncJobStarter(self._connection, self._jobs, task, options)
+        return AsyncJobStarter(self._connection, self._jobs, task, options, of_key)
 
     @overload
     async def start_many(
@@ -413,7 +426,7 @@ class AsyncClient:
     def run(self, key: Key, *, of: WorkflowDefinition[..., R] | TaskDefinition[..., R]) -> AsyncRun[R]: ...
 
     def run(self, key: Key, *, of: WorkflowDefinition[..., Any] | TaskDefinition[..., Any] | None = None) -> AsyncRun:
-        """Returns the run that was started with this key.
+        """Returns the run that was started with this key; if there are several, the latest at the time of each call.
 
         Sends no request: the methods of the run raise NotFound if it does not exist.
 
@@ -421,7 +434,7 @@ class AsyncClient:
             key: The key that was given to `start` or `run_task`.
             of: The decorated function that was started, so that `result` returns its type.
         """
-        return AsyncRun(self._connection, WfRunId(id=id_of_key(key)), result_type=Any if of is None else of.result_type)
+        return AsyncRunOfKey(self._connection, WfRunId(id=id_of_key(key)), Any if of is None else of.result_type)
 
     def run_by_id(self, id: str) -> AsyncRun:
         """Returns the run with this id.

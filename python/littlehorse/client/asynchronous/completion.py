@@ -8,6 +8,7 @@ from itertools import groupby
 from typing import Generic
 
 from littlehorse.client.asynchronous.run import AsyncRun, R
+from littlehorse.client.asynchronous.run_of_key import AsyncRunOfKey
 from littlehorse.client.connection import CALL_SECONDS
 from littlehorse.client.errors import ClientError, NotFound, TimedOut, Unreachable
 from littlehorse.client.waiting import ENDS, OUTAGE_SECONDS_MAX, deadline, poll_delay
@@ -39,6 +40,9 @@ class AsyncCompletionWait(Generic[R]):
 
     async def ended_runs(self) -> AsyncIterator[AsyncRun[R]]:
         """Yields each run when it has ended. After the timeout, checks all others once more and raises TimedOut."""
+        for each in self._pending:
+            if isinstance(each, AsyncRunOfKey):
+                await each._latest(min(self._end - time.monotonic(), OUTAGE_SECONDS_MAX))
         while self._pending:
             is_last_round = max(time.monotonic(), self._next_read) >= self._end
             for batch in self._take_batches():

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
 
 from littlehorse.client.asynchronous.follower import AsyncRunFollower
 from littlehorse.client.asynchronous.run_end import read_at_end, read_result
-from littlehorse.client.asynchronous.sending import send_to_run
+from littlehorse.client.asynchronous.sending import follow_event, post_to_run, warn_if_lost
 from littlehorse.client.asynchronous.user_task import AsyncForms, AsyncUserTask
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import (
@@ -230,20 +230,22 @@ class AsyncRun(Generic[R]):
         declared = await self._connection.fetch_with(partial(declared_variables, wf_run_id=self.wf_run_id))
         return name in declared and declared[name].type_def.masked
 
-    async def send_event(self, name: str, content: Any = None, *, key: Key | None = None) -> SentEvent:
+    async def send_event(self, name: str, content: Any = None, *, key: Key | None = None, wait: float = 0) -> SentEvent:
         """Sends an event to this run. The run takes it now, or when it reaches the step that waits for it.
 
         The result is false if an event with this key has been sent before; the call then has no effect. Its attribute
-        `is_taken` says whether the run has taken the event. A run that has ended never does. Raises InvalidRequest for
-        a value in a field that the run's version of the content's class does not have.
+        `is_taken` says whether the run has taken the event, and `is_lost` whether it has ended without, which is also
+        logged. Raises InvalidRequest for a value in a field that the run's version of the content's class lacks.
 
         Args:
             name: Name of the event, as in `receive(name)`, `@on(name)` or `thread.wait_for_event(name)`.
             content: The content of the event.
             key: A string, integer or UUID that identifies this one event, such as the id of a delivery. It makes
                 repeated calls safe.
+            wait: Maximum time to wait until the event is taken or lost, in seconds.
         """
-        return await send_to_run(self._connection, self.wf_run_id, name, content, record_type(content), key)
+        event, is_new = await post_to_run(self._connection, self.wf_run_id, name, content, record_type(content), key)
+        return warn_if_lost(await follow_event(self._connection, event, is_new, wait), self.wf_run_id, name)
 
     @overload
     async def request(
@@ -275,7 +277,7 @@ class AsyncRun(Generic[R]):
         id = ExternalEventId(wf_run_id=self.wf_run_id, external_event_def_id=definition, guid=REPLY_PREFIX + guid)
         if (run := await self._fetch()).status not in ENDS:
             sent = {"id": guid, "content": content}
-            await send_to_run(self._connection, self.wf_run_id, definition.name, sent, record_type(content), guid)
+            await post_to_run(self._connection, self.wf_run_id, definition.name, sent, record_type(content), guid)
         elif run.status == LHStatus.ERROR:
             await self._connection.fetch_with(partial(require_sent, reply=id, guid=guid, name=name))
         while True:  # a run that has ended before its reply is looked up gives none later

@@ -1,8 +1,11 @@
-"""Sends an event in the form that the versions of its receivers read."""
+"""Sends an event in the form that the versions of its receivers read, and finds out whether a run can still take it."""
 
 from __future__ import annotations
 
+import time
 from typing import Any
+
+import grpc
 
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import ClientError, Conflict, TimedOut, Unreachable
@@ -10,32 +13,89 @@ from littlehorse.client.events import SentEvent
 from littlehorse.client.keys import Key, id_of_key
 from littlehorse.client.other_versions import Receiver
 from littlehorse.client.values import to_request_value
+from littlehorse.client.waiting import ENDS, deadline, poll_delay
+from littlehorse.connection.admin.admin_pb2 import WfRunHistory
+from littlehorse.logs import Log
 from littlehorse.model import (
+    ERROR,
     CorrelatedEventId,
+    ExternalEvent,
     ExternalEventDefId,
     ExternalEventId,
     PutExternalEventRequest,
     VariableValue,
     WfRunId,
     WfSpec,
+    WfSpecId,
 )
+from littlehorse.text.run_ids import run_name
+
+_log = Log("client")
 
 
-async def send_to_run(
+async def history_of(connection: AsyncConnection, id: WfRunId) -> WfRunHistory:
+    """Returns the history of a run. It is empty if there is no such run, no right to read it, or no such RPC."""
+    rpcs: Any = connection.rpcs
+    try:
+        return await connection.read(rpcs.GetWfRunHistory, id) or WfRunHistory()
+    except ClientError as error:
+        if isinstance(error.__cause__, grpc.RpcError) and error.__cause__.code() is grpc.StatusCode.UNIMPLEMENTED:
+            return WfRunHistory()
+        raise
+
+
+async def post_to_run(
     connection: AsyncConnection, id: WfRunId, name: str, content: Any, record: Any, key: Key | None
-) -> SentEvent:
-    """Does what `Run.send_event` describes. `record` is the `record_type` of what the workflow receives."""
+) -> tuple[ExternalEvent | None, bool]:
+    """Returns the stored event, if it can be read, and whether it is new. `record` is its `record_type`."""
     rpcs, definition, value = connection.rpcs, ExternalEventDefId(name=name), to_request_value(content, name)
     if record and (receiver := await _receiver(connection, id, name, record)):
         receiver.adapt({name: value})
     guid = None if key is None else id_of_key(key)
     request = PutExternalEventRequest(wf_run_id=id, external_event_def_id=definition, guid=guid, content=value)
     try:
-        event = await connection.call(rpcs.PutExternalEvent, request)
+        return await connection.call(rpcs.PutExternalEvent, request), True
     except Conflict:  # PutExternalEvent returns this status for a duplicate key only (05/E-13)
         earlier = ExternalEventId(wf_run_id=id, external_event_def_id=definition, guid=guid)
-        return SentEvent.to_run(await connection.read(rpcs.GetExternalEvent, earlier), is_new=False)
-    return SentEvent.to_run(event, is_new=True)
+        return await connection.read(rpcs.GetExternalEvent, earlier), False
+
+
+async def follow_event(
+    connection: AsyncConnection, event: ExternalEvent | None, is_new: bool, seconds: float = 0
+) -> SentEvent:
+    """Returns the result for an event for one run once it is taken or lost, or as it is after this time."""
+    began, end = time.monotonic(), deadline(seconds)
+    sent = SentEvent.to_run(event, is_new)
+    try:
+        while event is not None and not event.claimed:
+            is_over = await _is_over(connection, event.id.wf_run_id)
+            if not is_over and time.monotonic() >= end:
+                return SentEvent.to_run(event, is_new, is_over)
+            if not is_over:
+                await connection.sleep(min(poll_delay(began), max(end - time.monotonic(), 0)))
+            # The run may have taken it just before its end.
+            event = await connection.read(connection.rpcs.GetExternalEvent, event.id)
+            sent = SentEvent.to_run(event, is_new, is_over or None)
+            if is_over:
+                break
+    except ClientError as error:  # an exception would make the caller send the event again
+        _log.warning("An event was sent, but whether its run can take it is unknown: %s", error)
+    return sent
+
+
+async def _is_over(connection: AsyncConnection, id: WfRunId) -> bool | None:
+    """Returns whether a run has ended so that no rescue can continue it; None if it cannot be read."""
+    run = await connection.read(connection.rpcs.GetWfRun, id)
+    if run is not None and run.status == ERROR:
+        return (await history_of(connection, id)).HasField("taken_over_by")
+    return None if run is None else run.status in ENDS
+
+
+def warn_if_lost(sent: SentEvent, id: WfRunId, name: str) -> SentEvent:
+    """Logs a lost event for a sender that does not look at the result, and returns the result."""
+    if sent.is_lost:
+        _log.warning("Run %s has ended, so it will never take the event %s", run_name(id), name)
+    return sent
 
 
 async def adapt_to_waiters(
@@ -58,9 +118,14 @@ async def adapt_to_waiters(
 async def _receiver(connection: AsyncConnection, id: WfRunId, name: str, record: Any) -> Receiver | None:
     if not (run := await connection.read(connection.rpcs.GetWfRun, id)):  # sending needs neither a run nor this right
         return None
-    kind = run.wf_spec_id.SerializeToString(), name, record
+    return await receiver_in(connection, run.wf_spec_id, name, record)
+
+
+async def receiver_in(connection: AsyncConnection, wf_spec_id: WfSpecId, name: str, record: Any) -> Receiver:
+    """Returns how a version reads an event."""
+    kind = wf_spec_id.SerializeToString(), name, record
     receiver: Receiver | None = connection.recent.get(kind)
     if receiver is None:
-        version = await connection.read(connection.rpcs.GetWfSpec, run.wf_spec_id)
+        version = await connection.read(connection.rpcs.GetWfSpec, wf_spec_id)
         connection.recent.put(kind, receiver := Receiver.of_event(name, record, version or WfSpec()))
     return receiver

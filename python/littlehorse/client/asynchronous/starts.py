@@ -16,6 +16,7 @@ from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.job_call import JobCall, Task
 from littlehorse.client.job_registry import JobRegistry
 from littlehorse.client.keys import Key
+from littlehorse.client.start_options import check_options
 from littlehorse.durable.definitions import WorkflowDefinition
 
 if TYPE_CHECKING:
@@ -29,10 +30,17 @@ else:
 class AsyncWorkflowStarter(Generic[P, R]):
     """A workflow with the key of a run, as `client.workflow` returns it. Call it like the function to start the run."""
 
-    def __init__(self, connection: AsyncConnection, workflow: WorkflowDefinition[P, R] | str, key: Key | None) -> None:
+    def __init__(
+        self,
+        connection: AsyncConnection,
+        workflow: WorkflowDefinition[P, R] | str,
+        key: Key | None,
+        options: Mapping[str, Any],
+    ) -> None:
         self._connection = connection
         self._workflow = workflow
         self._key = workflow.overrides.get("key") if key is None and not isinstance(workflow, str) else key
+        self._options = check_options(options, self._key)
 
     async def __call__(self, /, *inputs: P.args, **named: P.kwargs) -> AsyncRun[R]:
         """Starts a run. Every argument is an input of the workflow, whatever its name. Raises as `start`."""
@@ -41,22 +49,28 @@ class AsyncWorkflowStarter(Generic[P, R]):
     def prepare(self, /, *inputs: P.args, **named: P.kwargs) -> AsyncPreparedStart[R]:
         """Returns the run with these inputs as an item for `start_many`. Sends no request."""
         if not isinstance(self._workflow, str):
-            return AsyncFunctionStart(self._connection, self._key, self._workflow, inputs, named)
+            return AsyncFunctionStart(self._connection, self._key, self._workflow, inputs, named)._with(self._options)
         if inputs:
             raise TypeError(f"The workflow {self._workflow} is given by its name, so its inputs need names, too")
-        return AsyncNamedStart(self._connection, self._key, self._workflow, named)
+        return AsyncNamedStart(self._connection, self._key, self._workflow, named)._with(self._options)
 
 
 class AsyncJobStarter(Generic[P, R]):
     """A task with the options of its jobs, as `client.task` returns it. Call it like the function to start a job."""
 
     def __init__(
-        self, connection: AsyncConnection, registry: JobRegistry, task: Task, options: Mapping[str, Any]
+        self,
+        connection: AsyncConnection,
+        registry: JobRegistry,
+        task: Task,
+        options: Mapping[str, Any],
+        of_key: Mapping[str, Any],
     ) -> None:
         self._connection = connection
         self._registry = registry
         self._task = task
         self._options = options
+        self._of_key = check_options(of_key, options.get("key"))
 
     async def __call__(self, /, *inputs: P.args, **named: P.kwargs) -> AsyncRun[R]:
         """Starts a job. Every argument is an input of the task, whatever its name. Raises as `run_task`."""
@@ -65,4 +79,4 @@ class AsyncJobStarter(Generic[P, R]):
     def prepare(self, /, *inputs: P.args, **named: P.kwargs) -> AsyncPreparedStart[R]:
         """Returns the job with these inputs as an item for `start_many`. Sends no request."""
         job_call = JobCall(self._task, inputs, named, self._options, shares_keywords=False)
-        return AsyncJobStart(self._connection, self._registry, job_call)
+        return AsyncJobStart(self._connection, self._registry, job_call)._with(self._of_key)

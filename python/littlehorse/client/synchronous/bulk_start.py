@@ -11,9 +11,10 @@ from typing import Any, NamedTuple
 
 from littlehorse.client.connection import Connection
 from littlehorse.client.errors import ClientError, Conflict, NotAllowed, NotFound, TimedOut, Unreachable, detached
+from littlehorse.client.start_options import run_with_key
 from littlehorse.client.synchronous.prepared import CORRECTABLE, PreparedStart
 from littlehorse.client.synchronous.run import Run
-from littlehorse.model import RunWfRequest, WfRunId
+from littlehorse.model import RunWfRequest
 
 CONCURRENCY_DEFAULT = 256
 """Calls in a batch. They share the server's writes to disk; more of them gain little."""
@@ -77,6 +78,10 @@ class BulkStart:
         if self._outage is not None:
             return
         try:
+            if start._options:  # such starts may replace each other, so they keep their order
+                self._send_batch()
+                self._outcomes[position] = start._start()
+                return
             request = start._request()
         except Exception as error:  # converting the inputs executes code of the program
             self._fail(position, error)
@@ -116,7 +121,7 @@ class BulkStart:
             self._fail(item.position, error)
 
     def _find_existing(self, refused: list[tuple[_Item, Conflict]]) -> None:
-        runs = self._connection.call_many("GetWfRun", [WfRunId(id=item.request.id) for item, _ in refused])
+        runs = self._connection.call_many("GetWfRun", [run_with_key(item.request, why) for item, why in refused])
         for (item, conflict), run in zip(refused, runs, strict=True):
             if isinstance(run, ClientError) and not isinstance(run, (NotFound, NotAllowed)):
                 self._fail(item.position, run)

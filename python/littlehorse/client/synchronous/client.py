@@ -9,7 +9,7 @@ from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping
 from datetime import datetime, timedelta
 from functools import partial
 from types import TracebackType
-from typing import Any, Literal, ParamSpec, Self, TypeVar, TypeVarTuple, overload
+from typing import Any, Literal, ParamSpec, Self, TypeVar, TypeVarTuple, Unpack, overload
 
 from littlehorse.client.connection import CALL_SECONDS, Connection
 from littlehorse.client.errors import Conflict, StartsFailed
@@ -20,10 +20,12 @@ from littlehorse.client.job_registry import JobRegistry
 from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text, new_id, user_task_id_of
 from littlehorse.client.other_versions import is_same_schedule, record_type
 from littlehorse.client.schedule_status import change_request
+from littlehorse.client.start_options import KeyOptions, StartOptions
 from littlehorse.client.synchronous.bulk_start import CONCURRENCY_DEFAULT, BulkStart
 from littlehorse.client.synchronous.completion import CompletionWait
 from littlehorse.client.synchronous.prepared import JobStart, NamedStart, PreparedStart
 from littlehorse.client.synchronous.run import Run
+from littlehorse.client.synchronous.run_of_key import RunOfKey
 from littlehorse.client.synchronous.schedule import Schedule, store_schedule
 from littlehorse.client.synchronous.sending import adapt_to_waiters
 from littlehorse.client.synchronous.starts import JobStarter, WorkflowStarter
@@ -136,12 +138,16 @@ class Client:
         return starter(*args, **named)
 
     @overload
-    def workflow(self, workflow: WorkflowDefinition[P, R], *, key: Key | None = None) -> WorkflowStarter[P, R]: ...
+    def workflow(
+        self, workflow: WorkflowDefinition[P, R], *, key: Key | None = None, **options: Unpack[StartOptions]
+    ) -> WorkflowStarter[P, R]: ...
 
     @overload
-    def workflow(self, workflow: str, *, key: Key | None = None) -> WorkflowStarter: ...
+    def workflow(
+        self, workflow: str, *, key: Key | None = None, **options: Unpack[StartOptions]
+    ) -> WorkflowStarter: ...
 
-    def workflow(self, workflow: AnyWorkflow, *, key: Key | None = None) -> WorkflowStarter:
+    def workflow(self, workflow: AnyWorkflow, *, key: Key | None = None, **options: Any) -> WorkflowStarter:
         """Returns a callable that starts the run with this key, like `start`. All its arguments are inputs.
 
             run = client.workflow(checkout, key="2026/001")(order=order)
@@ -149,9 +155,12 @@ class Client:
         Args:
             workflow: The decorated function, or the name of the workflow; then all inputs are given by name.
             key: As for `start`.
+            options: `if_open` says what happens if the latest run of the key has not ended: "return" it, "refuse" with
+                Conflict, or "replace" it. `if_ended` is "return", "start" or "start-if-failed". Both are "return" by
+                default. Calls with the same `request_id` count as one. A new run waits for `delay` before it begins.
         """
         workflow_name(workflow)
-        return WorkflowStarter(self._connection, workflow, key)
+        return WorkflowStarter(self._connection, workflow, key, options)
 
     def _start_by_name(self, workflow: str, *, key: Key | None = None, inputs: Mapping[str, Any] | None = None) -> Run:
         return NamedStart(self._connection, key, workflow, inputs or {})._start()
@@ -232,6 +241,7 @@ class Client:
         timeout: float | timedelta | None = None,
         delay: float | timedelta = 0,
         expires: float | timedelta | None = None,
+        **of_key: Unpack[KeyOptions],
     ) -> JobStarter[P, R]: ...
 
     @overload
@@ -244,6 +254,7 @@ class Client:
         timeout: float | timedelta | None = None,
         delay: float | timedelta = 0,
         expires: float | timedelta | None = None,
+        **of_key: Unpack[KeyOptions],
     ) -> JobStarter: ...
 
     def task(
@@ -255,6 +266,7 @@ class Client:
         timeout: float | timedelta | None = None,
         delay: float | timedelta = 0,
         expires: float | timedelta | None = None,
+        **of_key: Unpack[KeyOptions],
     ) -> JobStarter:
         """Returns a callable that starts jobs with these options, like `run_task`. All its arguments are inputs.
 
@@ -271,9 +283,10 @@ class Client:
             timeout: Maximum time for each attempt, in seconds or as a timedelta; 60 seconds by default.
             delay: Time until the task starts, in seconds or as a timedelta.
             expires: Time after the delay within which a worker must take the job. Otherwise it fails with a timeout.
+            of_key: `if_open`, `if_ended` and `request_id`, as for `workflow`.
         """
         options = {"key": key, "retries": retries, "timeout": timeout, "delay": delay, "expires": expires}
-        return JobStarter(self._connection, self._jobs, task, options)
+        return JobStarter(self._connection, self._jobs, task, options, of_key)
 
     @overload
     def start_many(
@@ -410,7 +423,7 @@ class Client:
     def run(self, key: Key, *, of: WorkflowDefinition[..., R] | TaskDefinition[..., R]) -> Run[R]: ...
 
     def run(self, key: Key, *, of: WorkflowDefinition[..., Any] | TaskDefinition[..., Any] | None = None) -> Run:
-        """Returns the run that was started with this key.
+        """Returns the run that was started with this key; if there are several, the latest at the time of each call.
 
         Sends no request: the methods of the run raise NotFound if it does not exist.
 
@@ -418,7 +431,7 @@ class Client:
             key: The key that was given to `start` or `run_task`.
             of: The decorated function that was started, so that `result` returns its type.
         """
-        return Run(self._connection, WfRunId(id=id_of_key(key)), result_type=Any if of is None else of.result_type)
+        return RunOfKey(self._connection, WfRunId(id=id_of_key(key)), Any if of is None else of.result_type)
 
     def run_by_id(self, id: str) -> Run:
         """Returns the run with this id.

@@ -13,6 +13,7 @@ from typing import Generic
 from littlehorse.client.connection import CALL_SECONDS
 from littlehorse.client.errors import ClientError, NotFound, TimedOut, Unreachable
 from littlehorse.client.synchronous.run import R, Run
+from littlehorse.client.synchronous.run_of_key import RunOfKey
 from littlehorse.client.waiting import ENDS, OUTAGE_SECONDS_MAX, deadline, poll_delay
 from littlehorse.model import COMPLETED
 
@@ -42,6 +43,9 @@ class CompletionWait(Generic[R]):
 
     def ended_runs(self) -> Iterator[Run[R]]:
         """Yields each run when it has ended. After the timeout, checks all others once more and raises TimedOut."""
+        for each in self._pending:
+            if isinstance(each, RunOfKey):
+                each._latest(min(self._end - time.monotonic(), OUTAGE_SECONDS_MAX))
         while self._pending:
             is_last_round = max(time.monotonic(), self._next_read) >= self._end
             for batch in self._take_batches():

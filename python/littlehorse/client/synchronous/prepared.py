@@ -6,21 +6,40 @@ Made of `asynchronous/prepared.py` by `python -m tests.client.make_twin`: change
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Mapping, Sequence
-from typing import Any, Generic
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Generic, TypeVar
 
 from littlehorse.client.connection import Connection
 from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotFound
+from littlehorse.client.events import SentEvent
 from littlehorse.client.job_call import JobCall
 from littlehorse.client.job_registry import JobRegistry
 from littlehorse.client.keys import Key, new_id
-from littlehorse.client.other_versions import Receiver, has_records
+from littlehorse.client.other_versions import Receiver, has_records, record_type
+from littlehorse.client.start_options import StartOptions, run_with_key, with_options
 from littlehorse.client.synchronous.run import R, Run
-from littlehorse.client.values import inputs_as_declared, to_request_values
+from littlehorse.client.synchronous.run_of_key import latest_of_key
+from littlehorse.client.synchronous.sending import follow_event, receiver_in, warn_if_lost
+from littlehorse.client.values import inputs_as_declared, to_request_value, to_request_values
+from littlehorse.client.waiting import ENDS
 from littlehorse.client.workflow_call import inputs_of_call
+from littlehorse.connection.admin.run_start_pb2 import StartWfRunRequest, StartWfRunResponse
 from littlehorse.durable.definitions import WorkflowDefinition
-from littlehorse.model import GetLatestWfSpecRequest, RunWfRequest, WfRun, WfRunId, WfSpec
+from littlehorse.model import (
+    ExternalEvent,
+    ExternalEventDefId,
+    ExternalEventId,
+    GetLatestWfSpecRequest,
+    PutExternalEventRequest,
+    RunWfRequest,
+    VariableValue,
+    WfRun,
+    WfRunId,
+    WfSpec,
+)
 from littlehorse.runs.fallback.names import is_job_workflow
+
+T = TypeVar("T")
 
 CORRECTABLE = (NotFound, InvalidRequest)
 """Rejections after which `_corrected` is called."""
@@ -45,6 +64,55 @@ class PreparedStart(ABC, Generic[R]):
         self._result_type = result_type
         self.key = key
         """The key of the run; None if each start is a new run."""
+        self._options: StartOptions = {}
+
+    def _with(self, options: StartOptions) -> PreparedStart[R]:
+        self._options = options
+        return self
+
+    def start_with_event(
+        self, name: str, content: Any = None, *, event_id: Key | None = None, wait: float = 0
+    ) -> tuple[Run[R], SentEvent]:
+        """Sends an event to the open run of the key, and first starts one if there is none. It is one atomic change.
+
+            run, sent = client.workflow(cart, key=user).prepare(user).start_with_event("added", item)
+
+        `if_ended` is "start" unless it was given. Raises as `start` and `Run.send_event`; then nothing has changed.
+
+        Args:
+            name: Name of the event.
+            content: The content of the event.
+            event_id: Identifies this one event among those of the key, in place of `request_id`. It makes repeated
+                calls safe, even if the run has ended meanwhile.
+            wait: Maximum time to wait until the event is taken or lost, in seconds.
+        """
+        connection, value = self._connection, to_request_value(content, name)
+        guid = new_id(self._options.get("request_id") if event_id is None else event_id)
+        definition = ExternalEventDefId(name=name)
+
+        def send(run: RunWfRequest) -> StartWfRunResponse:
+            request = with_options(run, {"if_ended": "start", **self._options})
+            request.event.CopyFrom(PutExternalEventRequest(external_event_def_id=definition, guid=guid, content=value))
+            if record := record_type(content):
+                self._adapt_event(run, name, request.event.content, record)
+            return self._send_with_options(request)
+
+        response = self._attempt(send)
+        id = ExternalEventId(wf_run_id=response.wf_run_id, external_event_def_id=definition, guid=guid)
+        event = ExternalEvent(id=id, claimed=response.is_event_taken) if response.HasField("is_event_taken") else None
+        sent = SentEvent.to_run(event, not response.is_repeated, response.is_event_lost)
+        if wait and not sent.is_lost:
+            sent = follow_event(connection, event, not response.is_repeated, wait)
+        return self._run_of(response), warn_if_lost(sent, response.wf_run_id, name)
+
+    def _adapt_event(self, request: RunWfRequest, name: str, content: VariableValue, record: Any) -> None:
+        """Gives the content the form for the open run of the key, or else for the latest version."""
+        connection, rpcs = self._connection, self._connection.rpcs
+        run = connection.read(rpcs.GetWfRun, latest_of_key(connection, WfRunId(id=request.id)))
+        if run is not None and run.status not in ENDS and self._options.get("if_open") != "replace":
+            (receiver_in(connection, run.wf_spec_id, name, record)).adapt({name: content})
+        elif latest := connection.read(rpcs.GetLatestWfSpec, GetLatestWfSpecRequest(name=request.wf_spec_name)):
+            (receiver_in(connection, latest.id, name, record)).adapt({name: content})
 
     @abstractmethod
     def _request(self) -> RunWfRequest:
@@ -59,19 +127,33 @@ class PreparedStart(ABC, Generic[R]):
 
     def _start(self) -> Run[R]:
         """Starts the run, or finds the one with its key."""
+        return self._attempt(self._send)
+
+    def _attempt(self, send: Callable[[RunWfRequest], T]) -> T:
         request = self._request()
         try:
-            return self._send(request)
+            return send(request)
         except CORRECTABLE as rejection:
             corrected = self._corrected(request, rejection)
-        return self._send(corrected)
+        return send(corrected)
+
+    def _send_with_options(self, request: StartWfRunRequest) -> StartWfRunResponse:
+        rpcs: Any = self._connection.rpcs
+        response: StartWfRunResponse = self._connection.call(rpcs.StartWfRun, request)
+        return response
+
+    def _run_of(self, response: StartWfRunResponse) -> Run[R]:
+        id = WfRunId(id=response.wf_run_id.id)
+        return Run(self._connection, id, is_new=response.is_new, result_type=self._result_type)
 
     def _send(self, request: RunWfRequest) -> Run[R]:
+        if self._options:
+            return self._run_of(self._send_with_options(with_options(request, self._options)))
         connection = self._connection
         try:
             connection.call(connection.rpcs.RunWf, request)
         except Conflict as refused:
-            existing = connection.read(connection.rpcs.GetWfRun, WfRunId(id=request.id))
+            existing = connection.read(connection.rpcs.GetWfRun, run_with_key(request, refused))
             return self._existing_run(request, refused, existing)
         return self._new_run(request)
 
@@ -80,14 +162,14 @@ class PreparedStart(ABC, Generic[R]):
         return Run(self._connection, WfRunId(id=request.id), is_new=True, result_type=self._result_type)
 
     def _existing_run(self, request: RunWfRequest, refused: Conflict, run: WfRun | None) -> Run[R]:
-        """Returns the run with the id of a refused request. Raises Conflict for none, or one of another workflow."""
+        """Returns the run with the key of a refused request. Raises Conflict for none, or one of another workflow."""
         if run is None:  # a limit has refused the run
             raise refused
         if not self._is_own_workflow(run.wf_spec_id.name, request):
             raise Conflict(
                 f"The key {self.key!r} belongs to a run of {run.wf_spec_id.name}, not of {request.wf_spec_name}"
             ) from None
-        return Run(self._connection, WfRunId(id=request.id), result_type=self._result_type)
+        return Run(self._connection, WfRunId(id=run.id.id), result_type=self._result_type)
 
 
 class FunctionStart(PreparedStart[R]):

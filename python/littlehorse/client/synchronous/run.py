@@ -30,7 +30,7 @@ from littlehorse.client.migration import fetch_migration, version_text
 from littlehorse.client.other_versions import record_type
 from littlehorse.client.synchronous.follower import RunFollower
 from littlehorse.client.synchronous.run_end import read_at_end, read_result
-from littlehorse.client.synchronous.sending import send_to_run
+from littlehorse.client.synchronous.sending import follow_event, post_to_run, warn_if_lost
 from littlehorse.client.synchronous.user_task import Forms, UserTask
 from littlehorse.client.values import moment, read, to_request_value
 from littlehorse.client.waiting import (
@@ -231,20 +231,22 @@ class Run(Generic[R]):
         declared = self._connection.fetch_with(partial(declared_variables, wf_run_id=self.wf_run_id))
         return name in declared and declared[name].type_def.masked
 
-    def send_event(self, name: str, content: Any = None, *, key: Key | None = None) -> SentEvent:
+    def send_event(self, name: str, content: Any = None, *, key: Key | None = None, wait: float = 0) -> SentEvent:
         """Sends an event to this run. The run takes it now, or when it reaches the step that waits for it.
 
         The result is false if an event with this key has been sent before; the call then has no effect. Its attribute
-        `is_taken` says whether the run has taken the event. A run that has ended never does. Raises InvalidRequest for
-        a value in a field that the run's version of the content's class does not have.
+        `is_taken` says whether the run has taken the event, and `is_lost` whether it has ended without, which is also
+        logged. Raises InvalidRequest for a value in a field that the run's version of the content's class lacks.
 
         Args:
             name: Name of the event, as in `receive(name)`, `@on(name)` or `thread.wait_for_event(name)`.
             content: The content of the event.
             key: A string, integer or UUID that identifies this one event, such as the id of a delivery. It makes
                 repeated calls safe.
+            wait: Maximum time to wait until the event is taken or lost, in seconds.
         """
-        return send_to_run(self._connection, self.wf_run_id, name, content, record_type(content), key)
+        event, is_new = post_to_run(self._connection, self.wf_run_id, name, content, record_type(content), key)
+        return warn_if_lost(follow_event(self._connection, event, is_new, wait), self.wf_run_id, name)
 
     @overload
     def request(
@@ -276,7 +278,7 @@ class Run(Generic[R]):
         id = ExternalEventId(wf_run_id=self.wf_run_id, external_event_def_id=definition, guid=REPLY_PREFIX + guid)
         if (run := self._fetch()).status not in ENDS:
             sent = {"id": guid, "content": content}
-            send_to_run(self._connection, self.wf_run_id, definition.name, sent, record_type(content), guid)
+            post_to_run(self._connection, self.wf_run_id, definition.name, sent, record_type(content), guid)
         elif run.status == LHStatus.ERROR:
             self._connection.fetch_with(partial(require_sent, reply=id, guid=guid, name=name))
         while True:  # a run that has ended before its reply is looked up gives none later

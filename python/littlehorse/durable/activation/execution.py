@@ -195,7 +195,8 @@ class _Activation:
         content = result_argument(value, self._program.signature, self._masks.hides_result(value))
         has_result = value is not None or self._program.signature.result not in (None, NoneType)
         node = Node(exit={"return_content": content} if has_result else {})
-        return BranchStep(branch=MAIN_BRANCH, node_name=RETURN_NODE, arguments=node.SerializeToString())
+        unread = [UnreadEvent(name=event, key=key) for event, key, _ in self._loop.unread]
+        return BranchStep(branch=MAIN_BRANCH, node_name=RETURN_NODE, arguments=node.SerializeToString(), unread=unread)
 
     def _raising(self, error: BaseException) -> tuple[bytes, list[int]]:
         """Returns the arguments of the node that fails the run, and the operations that a rescue retries."""

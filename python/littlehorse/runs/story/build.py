@@ -77,6 +77,7 @@ def describe_run(data: RunData) -> Story:
             if not event.claimed
         ),
         turn=turn_of(data),
+        starts_at=data.starts_at,
         cancellation=cancellation_of(run),
         program=data.program(run.wf_spec_id),
         outcome=outcome_of(run, data.nodes),

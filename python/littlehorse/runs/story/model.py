@@ -348,3 +348,5 @@ class Story:
     cancellation: Cancellation | None = None
     program: Program | None = None
     outcome: RunOutcome = field(default_factory=RunOutcome)
+    starts_at: Timestamp | None = None
+    """The end of the delay of its start, while it lasts."""

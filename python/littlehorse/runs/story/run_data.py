@@ -9,6 +9,7 @@ from functools import partial
 from typing import Any
 
 import grpc
+from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.connection.admin.admin_pb2 import (
     GetPermitWaitRequest,
@@ -85,6 +86,8 @@ class RunData:
     workers: dict[str, TaskWorkerGroup | None] = field(default_factory=dict)
     # What waits for limits, by task guid; that of the run itself has an empty one.
     permit_waits: dict[str, GetPermitWaitResponse] = field(default_factory=dict)
+    # The end of the delay of its start, while it lasts.
+    starts_at: Timestamp | None = None
     # By task guid; only after `fetch_checkpoints`.
     checkpoints: dict[str, tuple[CheckpointLog, ...]] = field(default_factory=dict)
     # Number of older archived threads that were not fetched.
@@ -309,7 +312,7 @@ def add_workers(groups_of: Callable[[str], list[TaskWorkerGroup | None]], data: 
 
 
 def fetch_permit_waits(call: Call, data: RunData) -> None:
-    """Fetches for which limits the run and its waiting tasks wait."""
+    """Fetches for which limits the run and its waiting tasks wait, or until when its start is delayed."""
     waiting = [task.id.task_guid for task in data.tasks if task.status == TASK_SCHEDULED][:THREADS_MAX]
     for guid in [""] if data.run.status == STARTING else waiting:
         request = GetPermitWaitRequest(wf_run_id=data.run.id, task_guid=guid)
@@ -328,6 +331,9 @@ def fetch_permit_waits(call: Call, data: RunData) -> None:
             raise
         if found and found[0].HasField("limit_use"):
             data.permit_waits[guid] = found[0]
+        elif found and not guid:
+            history = call("GetWfRunHistory", data.run.id)
+            data.starts_at = history.starts_at if history.HasField("starts_at") else None
 
 
 def _list_if_permitted(call: Call, rpc: str, request: Any) -> list[Any]:

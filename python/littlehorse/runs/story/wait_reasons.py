@@ -67,6 +67,8 @@ def wait_reasons(story: Story) -> tuple[WaitReason, ...]:
         return ()
     if story.status in FAILED:
         return tuple(_failures(story))
+    if story.starts_at is not None:
+        return (WaitReason("sleep", "start", "its start is delayed until", 0, 0, story.started, story.starts_at),)
     if story.turn is not None and story.status == "STARTING":
         words = f"it waits for its turn: {_turn(story.turn, 'run')}"
         # A rescue waits for a limit, too.

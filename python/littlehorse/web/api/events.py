@@ -7,31 +7,39 @@ from typing import Any
 
 from starlette.responses import Response
 
+from littlehorse.client.asynchronous.sending import follow_event
 from littlehorse.client.catalog.descriptions import time_text
 from littlehorse.client.catalog.schemas import to_json
 from littlehorse.client.errors import Conflict, InvalidRequest, NotAllowed
 from littlehorse.client.events import SentEvent
+from littlehorse.client.keys import id_of_key, new_id
+from littlehorse.client.start_options import with_options
+from littlehorse.connection.admin.run_start_pb2 import StartWfRunResponse
 from littlehorse.connection.event_ids import event_metadata
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import (
     CorrelatedEventId,
+    ExternalEvent,
     ExternalEventDefId,
     ExternalEventId,
     ListWorkflowEventsRequest,
     PutCorrelatedEventRequest,
     PutExternalEventRequest,
+    RunWfRequest,
     VariableValue,
     WfSpec,
 )
 from littlehorse.runs.fallback.refusals import refusal_reason
+from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import record_schema
 from littlehorse.web.api import response_schemas as schemas
 from littlehorse.web.api.bodies import process
 from littlehorse.web.api.connection import CallerConnection
-from littlehorse.web.api.interfaces import EventInterface
+from littlehorse.web.api.interfaces import EventInterface, WorkflowInterface
 from littlehorse.web.api.operation import KEY_HEADER, Call, Operation
 from littlehorse.web.api.repetitions import differs, differs_by_schema
 from littlehorse.web.api.responses import Problem, json_response, refusals_at
+from littlehorse.web.api.starts import START_QUERY, options_in, start_with_options
 
 
 async def send_to_key(
@@ -65,9 +73,9 @@ async def send_to_key(
         return SentEvent.after_conflict(conflict, stored), is_dropped
 
 
-def _response(sent: SentEvent) -> Response:
+def _response(sent: SentEvent, **others: Any) -> Response:
     content = {"is_new": bool(sent), "is_taken": sent.is_taken, "runs": sent.runs}
-    return json_response(content, 201 if sent else 200)
+    return json_response(content | others, 201 if sent else 200)
 
 
 async def _content(call: Call, event: EventInterface, fields: dict[str, Any]) -> VariableValue:
@@ -92,20 +100,50 @@ async def _post_to_run(call: Call) -> Response:
     with suppress(NotAllowed):  # the caller may have the right to send events only
         await connection.call(rpcs.GetWfRun, run)  # the server would keep an event for a mistyped id
 
-    async def send(event: EventInterface) -> SentEvent:
+    async def send(event: EventInterface) -> tuple[ExternalEvent | None, bool]:
         content = await _content(call, event, fields)
         request = PutExternalEventRequest(wf_run_id=run, external_event_def_id=definition, guid=guid, content=content)
         try:
             with refusals_at():
-                return SentEvent.to_run(await connection.call(rpcs.PutExternalEvent, request), is_new=True)
+                return await connection.call(rpcs.PutExternalEvent, request), True
         except Conflict:  # only a duplicate guid has this status (05/E-13)
             id = ExternalEventId(wf_run_id=run, external_event_def_id=definition, guid=guid)
             earlier = await connection.read(rpcs.GetExternalEvent, id)
         if earlier is not None and await _differs_for_run(connection, id, content, earlier.content):
             raise Problem(422, f"This {KEY_HEADER} has already sent an event with other content")
-        return SentEvent.to_run(earlier, is_new=False)
+        return earlier, False
 
-    return _response(await call.services.events.use(connection, definition.name, send))
+    stored, is_new = await call.services.events.use(connection, definition.name, send)
+    sent = await follow_event(connection, stored, is_new, call.query.get("wait", 0))
+    return _response(sent, is_lost=sent.is_lost)
+
+
+async def _post_with_start(call: Call) -> Response:
+    connection, fields = call.connection, await call.fields()
+    id = ExternalEventId(external_event_def_id=ExternalEventDefId(name=call.path["event"]), guid=new_id(call.key_id))
+
+    async def start(workflow: WorkflowInterface) -> StartWfRunResponse:
+        try:
+            inputs = await process(call.body, lambda: workflow.read_inputs(fields.get("inputs") or {}))
+        except ValueMismatch as mismatch:
+            raise mismatch.inside("inputs") from None
+        run = RunWfRequest(wf_spec_name=workflow.id.name, id=id_of_key(fields["key"]), variables=inputs)
+        request = with_options(run, {"if_ended": "start", **options_in(call, fields["key"])})
+        request.event.external_event_def_id.name, request.event.guid = call.path["event"], id.guid
+
+        async def send(event: EventInterface) -> StartWfRunResponse:
+            request.event.content.CopyFrom(await _content(call, event, fields))
+            return await start_with_options(call, request)
+
+        return await call.services.events.use(connection, call.path["event"], send)
+
+    response = await call.services.workflows.use(connection, call.path["workflow"], start)
+    id.wf_run_id.CopyFrom(response.wf_run_id)
+    stored = ExternalEvent(id=id, claimed=response.is_event_taken) if response.HasField("is_event_taken") else None
+    sent = SentEvent.to_run(stored, not response.is_repeated, response.is_event_lost)
+    if "wait" in call.query and not sent.is_lost:
+        sent = await follow_event(connection, stored, bool(sent), call.query["wait"])
+    return _response(sent, is_lost=sent.is_lost, run=response.wf_run_id.id, is_new_run=response.is_new)
 
 
 async def _differs_for_run(
@@ -148,8 +186,11 @@ _SENT = schemas.object_of(
         "is_new": schemas.BOOLEAN,
         "is_taken": {"type": ["boolean", "null"], "description": "Whether a run has taken it yet; null if unknown"},
         "runs": schemas.array_of(schemas.TEXT),
-    }
+    },
+    {"is_lost": {"type": ["boolean", "null"], "description": "Whether its one run has ended without taking it"}},
 )
+_SENT_WITH_START = schemas.object_of(_SENT["properties"] | {"run": schemas.TEXT, "is_new_run": schemas.BOOLEAN})
+_WAIT = {"wait": schemas.described(schemas.WAIT["wait"], "Seconds to wait until the event is taken or lost")}
 _RESPONSES = {201: ("The event is stored", _SENT), 200: ("The event was sent before", _SENT)}
 
 OPERATIONS = [
@@ -160,8 +201,21 @@ OPERATIONS = [
         "Send an event to a run, which takes it now or when it reaches the step",
         _post_to_run,
         _RESPONSES,
+        query=_WAIT,
         body=record_schema({"content": _CONTENT}),
         has_key=True,
+    ),
+    Operation(
+        "POST",
+        "/workflows/{workflow}/events/{event}",
+        "send_event_with_start",
+        "Send an event to the open run of a key, and first start one if there is none",
+        _post_with_start,
+        {status: (description, _SENT_WITH_START) for status, (description, _) in _RESPONSES.items()},
+        query=START_QUERY | _WAIT,
+        body=record_schema({"key": schemas.NAME, "inputs": {"type": "object"}, "content": _CONTENT}, ["key"]),
+        has_key=True,
+        typed=lambda operation, _: operation,
     ),
     Operation(
         "POST",

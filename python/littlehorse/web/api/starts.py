@@ -1,4 +1,4 @@
-"""Starts runs, at most one for each key."""
+"""Starts runs, at most one at a time for each key."""
 
 from __future__ import annotations
 
@@ -9,7 +9,19 @@ from starlette.responses import Response
 
 from littlehorse.client.catalog.descriptions import summary
 from littlehorse.client.errors import ClientError, Conflict
+from littlehorse.client.keys import id_of_key
+from littlehorse.client.start_options import (
+    DELAY_SECONDS_MAX,
+    IF_ENDED,
+    IF_OPEN,
+    StartOptions,
+    check_options,
+    run_with_key,
+    with_options,
+)
+from littlehorse.connection.admin.run_start_pb2 import StartWfRunRequest, StartWfRunResponse
 from littlehorse.model import RunWfRequest, VariableId, WfRun, WfRunId
+from littlehorse.values.converter.json_schema import Schema
 from littlehorse.web.api import response_schemas as schemas
 from littlehorse.web.api.connection import CallerConnection
 from littlehorse.web.api.interfaces import WorkflowInterface
@@ -17,30 +29,73 @@ from littlehorse.web.api.operation import KEY_HEADER, Call, Operation
 from littlehorse.web.api.responses import Problem, json_response, problem_of, refusals_at
 from littlehorse.web.api.runs import state_of, wait_for_end
 
+START_QUERY: dict[str, Schema] = {
+    "if_open": {"type": "string", "enum": list(IF_OPEN), "description": "If the latest run of the key has not ended"},
+    "if_ended": {"type": "string", "enum": list(IF_ENDED), "description": "If the latest run of the key has ended"},
+    "delay": {"type": "number", "minimum": 0, "maximum": DELAY_SECONDS_MAX, "description": "Seconds until it begins"},
+}
+_KEY = schemas.described(schemas.NAME, f"The key of the run. The {KEY_HEADER} then identifies this one request")
 
-async def start_once(connection: CallerConnection, request: RunWfRequest) -> WfRun | None:
-    """Starts a run; returns None if one with its id exists. Raises ClientError."""
+
+def options_in(call: Call, key: str | None) -> StartOptions:
+    """Returns the options of a start in the query. Raises Problem."""
+    try:
+        return check_options({name: call.query[name] for name in START_QUERY if name in call.query}, key)
+    except ValueError as error:
+        raise Problem(400, f"The parameter {error}") from error
+
+
+async def start_with_options(call: Call, request: StartWfRunRequest) -> StartWfRunResponse:
+    """Calls StartWfRun. Raises ClientError, and Problem with the id of a run that keeps the key."""
+    try:
+        with refusals_at():
+            connection = call.connection.with_metadata(call.trace_context)
+            response: StartWfRunResponse = await connection.call_admin("StartWfRun", request)
+    except Conflict as error:
+        if not _is_in_use(error):
+            raise
+        raise Problem(409, error.message, run=run_with_key(request.run, error).id) from error
+    return response
+
+
+def _is_in_use(error: Conflict) -> bool:
+    """Returns whether a start was refused because of its key, and not by a limit."""
+    return isinstance(error.__cause__, grpc.RpcError) and error.__cause__.code() is grpc.StatusCode.ALREADY_EXISTS
+
+
+async def start_once(connection: CallerConnection, request: RunWfRequest) -> WfRun | WfRunId:
+    """Starts a run; returns the id of the run that has its key instead, if there is one. Raises ClientError."""
     try:
         with refusals_at():
             run: WfRun = await connection.call(connection.rpcs.RunWf, request)
     except Conflict as error:
-        if isinstance(error.__cause__, grpc.RpcError) and error.__cause__.code() is grpc.StatusCode.ALREADY_EXISTS:
-            return None
-        raise  # a limit has refused the run
+        if _is_in_use(error):
+            return run_with_key(request, error)
+        raise
     return run
 
 
 async def _start(call: Call) -> Response:
-    connection, id = call.connection, call.key_id
+    connection, key = call.connection, call.query.get("key")
+    id, options = call.key_id, options_in(call, key)
+    if key is not None:
+        id, options["request_id"] = id_of_key(key), id
 
     async def start(workflow: WorkflowInterface) -> tuple[WfRun, bool]:
         request = RunWfRequest(wf_spec_name=workflow.id.name, id=id, variables=await call.read(workflow.read_inputs))
-        if (run := await start_once(connection.with_metadata(call.trace_context), request)) is not None:
-            return run, True
-        run = await connection.read(connection.rpcs.GetWfRun, WfRunId(id=id))
+        found: WfRun | WfRunId
+        if options:
+            response = await start_with_options(call, with_options(request, options))
+            found = response.wf_run if response.HasField("wf_run") else response.wf_run_id
+        else:
+            found = await start_once(connection.with_metadata(call.trace_context), request)
+        if isinstance(found, WfRun):
+            return found, True
+        run = await connection.read(connection.rpcs.GetWfRun, found)
         if run is None:  # e.g. with rights for certain names only (decision 026)
-            raise Problem(409, f"This {KEY_HEADER} has already started a run, which you cannot read", run=id)
-        await _require_repetition(connection, workflow, request, run)
+            raise Problem(409, f"This {KEY_HEADER} has already started a run, which you cannot read", run=found.id)
+        if key is None:
+            await _require_repetition(connection, workflow, request, run)
         return run, False
 
     run, is_new = await call.services.workflows.use(connection, call.path["workflow"], start)
@@ -90,7 +145,7 @@ OPERATIONS = [
         "Start a run",
         _start,
         {201: ("The new run", None), 200: (f"The run that this {KEY_HEADER} has started before", None)},
-        query=schemas.WAIT,
+        query=schemas.WAIT | {"key": _KEY} | START_QUERY,
         has_key=True,
         typed=_typed,
     )

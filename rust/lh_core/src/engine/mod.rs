@@ -557,6 +557,7 @@ async fn write_and_deliver(effects: Arc<EffectServices>, command: Command) -> Re
         Reply::Done
         | Reply::WfRun(_)
         | Reply::RequestedWfRun { .. }
+        | Reply::Start(_)
         | Reply::CorrelatedEvent(_)
         | Reply::ScheduledWfRun(_)
         | Reply::ExternalEvent(_)

@@ -1,12 +1,15 @@
 //! Checks ids in requests (the grammar of WfRun ids, required ids), and generates missing ones.
 
-use lh_machine::{check::NAME_BYTES_MAX, pb};
+use lh_machine::{check::NAME_BYTES_MAX, pb, placement::have_same_slot};
 use tonic::Status;
 
 use crate::{
     frontend::status,
     ports::{Clock, Entropy},
 };
+
+/// Maximum number of ids that are generated until one has a certain slot, which takes 1,024 on average.
+const GENERATED_IDS_MAX: usize = 100_000;
 
 /// Returns whether `id` matches `[A-Za-z0-9]([-A-Za-z0-9]*[A-Za-z0-9])?` (03/E-101).
 pub fn is_wf_run_id(id: &str) -> bool {
@@ -26,6 +29,12 @@ pub fn generate_wf_run_id(clock: &dyn Clock, entropy: &dyn Entropy) -> String {
     let random = u128::from(entropy.next_u64() & 0x3FFF_FFFF_FFFF_FFFF);
     let uuid = time_ms << 80 | 0x7 << 76 | fraction << 64 | 0b10 << 62 | random;
     format!("{uuid:032x}")
+}
+
+/// Returns the first generated id whose tree always has the shard of the tree `root`.
+pub fn id_in_slot_of(tenant: &str, root: &str, generate: impl FnMut() -> String) -> Result<String, Status> {
+    let id = std::iter::repeat_with(generate).take(GENERATED_IDS_MAX).find(|id| have_same_slot(tenant, root, id));
+    id.ok_or_else(|| Status::unavailable("No id for the new WfRun was found; repeat the call"))
 }
 
 /// Returns the id of a WfRun if every part of its chain is non-empty, otherwise `INVALID_ARGUMENT` naming `field`

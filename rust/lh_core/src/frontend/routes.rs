@@ -69,6 +69,7 @@ pub enum HotRpc {
     ScheduleWf,
     SetVariable,
     StageRows,
+    StartWfRun,
     StopWfRun,
     WatchTaskAttempt,
     Whoami,
@@ -309,7 +310,7 @@ pub const ROUTES: [Route; 108] = [
 
 /// The RPCs at [`ADMIN_PATH`]. Long-running ones access files of the server, or decide which servers get them, so they
 /// need all rights.
-pub const ADMIN_ROUTES: [Route; 71] = [
+pub const ADMIN_ROUTES: [Route; 72] = [
     row("AcknowledgeCause", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("AwaitWfRun", READ, Hot(AwaitWfRun), grant(AclWorkflow, Read)),
     row("Backup", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
@@ -378,6 +379,7 @@ pub const ADMIN_ROUTES: [Route; 71] = [
     row("SetVariable", ADMIN_WRITE, Hot(SetVariable), grant(AclWorkflow, Run)),
     row("SplitShard", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("StageRows", DATA_WRITE, Hot(StageRows), grant(AclTask, Run)),
+    row("StartWfRun", DATA_WRITE, Hot(StartWfRun), grant(AclWorkflow, Run)),
     row("SumTaskMetrics", READ, Cold, grant(AclWorkflow, Read)),
     row("TestNotificationChannel", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("TransferShard", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
@@ -537,6 +539,7 @@ mod tests {
             "RerunWfRun",
             "SetVariable",
             "StageRows",
+            "StartWfRun",
         ];
         assert!(ADMIN_ROUTES.iter().all(|route| route.is_quota_limited() == of_tenants.contains(&route.name)));
     }

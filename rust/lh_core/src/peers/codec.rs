@@ -247,6 +247,7 @@ fn from_reply(reply: Reply) -> Outcome {
         Reply::ExternalEvent(content) => Outcome::ExternalEvent(*content),
         Reply::Checkpoint(content) => Outcome::Checkpoint(*content),
         Reply::UserTaskRun(content) => Outcome::UserTaskRun(*content),
+        Reply::Start(content) => Outcome::Start(*content),
         Reply::QuotaUse(content) => Outcome::QuotaUsage(*content),
         Reply::MetaWritten { sequence } => Outcome::MetaWritten(sequence),
     }
@@ -264,6 +265,7 @@ fn into_reply(outcome: Outcome) -> Option<Reply> {
         Outcome::ExternalEvent(content) => Reply::ExternalEvent(Box::new(content)),
         Outcome::Checkpoint(content) => Reply::Checkpoint(Box::new(content)),
         Outcome::UserTaskRun(content) => Reply::UserTaskRun(Box::new(content)),
+        Outcome::Start(content) => Reply::Start(Box::new(content)),
         Outcome::QuotaUsage(content) => Reply::QuotaUse(Box::new(content)),
         Outcome::MetaWritten(sequence) => Reply::MetaWritten { sequence },
         Outcome::Read(_) | Outcome::Error(_) | Outcome::Task(_) | Outcome::Status(_) => return None,

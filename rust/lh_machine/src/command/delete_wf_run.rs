@@ -3,7 +3,7 @@
 
 use crate::{
     Effects, Rejection, Reply, Stamp, State,
-    command::{AdmissionClass, CommandBehavior, CommandProperties},
+    command::{AdmissionClass, CommandBehavior, CommandProperties, run_wf::key_runs},
     index,
     internal::{ChildRun, Deadline, NodeRecord, deadline::Kind},
     key, limits,
@@ -41,6 +41,7 @@ impl CommandBehavior for pb::DeleteWfRunRequest {
         if let Some(run) = keys.first().and_then(|key| state.run(key)) {
             keys.extend(spilled_keys(run, FIRST));
         }
+        keys.extend(key_runs::record_of(state, keys.first()));
         keys
     }
 
@@ -173,6 +174,7 @@ pub(super) fn delete(state: &mut State, stamp: &Stamp, mut run: Box<Run>, from: 
         detach_from_parent(state, stamp, &run.tenant, &id, left, effects);
     } else {
         state.mark_deleted(&run.key, related_runs::by_id(left));
+        key_runs::on_deleted(state, &run);
     }
 }
 

@@ -1,12 +1,12 @@
 //! Executes FireTimer: processes the deadlines of a run that are due (03/E-306, 04/TW-52).
 
-use super::{auxiliary_record, correlated_event, delete_wf_run, scheduled_wf_run};
+use super::{auxiliary_record, correlated_event, delete_wf_run, run_wf::key_runs, scheduled_wf_run};
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     internal::{self, deadline::Kind},
     key,
-    limits::permit_pools,
+    limits::{permit_pools, run_start},
     missing_records::ancestor_records,
     node::{external_event, sleep, task, task_backoff::RetryAdvice, task_expiry, task_heartbeats, user_task::trigger},
     pb::{self, TaskStatus},
@@ -33,6 +33,7 @@ impl CommandBehavior for internal::FireTimer {
         if let Some((run, from)) = run.and_then(|run| Some((run, delete_wf_run::due(run, self.due_ms)?))) {
             keys.extend(delete_wf_run::spilled_keys(run, from));
         }
+        keys.extend(key_runs::record_of(state, keys.first()));
         keys
     }
 
@@ -171,6 +172,7 @@ fn handle(run: &mut Run, due: &internal::Deadline, was_missed: bool, context: &m
         }
         Some(Kind::TaskExpiry(_)) => task_expiry::on_timer(run, node_ref, context),
         Some(Kind::HeartbeatCheck(check)) => task_heartbeats::remind_leader(run, node_ref, *check, context),
+        Some(Kind::DelayedStart(_)) => run_start::end_delay(run, context),
         Some(Kind::CorrelatedEventTtl(_)) => correlated_event::remove_event(run),
         Some(Kind::ScheduledStart(_)) => scheduled_wf_run::on_due(run, due.due_ms, was_missed, context),
         Some(Kind::UserTaskTrigger(due_trigger)) => {

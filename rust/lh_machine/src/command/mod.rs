@@ -61,6 +61,7 @@ pub trait CommandBehavior {
 pub fn behavior(kind: &Kind) -> &dyn CommandBehavior {
     match kind {
         Kind::RunWf(command) => command,
+        Kind::StartWfRun(command) => command.as_ref(),
         Kind::ReportTask(command) => command,
         Kind::DescribeFailure(command) => command,
         Kind::ClaimTask(command) => command,

@@ -1,5 +1,7 @@
 //! Executes PutExternalEvent: posts an event to a WfRunId, whether or not such a WfRun exists (spec 05 section 3).
 
+use std::sync::Arc;
+
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
@@ -7,8 +9,9 @@ use crate::{
     missing_records::ancestor_records,
     node::run_child_wf::require_depth,
     pb, request_size,
-    run::{Run, advance, early_events::EarlyEvents, edge, events, interrupt, timestamp},
+    run::{advance, early_events::EarlyEvents, edge, events, interrupt, timestamp},
     schema::entrances,
+    spec::CompiledWfSpec,
     value,
 };
 
@@ -36,42 +39,10 @@ impl CommandBehavior for pb::PutExternalEventRequest {
     /// In the order of 05 section 3.1: `INVALID_ARGUMENT` for an unknown definition, `ALREADY_EXISTS`, `INVALID_ARGUMENT`
     /// for content of the wrong type.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
-        let missing = |field: &str| Rejection::invalid(format!("Missing required field {field}."));
-        let wf_run_id = self.wf_run_id.as_ref().filter(|id| !id.id.is_empty()).ok_or_else(|| missing("wf_run_id"))?;
-        let definition_id = self.external_event_def_id.as_ref().ok_or_else(|| missing("external_event_def_id"))?;
-        let name = &definition_id.name;
-        let definition = state
-            .definitions
-            .external_event_def(tenant, name)
-            .ok_or_else(|| Rejection::invalid(format!("ExternalEventDef {name} does not exist.")))?;
-        let id = pb::ExternalEventId {
-            wf_run_id: Some(wf_run_id.clone()),
-            external_event_def_id: Some(definition_id.clone()),
-            guid: self.guid.clone().unwrap_or_default(),
-        };
-        if key::path(wf_run_id).iter().any(|id| id.contains('/')) {
-            return Err(Rejection::invalid("The id of a WfRun must not contain '/'."));
-        }
-        let version = MachineVersion::from_stamp(stamp);
-        require_depth(wf_run_id, version)?;
+        let wf_run_id = wf_run_id(self)?;
         let run_key = key::run(tenant, wf_run_id);
-        if let Err(rejection) = check_new(state, &run_key, &id, self) {
-            // Content that the run's only version refuses repeats no event (03/E-1760).
-            let run = state.run(&run_key).filter(|run| run.wf_run.old_wf_spec_versions.is_empty());
-            if let Some(run) = run.filter(|_| version.checks_repeated_values()) {
-                let content = self.content.clone().unwrap_or_default();
-                entrances::event(std::iter::once(&run.spec), name, content, None, version)?;
-            }
-            return Err(rejection);
-        }
-        let content = content(
-            state,
-            tenant,
-            &definition,
-            self.content.clone().unwrap_or_default(),
-            state.run(&run_key),
-            version,
-        )?;
+        let receiver = state.run(&run_key).map(|run| &run.spec);
+        let (definition, id, content) = accept(self, state, tenant, receiver, MachineVersion::from_stamp(stamp))?;
         let event = pb::ExternalEvent {
             id: Some(id.clone()),
             created_at: Some(timestamp(stamp.now_ms)),
@@ -90,11 +61,57 @@ impl CommandBehavior for pb::PutExternalEventRequest {
         events::post(&mut run, event.clone(), &definition);
         interrupt::trigger(&mut run, &event);
         let run = advance::advance(run, &mut context);
-        let event = run.events.external(name, &id.guid).cloned().unwrap_or(event);
+        let event = run.events.external(&events::names(&id).0, &id.guid).cloned().unwrap_or(event);
         let related_runs = context.related_runs;
         state.put_back(run, related_runs);
         Ok(Reply::ExternalEvent(Box::new(event)))
     }
+}
+
+fn missing(field: &str) -> Rejection {
+    Rejection::invalid(format!("Missing required field {field}."))
+}
+
+fn wf_run_id(request: &pb::PutExternalEventRequest) -> Result<&pb::WfRunId, Rejection> {
+    request.wf_run_id.as_ref().filter(|id| !id.id.is_empty()).ok_or_else(|| missing("wf_run_id"))
+}
+
+/// Makes all checks of an event for a run of the WfSpec `receiver`. Returns its definition, id and content.
+pub(super) fn accept(
+    request: &pb::PutExternalEventRequest,
+    state: &State,
+    tenant: &str,
+    receiver: Option<&Arc<CompiledWfSpec>>,
+    version: MachineVersion,
+) -> Result<(Arc<pb::ExternalEventDef>, pb::ExternalEventId, pb::VariableValue), Rejection> {
+    let wf_run_id = wf_run_id(request)?;
+    let definition_id = request.external_event_def_id.as_ref().ok_or_else(|| missing("external_event_def_id"))?;
+    let name = &definition_id.name;
+    let definition = state
+        .definitions
+        .external_event_def(tenant, name)
+        .ok_or_else(|| Rejection::invalid(format!("ExternalEventDef {name} does not exist.")))?;
+    let id = pb::ExternalEventId {
+        wf_run_id: Some(wf_run_id.clone()),
+        external_event_def_id: Some(definition_id.clone()),
+        guid: request.guid.clone().unwrap_or_default(),
+    };
+    if key::path(wf_run_id).iter().any(|id| id.contains('/')) {
+        return Err(Rejection::invalid("The id of a WfRun must not contain '/'."));
+    }
+    require_depth(wf_run_id, version)?;
+    let run_key = key::run(tenant, wf_run_id);
+    if let Err(rejection) = check_new(state, &run_key, &id, request) {
+        // Content that the run's only version refuses repeats no event (03/E-1760).
+        let run = state.run(&run_key).filter(|run| run.wf_run.old_wf_spec_versions.is_empty());
+        if let Some(run) = run.filter(|_| version.checks_repeated_values()) {
+            let content = request.content.clone().unwrap_or_default();
+            entrances::event(std::iter::once(&run.spec), name, content, None, version)?;
+        }
+        return Err(rejection);
+    }
+    let content = content(state, tenant, &definition, request.content.clone().unwrap_or_default(), receiver, version)?;
+    Ok((definition, id, content))
 }
 
 fn check_new(
@@ -129,7 +146,7 @@ pub(super) fn content(
     tenant: &str,
     definition: &pb::ExternalEventDef,
     content: pb::VariableValue,
-    receiver: Option<&Run>,
+    receiver: Option<&Arc<CompiledWfSpec>>,
     version: MachineVersion,
 ) -> Result<pb::VariableValue, Rejection> {
     let name = definition.id.as_ref().map_or("", |id| id.name.as_str());
@@ -139,7 +156,7 @@ pub(super) fn content(
     let declared = definition.type_information.as_ref().and_then(|declared| declared.return_type.as_ref());
     let typed = declared.map(|declared| (declared, &definitions as &dyn value::StructDefs));
     let content = match receiver {
-        Some(run) => entrances::event(std::iter::once(&run.spec), name, content, typed, version)?,
+        Some(spec) => entrances::event(std::iter::once(spec), name, content, typed, version)?,
         None => entrances::event(state.definitions.event_receivers(tenant, name), name, content, typed, version)?,
     };
     match declared {

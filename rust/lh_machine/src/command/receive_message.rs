@@ -75,7 +75,7 @@ impl CommandBehavior for internal::ReceiveMessage {
         let is_replaced =
             matches!(&self.message, Some(Message::PermitDecision(it)) if it.kind() == permit_decision::Kind::Replaced);
         let is_cancelled = matches!(self.message, Some(Message::CancelWfRun(_)));
-        match target(self) {
+        let mut keys = match target(self) {
             Some(MessageTarget::Correlation(id)) => vec![correlated_event::record_key(tenant, id)],
             Some(MessageTarget::Run(id)) if is_replaced || is_cancelled => family_records(state, tenant, Some(id)),
             Some(MessageTarget::Run(id)) => ancestor_records(tenant, Some(id)),
@@ -83,7 +83,11 @@ impl CommandBehavior for internal::ReceiveMessage {
             Some(MessageTarget::Schedule(id)) => vec![scheduled_wf_run::record_key(tenant, id)],
             // Permit pools are in memory.
             Some(MessageTarget::PermitPool(_)) | None => Vec::new(),
+        };
+        if let Some(Message::NodeRequest(request)) = &self.message {
+            keys.extend(node_request::receiver_record(state, tenant, request));
         }
+        keys
     }
 
     fn fed_queues<'a>(&'a self, state: &'a State, tenant: &'a str) -> Vec<(&'a str, &'a str)> {

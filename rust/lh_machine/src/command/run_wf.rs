@@ -1,5 +1,8 @@
 //! Executes RunWf: starts a WfRun and advances it within the same command (spec 03 section 2).
 
+pub(crate) mod key_runs;
+mod start_wf_run;
+
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
     command::{AdmissionClass, AdvancedRun, CommandBehavior, CommandProperties, delete_wf_run, scheduled_wf_run},
@@ -16,7 +19,7 @@ use crate::{
     spec::CompiledWfSpec,
     trace,
 };
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 impl CommandBehavior for internal::RunWf {
     fn properties(&self) -> CommandProperties<'_> {
@@ -47,14 +50,7 @@ impl CommandBehavior for internal::RunWf {
 
     /// Checks the request in the order of 03 section 2.2, then starts thread 0 and advances the run.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
-        let request = self.request.as_ref().ok_or_else(|| Rejection::invalid("The request is empty."))?;
-        let (spec, id) = check(state, tenant, request, MachineVersion::from_stamp(stamp))?;
-        let definitions = state.definitions.of(tenant);
-        let inputs = match request.variables.clone() {
-            inputs if self.is_from_node => inputs, // the node has checked them
-            inputs => entrances::inputs(&spec, inputs, &state.definitions, tenant, MachineVersion::from_stamp(stamp))?,
-        };
-        let values = start::initial_values(&spec, &spec.wf_spec.entrypoint_thread_name, inputs, &definitions)?;
+        let AcceptedStart { spec, id, values } = accept(self, state, tenant, MachineVersion::from_stamp(stamp))?;
         let run_key = key::run(tenant, &id);
         let early_events = EarlyEvents::take(state, &run_key);
         let below = match &early_events {
@@ -73,6 +69,7 @@ impl CommandBehavior for internal::RunWf {
         run.history.trace = trace;
         run.history.scheduled.clone_from(&self.scheduled);
         run.history.unsampled_trace = trace::unsampled(self.unsampled_trace.as_deref(), stamp);
+        run.history.key.clone_from(&self.key);
         run.adopt(below);
         if let Some(early_events) = early_events {
             early_events.move_to(&mut run);
@@ -81,7 +78,15 @@ impl CommandBehavior for internal::RunWf {
         let entrypoint = (&spec, spec.wf_spec.entrypoint_thread_name.as_str());
         start::start_thread(&mut run, entrypoint, pb::ThreadType::Entrypoint, None, values, &mut context);
         masking::mask_inputs(&mut run, 0, &self.masked_inputs, &context);
-        run_start::schedule(&mut run, Some(self).filter(|it| !it.is_from_node), &mut context);
+        if self.delay_ms > 0 {
+            run_start::delay(&mut run, stamp.now_ms.saturating_add(self.delay_ms));
+        } else {
+            run_start::schedule(
+                &mut run,
+                Some(self).filter(|it| !it.is_from_node && !it.is_never_refused),
+                &mut context,
+            );
+        }
         let run = run_start::advance_unless_undecided(run, &mut context);
         let wf_run = Box::new(fit(public_wf_run(&run, context.machine_version)));
         let reply = match run_start::may_be_refused_by(&run, &context) {
@@ -92,6 +97,32 @@ impl CommandBehavior for internal::RunWf {
         state.put_back(run, related_runs);
         Ok(reply)
     }
+}
+
+/// What a run is created from.
+struct AcceptedStart {
+    spec: Arc<CompiledWfSpec>,
+    id: pb::WfRunId,
+    /// Initial values of the variables.
+    values: BTreeMap<String, pb::VariableValue>,
+}
+
+/// Makes all checks of a start.
+fn accept(
+    command: &internal::RunWf,
+    state: &State,
+    tenant: &str,
+    version: MachineVersion,
+) -> Result<AcceptedStart, Rejection> {
+    let request = command.request.as_ref().ok_or_else(|| Rejection::invalid("The request is empty."))?;
+    let (spec, id) = check(state, tenant, request, version)?;
+    let inputs = match request.variables.clone() {
+        inputs if command.is_from_node => inputs, // the node has checked them
+        inputs => entrances::inputs(&spec, inputs, &state.definitions, tenant, version)?,
+    };
+    let definitions = state.definitions.of(tenant);
+    let values = start::initial_values(&spec, &spec.wf_spec.entrypoint_thread_name, inputs, &definitions)?;
+    Ok(AcceptedStart { spec, id, values })
 }
 
 /// Deletes a run that a limit has refused, as if it had not been requested, and informs its schedule.
@@ -149,6 +180,10 @@ fn check(
         // The server repeats the command.
         let text = format!("A limit has not decided yet whether an earlier start of WfRun {} is refused.", run_id.id);
         return Err(Rejection::new(RejectionCode::Unavailable, text));
+    }
+    if let Some(later) = key_runs::latest(state, &run_key).filter(|latest| *latest != run_id.id) {
+        let text = format!("WfRun with id {} already exists! The latest one with this key is {later}.", run_id.id);
+        return Err(Rejection::new(RejectionCode::AlreadyExists, text).because("KEY_IN_USE", &[("run", later)]));
     }
     if state.has_run(&run_key) && !mutants::is_on(Mutant::StartTwice) {
         // Inputs that the run's own version refuses repeat no start. Another version may have taken them (03/E-1760).

@@ -10,7 +10,9 @@ use crate::{
     Effects, MachineVersion, Stamp, State,
     admin::limit::WhenFull,
     internal::{
-        HeldPermit, LimitState, PermitDecision, PermitHolder, ReturnPermit, RunLimits, RunWf, permit_decision::Kind,
+        HeldPermit, LimitState, PermitDecision, PermitHolder, ReturnPermit, RunLimits, RunWf,
+        deadline::{DelayedStart, Kind as DeadlineKind},
+        permit_decision::Kind,
         receive_message::Message,
     },
     key,
@@ -49,6 +51,30 @@ pub fn schedule(run: &mut Run, command: Option<&RunWf>, context: &mut Context<'_
     if permits::request_missing(run, Requester::Run, only_waits(run), context) {
         return;
     }
+    mark_starting(run);
+}
+
+/// Lets a new run wait until this time, without any permit (03/E-1667).
+pub fn delay(run: &mut Run, until_ms: i64) {
+    run.history.delayed_until_ms = until_ms;
+    deadline::add(run, deadline::RUN_LEVEL, until_ms, DeadlineKind::DelayedStart(DelayedStart {}));
+    mark_starting(run);
+}
+
+/// Lets a delayed run start, or wait for its permits. The caller advances it.
+pub fn end_delay(run: &mut Run, context: &mut Context<'_>) {
+    run.history.delayed_until_ms = 0;
+    mark_running(run);
+    schedule(run, None, context);
+}
+
+fn mark_running(run: &mut Run) {
+    if let Some(thread) = run.thread_mut(MAIN_THREAD).filter(|it| it.status() == LhStatus::Starting) {
+        thread.set_status(LhStatus::Running);
+    }
+}
+
+fn mark_starting(run: &mut Run) {
     run.wf_run.set_status(LhStatus::Starting);
     if let Some(thread) = run.thread_mut(MAIN_THREAD).filter(|thread| thread.status() == LhStatus::Running) {
         thread.set_status(LhStatus::Starting);
@@ -69,9 +95,10 @@ fn only_waits(run: &Run) -> bool {
     run.history.start.is_some() || limits(run).is_some_and(|limits| !limits.rescues.is_empty())
 }
 
-/// Returns whether the run waits for a permit: none of its threads is advanced meanwhile.
+/// Returns whether the run waits for a permit or the end of its delay: none of its threads is advanced meanwhile.
 pub fn is_waiting(run: &Run) -> bool {
-    limits(run).is_some_and(|limits| limits.awaits_parent || awaited_permit(limits).is_some())
+    run.history.delayed_until_ms != 0
+        || limits(run).is_some_and(|limits| limits.awaits_parent || awaited_permit(limits).is_some())
 }
 
 /// Returns the permit that a run has requested and not got.
@@ -113,7 +140,8 @@ pub fn resume_waiting(run: &mut Run) {
 
 /// Returns the names of the limits that may refuse the run, which waits for the decision.
 pub fn may_be_refused_by(run: &Run, context: &Context<'_>) -> Option<String> {
-    if !is_waiting(run) || run.wf_run.parent_trigger.is_some() {
+    let is_decided = context.machine_version.knows_start_options() && !is_undecided(run);
+    if !is_waiting(run) || run.wf_run.parent_trigger.is_some() || is_decided {
         return None;
     }
     refusing_limit(run, context)
@@ -220,7 +248,7 @@ pub(super) fn proceed(run: Box<Run>, context: &mut Context<'_>) -> Box<Run> {
 }
 
 fn request_or_start(mut run: Box<Run>, only_waits: bool, context: &mut Context<'_>) -> Box<Run> {
-    if limits(&run).is_some_and(|limits| limits.awaits_parent) {
+    if run.history.delayed_until_ms != 0 || limits(&run).is_some_and(|limits| limits.awaits_parent) {
         return run;
     }
     let has_all = permits::request_missing(&mut run, Requester::Run, only_waits, context);
@@ -237,9 +265,7 @@ fn request_or_start(mut run: Box<Run>, only_waits: bool, context: &mut Context<'
     if !rescues.is_empty() {
         return delayed_rescue::execute(run, rescues, context);
     }
-    if let Some(thread) = run.thread_mut(MAIN_THREAD).filter(|it| it.status() == LhStatus::Starting) {
-        thread.set_status(LhStatus::Running);
-    }
+    mark_running(&mut run);
     run
 }
 

@@ -8,10 +8,11 @@ use super::{
 };
 use crate::{
     State, admin,
+    command::run_wf::key_runs,
     extensions::WORKFLOW_FRAMES,
     internal::{CorrectedTask, FailureCause, RunHistory, ThreadState, VariableChange},
     key, pb,
-    run::{encoding::record, history::taken_over_by, timestamp},
+    run::{Run, encoding::record, history::taken_over_by, timestamp},
     trace,
     value::{self, mask},
 };
@@ -41,21 +42,25 @@ fn stored_history(
     fetched: &FetchedRecords,
 ) -> Result<(admin::WfRunHistory, pb::LhStatus), ReadInterrupt> {
     let run_key = key::run(tenant, id);
-    let missing = || not_found("WfRun", &key::path(id).join("_"));
-    if let Some(run) = state.run(&run_key) {
-        return Ok((public_history(&run.history, run.variables.values(), run.threads.get(&0)), run.wf_run.status()));
-    }
-    if state.is_deleted(&run_key) || state.record(&run_key).is_some() {
-        return Err(missing());
+    let of_key = |found: Option<(admin::WfRunHistory, pb::LhStatus)>, runs_of_key: Vec<pb::WfRunId>| {
+        let found = found.or_else(|| (!runs_of_key.is_empty()).then(Default::default));
+        let (history, status) = found.ok_or_else(|| not_found("WfRun", &key::path(id).join("_")))?;
+        Ok((admin::WfRunHistory { runs_of_key, ..history }, status))
+    };
+    if let Some(children) = state.children(&run_key) {
+        let of_run = |run: &Run| {
+            (public_history(&run.history, run.variables.values(), run.threads.get(&0)), run.wf_run.status())
+        };
+        return of_key(state.run(&run_key).map(of_run), key_runs::ids(children.values()));
     }
     match latest_value(state, &run_key, fetched) {
         None => Err(ReadInterrupt::Fetch(vec![run_key])),
-        Some(None) => Err(missing()),
+        Some(None) => of_key(None, Vec::new()),
         Some(Some(value)) => {
             let record = record::decode(&value).map_err(corrupt)?;
-            let status = record.wf_run.as_ref().ok_or_else(missing)?.status();
             let entrypoint = record.threads.iter().find(|thread| thread.number == 0);
-            Ok((public_history(&record.history.unwrap_or_default(), record.variables.iter(), entrypoint), status))
+            let history = public_history(&record.history.unwrap_or_default(), record.variables.iter(), entrypoint);
+            of_key(record.wf_run.map(|wf_run| (history, wf_run.status())), key_runs::ids(&record.children))
         }
     }
 }
@@ -110,6 +115,9 @@ fn public_history<'a>(
         rescue: None,
         scheduled: history.scheduled.as_deref().cloned(),
         taken_over_by: taken_over_by(history).cloned(),
+        key: history.key.clone(),
+        runs_of_key: Vec::new(),
+        starts_at: (history.delayed_until_ms != 0).then(|| timestamp(history.delayed_until_ms)),
     }
 }
 

@@ -54,6 +54,7 @@ fn started_ms(run: &Run, deadline: &Deadline) -> Option<i64> {
         | Kind::Archive(_)
         | Kind::Continue(_)
         | Kind::Abandon(_)
+        | Kind::DelayedStart(_)
         | Kind::EventRetention(_)
         | Kind::CorrelatedEventTtl(_)
         | Kind::ScheduledStart(_) => None,

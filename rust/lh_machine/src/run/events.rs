@@ -198,6 +198,18 @@ impl RunEvents {
         Some(event)
     }
 
+    /// Takes back the claim of the latest claimed event of a definition that has no correlation key.
+    pub(super) fn release_latest(&mut self, definition: &str) {
+        let is_claimed = |it: &internal::PostedEvent| it.key.is_empty() && it.event.iter().any(|event| event.claimed);
+        let claimed = self.external_events.iter().filter(|(names, it)| names.0 == definition && is_claimed(it));
+        let Some(names) = claimed.max_by_key(|(_, it)| it.sequence).map(|(names, _)| names.clone()) else { return };
+        let Some(posted) = self.external_events.get_mut(&names) else { return };
+        self.unclaimed.insert((names.0, posted.sequence), names.1);
+        if let Some(event) = &mut posted.event {
+            event.claimed = false;
+        }
+    }
+
     fn remove_unclaimed(&mut self, definition: &str, guid: &str) {
         let key = (definition.to_owned(), guid.to_owned());
         let unclaimed = |posted: &internal::PostedEvent| posted.event.as_ref().is_some_and(|event| !event.claimed);

@@ -27,6 +27,11 @@ pub fn finish_node(
     if is_exit && node_ref.thread == 0 && run.history.cancellation.is_some() {
         return cancellation::finish_cleanup(run, None, context);
     }
+    if is_exit && node_ref.thread == 0 && run.spec.is_resumable && context.machine_version.releases_unread_events() {
+        for event in activation::renewal::unread(run, node_ref).iter().filter(|event| event.key.is_empty()) {
+            run.events.release_latest(&event.name);
+        }
+    }
     if is_exit {
         complete_thread(run, node_ref.thread, output, context);
         return;

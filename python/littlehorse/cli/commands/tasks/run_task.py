@@ -8,6 +8,7 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands import run
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.errors import CliError
+from littlehorse.cli.input.start_options import add_key_arguments
 from littlehorse.cli.parser import Assignments, whole_number
 from littlehorse.model import TaskDef, TaskDefId
 from littlehorse.runs.story.function_steps import is_computing
@@ -24,7 +25,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("task_def", metavar="TASK", help="name of the task")
     parser.add_argument("--var", action=Assignments, default=[], metavar="NAME=VALUE", help="an input; repeatable")
     parser.add_argument("--input", metavar="FILE", help=run.INPUT_HELP)
-    parser.add_argument("--id", help="id of the run; the server refuses an id that is already in use")
+    add_key_arguments(parser)
     parser.add_argument(
         "--retries",
         type=whole_number,
@@ -46,7 +47,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--wait", action="store_true", help="wait until it ends; the exit code is 0 only if it succeeded"
     )
     until.add_argument("--follow", action="store_true", help=run.FOLLOW_HELP)
-    parser.set_defaults(parent=None, awaited=[])
+    parser.set_defaults(parent=None, awaited=[], event=None, start_delay=None)
 
 
 def run_task(connection: Connection, arguments: argparse.Namespace) -> CommandResult:

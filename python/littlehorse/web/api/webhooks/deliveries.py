@@ -19,7 +19,7 @@ from starlette.responses import Response
 from littlehorse.client.errors import InvalidRequest, NotAllowed, NotFound
 from littlehorse.client_interceptors import OAuthCredentialsProvider
 from littlehorse.exceptions import OAuthException
-from littlehorse.model import RunWfRequest
+from littlehorse.model import RunWfRequest, WfRun
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.web.api import response_schemas as schemas
 from littlehorse.web.api.bodies import parse_json, process
@@ -114,7 +114,7 @@ async def _start(call: Call, connection: CallerConnection, rule: Rule, id: str, 
         _require_retention(f"runs of {rule.workflow}", workflow.retention_seconds)
         inputs = await process(call.body, lambda: workflow.read_payload(given))
         request = RunWfRequest(wf_spec_name=rule.workflow, id=id, variables=inputs)
-        return await start_once(connection.with_metadata(call.trace_context), request) is not None
+        return isinstance(await start_once(connection.with_metadata(call.trace_context), request), WfRun)
 
     is_new = await call.services.workflows.use(connection, rule.workflow, start)
     return {"outcome": "started" if is_new else "duplicate", "run": id}

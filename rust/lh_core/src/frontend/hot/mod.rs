@@ -52,6 +52,7 @@ pub async fn handle(
         HotRpc::RegisterTaskWorker => register_task_worker::handle(frontend, caller, request).await,
         HotRpc::ReportTask => report_task::handle(frontend, caller, request).await,
         HotRpc::RunWf => run_wf::handle(frontend, caller, request).await,
+        HotRpc::StartWfRun => run_wf::start_wf_run(frontend, caller, request).await,
         HotRpc::StopWfRun => stop_wf_run::handle(frontend, caller, request).await,
         HotRpc::ResumeWfRun => resume_wf_run::handle(frontend, caller, request).await,
         HotRpc::RescueThreadRun => rescue_thread_run::handle(frontend, caller, request).await,

@@ -1,12 +1,13 @@
-//! Handles `RunWf`: starts a run. The frontend generates a missing id, so that the command can be replayed (03 section
-//! 2).
+//! Handles `RunWf` and `StartWfRun`, which start a run. The frontend generates missing ids, so that the command can be
+//! replayed (03 section 2).
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use lh_machine::{
     Read, Reply,
-    internal::{RequestPermit, RunWf, WaitingWork, command, limit_read::Kind},
+    admin::{StartWfRunRequest, StartWfRunResponse},
+    internal::{RequestPermit, RunWf, StartWfRun, WaitingWork, command, limit_read::Kind},
     pb,
 };
 use prost::Message;
@@ -16,10 +17,11 @@ use tonic::{Code, Status};
 use crate::{
     frontend::{
         Caller, Frontend,
+        caller::authorization,
         connection::frames::EncodedFrames,
         hot::{decode, limit_use::limit_read},
-        ids::{generate_wf_run_id, is_wf_run_id, require_id_length, required_wf_run_id},
-        limits, placement, status,
+        ids::{generate_wf_run_id, id_in_slot_of, is_wf_run_id, require_id_length, required_wf_run_id},
+        limits, placement, routes, status,
     },
     ports::ShardHandle,
 };
@@ -29,7 +31,13 @@ use crate::{
 const DECISION_PAUSE_MIN: Duration = Duration::from_millis(1);
 const DECISION_PAUSE_MAX: Duration = Duration::from_millis(100);
 
-/// Handles the RPC; returns the new WfRun. Errors: rows 1 and 2 of 03 section 2.2 here, the others in the machine.
+/// Number of the characters of a key with which the ids of its later runs begin.
+const KEY_PREFIX_MAX: usize = 200;
+
+/// Maximum length of the id of a request or of its event, in bytes. A key stores those of its latest requests.
+const REQUEST_ID_BYTES_MAX: usize = 255;
+
+/// Handles `RunWf`; returns the new WfRun. Errors: rows 1 and 2 of 03 section 2.2 here, the others in the machine.
 pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
     let mut request: pb::RunWfRequest = decode("RunWf", request)?;
     let id_is_generated = validate_and_assign_id(frontend, &mut request)?;
@@ -54,6 +62,47 @@ pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
         }
         _ => Err(status::unexpected_reply()),
     }
+}
+
+/// Handles `StartWfRun`. Errors: those of `RunWf`, of `PutExternalEvent`, and of 03/E-1660.
+pub async fn start_wf_run(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
+    let mut request: StartWfRunRequest = decode("StartWfRun", request)?;
+    let run = request.run.get_or_insert_default();
+    validate_and_assign_id(frontend, run)?;
+    let key = run.id().to_owned();
+    if let Some(event) = &mut request.event {
+        authorize_event(caller, event)?;
+        if event.guid().is_empty() {
+            event.guid = Some(generate_wf_run_id(frontend.parts.clock.as_ref(), frontend.parts.entropy.as_ref()));
+        }
+    }
+    if request.event.as_ref().map_or(request.request_id.as_str(), |event| event.guid()).len() > REQUEST_ID_BYTES_MAX {
+        return Err(status::invalid(format!("request_id and guid can have {REQUEST_ID_BYTES_MAX} bytes")));
+    }
+    let (prefix, mut number) = (&key[..key.len().min(KEY_PREFIX_MAX)], frontend.parts.entropy.next_u64());
+    let later_id = id_in_slot_of(&caller.tenant, &key, || {
+        number = number.wrapping_add(1);
+        format!("{prefix}-{number:016x}")
+    })?;
+    let shard = frontend.shard_of_tree(&caller.tenant, &key).clone();
+    let (trace, unsampled_trace) = (caller.trace.as_deref().cloned(), caller.unsampled_trace.as_deref().cloned());
+    let command = StartWfRun { request: Some(request), later_id, trace, unsampled_trace };
+    match frontend.propose(&shard, caller, command::Kind::StartWfRun(Box::new(command))).await? {
+        Reply::Start(response) => Ok(EncodedFrames::encode(response.as_ref())),
+        Reply::RequestedWfRun { wf_run, limit } => {
+            Box::pin(await_decision(frontend, caller, &shard, &wf_run, &limit)).await?;
+            let (wf_run_id, wf_run) = (wf_run.id.clone(), Some(*wf_run));
+            Ok(EncodedFrames::encode(&StartWfRunResponse { wf_run_id, wf_run, is_new: true, ..Default::default() }))
+        }
+        _ => Err(status::unexpected_reply()),
+    }
+}
+
+/// Checks that the caller could also post the event with `PutExternalEvent`.
+fn authorize_event(caller: &Caller, event: &pb::PutExternalEventRequest) -> Result<(), Status> {
+    let route = routes::find("PutExternalEvent").ok_or_else(|| status::unimplemented("PutExternalEvent"))?;
+    let filter = authorization::authorize(route, &caller.principal, &caller.tenant)?;
+    filter.map_or(Ok(()), |filter| filter.check(&event.encode_to_vec().into()))
 }
 
 /// Waits until a limit has admitted or refused a run. Errors: `FAILED_PRECONDITION` for a refused one, which does not exist

@@ -22,7 +22,7 @@ pub(super) fn of_reruns(state: &State, run: &Run) -> Option<String> {
     let mut seen = BTreeSet::new();
     while let Some((id, origin)) = pending.pop() {
         let found = state.run(&key::run(&run.tenant, id)).filter(|it| origin.is_none_or(|of| is_rerun_of(it, &of)));
-        match found.filter(|rerun| has_failed(rerun) && !has_worked(rerun)) {
+        match found.filter(|rerun| has_failed(rerun) && !has_worked(rerun) && rerun.history.key.is_empty()) {
             Some(rerun) if seen.insert(&id.id) => {
                 pending.extend(rerun.history.reruns.iter().map(|later| (later, Some(id.clone()))));
             }

@@ -2,12 +2,24 @@
 
 use crate::{
     Effects, Rejection, RejectionCode, Stamp, State,
-    command::CommandBehavior,
+    command::{CommandBehavior, run_wf::key_runs},
     effects::PendingMessage,
     internal::{self, Delivery, NodeAnswer, NodeRequest, node_request::Target, receive_message::Message},
     key, pb,
     run::{NodeRunRef, Run, advance, control::cancellation::has_ended_for_good, is_terminal},
 };
+
+/// Returns the key of the record of the run that a request concerns. It differs from its target if that is a key with
+/// several runs (03/E-1661).
+pub(crate) fn receiver_record(state: &State, tenant: &str, request: &NodeRequest) -> Option<Vec<u8>> {
+    let id = match request.target.as_ref()? {
+        Target::Start(start) => pb::WfRunId { id: start.request.as_ref()?.id.clone()?, parent_wf_run_id: None },
+        Target::Run(id) => id.clone(),
+        Target::Key(_) => return None,
+    };
+    let latest = key_runs::latest_id(state, tenant, &id);
+    (latest != id).then(|| key::run(tenant, &latest))
+}
 
 /// Executes a request, and sends the answer.
 pub(crate) fn on_request(state: &mut State, stamp: &Stamp, tenant: &str, request: &NodeRequest, effects: &mut Effects) {
@@ -38,6 +50,7 @@ fn execute(
             None => start.apply(state, stamp, tenant, effects).map(drop),
         },
         Some(Target::Run(id)) => {
+            let id = &key_runs::latest_id(state, tenant, id);
             require_open(state.run(&key::run(tenant, id)), id)?;
             let (wf_run_id, guid) = (Some(id.clone()), Some(request.guid.clone()));
             let put =
@@ -56,7 +69,9 @@ fn execute(
 /// Returns the outcome of a start whose id has a run already: it is accepted if the workflow is the same.
 fn existing(state: &State, tenant: &str, start: &pb::RunWfRequest) -> Option<Result<(), Rejection>> {
     let id = pb::WfRunId { id: start.id.clone()?, parent_wf_run_id: None };
-    let run = state.run(&key::run(tenant, &id)).filter(|run| !crate::limits::run_start::is_undecided(run))?;
+    let run = state
+        .run(&key::run(tenant, &key_runs::latest_id(state, tenant, &id)))
+        .filter(|run| !crate::limits::run_start::is_undecided(run))?;
     let refusal = || Rejection::invalid(format!("The key {} belongs to a run of {}.", id.id, run.spec.id.name));
     Some(if run.spec.id.name == start.wf_spec_name { Ok(()) } else { Err(refusal()) })
 }

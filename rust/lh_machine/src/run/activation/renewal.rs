@@ -44,12 +44,17 @@ pub fn begin(
         pb::Failure { message: format!("The run cannot continue as new: {reason}. {advice}."), ..failure }
     };
     let start = Some(run_child_wf::command(run, node_ref, node, run.id(), context).map_err(explained)?);
-    let step = run.nodes.get(&node_ref).and_then(|record| record.step.as_deref());
-    let unread = step.into_iter().flat_map(|step| step.unread.iter().cloned()).chain(undelivered(run)).collect();
+    let unread = unread(run, node_ref);
     run.history.renewal = Some(Box::new(Renewal { start, unread }));
     run.deadlines.clear();
     run::deadline::add(run, FIRST, context.now_ms, deadline::Kind::Delete(deadline::Delete {}));
     Ok(())
+}
+
+/// Returns the events that nodes have claimed and the workflow has not read, at the NodeRun with which it ends.
+pub(in crate::run) fn unread(run: &Run, last: NodeRunRef) -> Vec<UnreadEvent> {
+    let step = run.nodes.get(&last).and_then(|record| record.step.as_deref());
+    step.into_iter().flat_map(|step| step.unread.iter().cloned()).chain(undelivered(run)).collect()
 }
 
 /// Returns the events that nodes have claimed and no activation has got.
@@ -77,6 +82,7 @@ pub fn next_generation(mut old: Box<Run>, renewal: Renewal, context: &mut Contex
     run.history.incarnation = old.history.incarnation;
     run.history.scheduled = old.history.scheduled.take();
     run.history.is_watched_by_schedule = old.history.is_watched_by_schedule;
+    run.history.key = std::mem::take(&mut old.history.key);
     run.adopt(std::mem::take(&mut old.children));
     pass_events(&old, renewal.unread, &mut run, context);
     let entrypoint = (&spec, spec.wf_spec.entrypoint_thread_name.as_str());

@@ -163,6 +163,7 @@ pub(in crate::run) fn finish_cleanup(run: &mut Run, ending: Option<&pb::Failure>
 /// Ends thread 0 without a handler, unless the run has ended for good, and halts all other threads.
 pub(in crate::run) fn cancel(run: &mut Run, failure: pb::Failure, context: &mut Context<'_>) {
     run.history.is_cancelled = true;
+    run.history.delayed_until_ms = 0;
     if !has_ended_for_good(run) {
         // The failure of a run in ERROR is replaced, and its retention period begins again.
         run.deadlines.retain(|deadline| !matches!(deadline.kind, Some(Kind::Retention(_))));
@@ -185,7 +186,10 @@ pub(in crate::run) fn cancel(run: &mut Run, failure: pb::Failure, context: &mut 
     run.wf_run.pending_failures.clear();
     run.wf_run.pending_interrupts.clear();
     run.deadlines.retain(|deadline| {
-        !matches!(deadline.kind, Some(Kind::Sleep(_) | Kind::EventTimeout(_) | Kind::UserTaskTrigger(_)))
+        !matches!(
+            deadline.kind,
+            Some(Kind::Sleep(_) | Kind::EventTimeout(_) | Kind::UserTaskTrigger(_) | Kind::DelayedStart(_))
+        )
     });
     for at in open_tasks(run) {
         withdrawal::enforce(run, at, context);

@@ -61,6 +61,7 @@ pub fn effects(effects: &Effects) -> String {
             text.push_str(&format!("reply CorrelatedEvent {} events\n", event.external_events.len()));
         }
         Some(Ok(Reply::ScheduledWfRun(scheduled))) => text.push_str(&format!("reply {}", schedules::shown(scheduled))),
+        Some(Ok(Reply::Start(start))) => text.push_str(&format!("reply {start:?}\n")),
         Some(Ok(Reply::QuotaUse(used))) => text.push_str(&format!("reply {} windows\n", used.windows.len())),
         Some(Ok(Reply::MetaWritten { sequence })) => text.push_str(&format!("reply written {sequence}\n")),
         Some(Err(rejected)) => text.push_str(&format!("reply {rejected}\n")),

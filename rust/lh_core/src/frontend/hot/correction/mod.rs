@@ -17,12 +17,9 @@ use crate::frontend::{
     Caller, Frontend,
     connection::frames::EncodedFrames,
     hot::decode,
-    ids::{generate_wf_run_id, required_text, required_wf_run_id},
+    ids::{generate_wf_run_id, id_in_slot_of, required_text, required_wf_run_id},
     placement, status,
 };
-
-/// Maximum number of ids that are generated until one belongs to a certain shard: enough for thousands of shards.
-const GENERATED_IDS_MAX: usize = 100_000;
 
 /// Handles `SetVariable`; returns the Variable. Errors: those of 03/E-750.
 pub async fn set_variable(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
@@ -60,11 +57,9 @@ pub async fn rerun_wf_run(frontend: &Frontend, caller: &Caller, request: Bytes) 
         decode("RerunWfRun", request)?;
     let root = placement::root_id(required_wf_run_id(wf_run_id.as_ref(), "wf_run_id")?);
     let shard = frontend.shard_of_tree(&caller.tenant, root).clone();
-    // The new run is made of the data of the old one, so both have the same shard.
+    // The new run is made of the data of the old one, and may take over its key.
     let generate = || generate_wf_run_id(frontend.parts.clock.as_ref(), frontend.parts.entropy.as_ref());
-    let is_there = |id: &String| frontend.shard_of_tree(&caller.tenant, id).shard == shard.shard;
-    let id = std::iter::repeat_with(generate).take(GENERATED_IDS_MAX).find(is_there);
-    let id = id.ok_or_else(|| Status::unavailable("No id for the new WfRun was found; repeat the call"))?;
+    let id = id_in_slot_of(&caller.tenant, root, generate)?;
     let principal = client_name(caller);
     let (node_name, trace, unsampled_trace) = (String::new(), caller.trace.clone(), caller.unsampled_trace.clone());
     let command = RerunWfRun {

@@ -1,0 +1,284 @@
+//! Executes StartWfRun: starts a run, or finds or replaces the latest one of its key, and posts an event to it
+//! (03/E-1660 to E-1667).
+
+use std::collections::BTreeSet;
+
+use super::key_runs::{self, root};
+use crate::{
+    Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
+    admin::{
+        StartWfRunRequest, StartWfRunResponse,
+        start_wf_run_request::{IfEnded, IfOpen},
+    },
+    command::{AdmissionClass, AdvancedRun, CommandBehavior, CommandProperties, put_external_event},
+    internal::{KeyRequest, RunWf, StartWfRun},
+    key,
+    limits::run_start,
+    missing_records::family_records,
+    pb::{self, LhStatus, WfRunId},
+    placement,
+    run::{
+        Run,
+        control::cancellation::{self, REPLACED},
+        failure, history,
+    },
+};
+
+/// Maximum delay, in milliseconds: ten years. A longer one is most likely a time, or has another unit.
+const DELAY_MS_MAX: i64 = 10 * 366 * 86_400_000;
+
+impl CommandBehavior for StartWfRun {
+    fn properties(&self) -> CommandProperties<'_> {
+        let run = self.request.as_ref().and_then(|request| request.run.as_ref());
+        CommandProperties::new("StartWfRun", AdmissionClass::Run)
+            .deferrable()
+            .advancing(AdvancedRun::New(run.map_or("", |run| &run.wf_spec_name)))
+    }
+
+    /// Includes the first run with its reruns, because an earlier command of the batch may delete the latest one.
+    fn records(&self, state: &State, tenant: &str, _claims_before: usize) -> Vec<Vec<u8>> {
+        let Some(request) = &self.request else { return Vec::new() };
+        let (first, mut keys) = (root(key_of(request)), Vec::new());
+        let record_key = key::run(tenant, &first);
+        let latest = key_runs::latest(state, &record_key).map(root);
+        for id in [first].into_iter().chain(latest).flat_map(|id| with_reruns(state, tenant, id)) {
+            match request.if_open() {
+                IfOpen::Replace => keys.extend(family_records(state, tenant, Some(&id))),
+                IfOpen::ReturnOpen | IfOpen::Refuse => keys.push(key::run(tenant, &id)),
+            }
+        }
+        let earlier = earlier_arrival(state, &record_key, request).map(|it| &it.wf_run_id);
+        keys.extend(earlier.into_iter().chain([&self.later_id]).map(|id| key::run(tenant, &root(id))));
+        keys
+    }
+
+    fn fed_queues<'a>(&'a self, state: &'a State, tenant: &'a str) -> Vec<(&'a str, &'a str)> {
+        let Some(run) = self.request.as_ref().and_then(|request| request.run.as_ref()) else { return Vec::new() };
+        let spec = state.definitions.find_wf_spec(tenant, &run.wf_spec_name, run.major_version, run.revision);
+        spec.map(|spec| run_start::queues_at_start(spec, tenant)).unwrap_or_default()
+    }
+
+    fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
+        let request = check(self, tenant, MachineVersion::from_stamp(stamp))?;
+        let record_key = key::run(tenant, &root(key_of(request)));
+        let current = current(state, tenant, key_of(request))?;
+        current.map_or(Ok(()), |run| require_same_workflow(run, request))?;
+        if let Some(earlier) = earlier_arrival(state, &record_key, request) {
+            let found = response(state, tenant, request, root(&earlier.wf_run_id), (earlier.is_start, true));
+            return Ok(Reply::Start(Box::new(found)));
+        }
+        if let Some(run) = current.filter(|run| posted_event(run, request).is_some()) {
+            return Ok(Reply::Start(Box::new(response(state, tenant, request, run.id(), (false, true)))));
+        }
+        let is_new = current.map_or(Ok(true), |run| is_followed(run, request))?;
+        let (id, reply) = match current.map(Run::id) {
+            Some(id) if !is_new => (id, Reply::Done),
+            earlier => start(self, request, earlier.as_ref(), state, (stamp, tenant), effects)?,
+        };
+        if let Some(event) = &request.event {
+            addressed(event, &id).apply(state, stamp, tenant, effects)?;
+        }
+        if is_new || request.event.is_some() {
+            let request = KeyRequest { id: request_id(request), wf_run_id: id.id.clone(), is_start: is_new };
+            key_runs::add(state, &record_key, request);
+        }
+        let found = response(state, tenant, request, id, (is_new, false));
+        Ok(match reply {
+            Reply::RequestedWfRun { .. } => reply,
+            Reply::WfRun(wf_run) => Reply::Start(Box::new(StartWfRunResponse { wf_run: Some(*wf_run), ..found })),
+            _ => Reply::Start(Box::new(found)),
+        })
+    }
+}
+
+fn check<'a>(
+    command: &'a StartWfRun,
+    tenant: &str,
+    version: MachineVersion,
+) -> Result<&'a StartWfRunRequest, Rejection> {
+    if !version.knows_start_options() {
+        let text = "A start can have these options once all servers of the cluster are upgraded.";
+        return Err(Rejection::new(RejectionCode::FailedPrecondition, text));
+    }
+    let request = command.request.as_ref().ok_or_else(|| Rejection::invalid("The request is empty."))?;
+    if request.run.as_ref().is_none_or(|run| run.parent_wf_run_id.is_some()) {
+        return Err(Rejection::invalid("A start with options needs a WfRun without a parent."));
+    }
+    if IfOpen::try_from(request.if_open).is_err() || IfEnded::try_from(request.if_ended).is_err() {
+        return Err(Rejection::invalid("The value of if_open or if_ended is unknown."));
+    }
+    if !(0..=DELAY_MS_MAX).contains(&request.delay_ms) {
+        return Err(Rejection::invalid("The delay must be between 0 and ten years."));
+    }
+    if !placement::have_same_slot(tenant, key_of(request), &command.later_id) {
+        return Err(Rejection::invalid("The id for a later WfRun does not have the slot of the key."));
+    }
+    Ok(request)
+}
+
+fn key_of(request: &StartWfRunRequest) -> &str {
+    request.run.as_ref().map_or("", pb::RunWfRequest::id)
+}
+
+fn event_name(event: &pb::PutExternalEventRequest) -> &str {
+    event.external_event_def_id.as_ref().map_or("", |id| &id.name)
+}
+
+fn addressed(event: &pb::PutExternalEventRequest, id: &WfRunId) -> pb::PutExternalEventRequest {
+    pb::PutExternalEventRequest { wf_run_id: Some(id.clone()), ..event.clone() }
+}
+
+/// Returns what identifies the request among those for its key; empty if nothing does.
+fn request_id(request: &StartWfRunRequest) -> String {
+    let of_event = |event| format!("{}/{}", event_name(event), event.guid());
+    request.event.as_ref().map_or_else(|| request.request_id.clone(), of_event)
+}
+
+fn earlier_arrival<'a>(state: &'a State, record_key: &[u8], request: &StartWfRunRequest) -> Option<&'a KeyRequest> {
+    let id = request_id(request);
+    key_runs::requests(state, record_key).iter().find(|earlier| !id.is_empty() && earlier.id == id)
+}
+
+fn posted_event<'a>(run: &'a Run, request: &StartWfRunRequest) -> Option<&'a pb::ExternalEvent> {
+    request.event.as_ref().and_then(|event| run.events.external(event_name(event), event.guid()))
+}
+
+/// Returns an id, that of the run's latest rerun, of that one's, and so on, as far as this shard has them in memory.
+fn with_reruns(state: &State, tenant: &str, id: WfRunId) -> Vec<WfRunId> {
+    let mut seen = BTreeSet::new();
+    let rerun = |id: &WfRunId| state.run(&key::run(tenant, id))?.history.reruns.last().cloned();
+    let mut ids = std::iter::successors(Some(id), rerun);
+    let first = ids.next();
+    let is_further = |id: &WfRunId| state.has_tree(&key::run(tenant, id)) && seen.insert(id.id.clone());
+    first.into_iter().chain(ids.take_while(is_further)).collect()
+}
+
+/// Returns the run that has a key: the latest one, or the rerun that does its work since it has failed (03/E-1664).
+fn current<'a>(state: &'a State, tenant: &str, key: &str) -> Result<Option<&'a Run>, Rejection> {
+    let latest = key_runs::latest_id(state, tenant, &root(key));
+    let mut found = None;
+    for run in with_reruns(state, tenant, latest).iter().map_while(|id| state.run(&key::run(tenant, id))) {
+        found = Some(run);
+        if !has_failed(run) {
+            break;
+        }
+    }
+    let Some(run) = found else { return Ok(None) };
+    if run_start::is_undecided(run) || run.is_being_deleted() && run.history.renewal.is_none() {
+        return Err(try_again(run));
+    }
+    match run.history.reruns.last().filter(|id| has_failed(run) && !state.has_tree(&key::run(tenant, id))) {
+        Some(rerun) => {
+            let text =
+                format!("The rerun {} of this key is in another shard: delete WfRun {} first.", rerun.id, run.id().id);
+            Err(Rejection::new(RejectionCode::FailedPrecondition, text))
+        }
+        None => Ok(Some(run)),
+    }
+}
+
+fn has_failed(run: &Run) -> bool {
+    matches!(run.wf_run.status(), LhStatus::Error | LhStatus::Exception)
+}
+
+/// Returns the rejection after which the server repeats the command.
+fn try_again(run: &Run) -> Rejection {
+    Rejection::new(RejectionCode::Unavailable, format!("WfRun {} is about to change: try again.", run.id().id))
+}
+
+fn require_same_workflow(run: &Run, request: &StartWfRunRequest) -> Result<(), Rejection> {
+    let (name, wanted) = (&run.spec.id.name, request.run.as_ref().map_or("", |run| &run.wf_spec_name));
+    if name == wanted {
+        return Ok(());
+    }
+    let text = format!("The key {} belongs to a run of {name}, not of {wanted}.", key_of(request));
+    Err(Rejection::new(RejectionCode::AlreadyExists, text).because("KEY_IN_USE", &[("run", &run.id().id)]))
+}
+
+/// Returns whether a new run follows the one that has the key.
+fn is_followed(run: &Run, request: &StartWfRunRequest) -> Result<bool, Rejection> {
+    if run.is_terminal() {
+        return Ok(match request.if_ended() {
+            IfEnded::ReturnEnded => false,
+            IfEnded::Start => true,
+            // A rerun that was deleted may have completed the work.
+            IfEnded::StartIfFailed => has_failed(run) && run.history.reruns.is_empty(),
+        });
+    }
+    match request.if_open() {
+        IfOpen::ReturnOpen => Ok(false),
+        IfOpen::Replace if run.history.renewal.is_some() => Err(try_again(run)),
+        IfOpen::Replace => Ok(true),
+        IfOpen::Refuse => {
+            let id = run.id().id;
+            let text = format!("The key {} is in use: WfRun {id} has not ended.", key_of(request));
+            Err(Rejection::new(RejectionCode::AlreadyExists, text).because("KEY_IN_USE", &[("run", &id)]))
+        }
+    }
+}
+
+/// Starts a run in place of an `earlier` one. Returns its id, and the reply to its `RunWf`.
+fn start(
+    command: &StartWfRun,
+    request: &StartWfRunRequest,
+    earlier: Option<&WfRunId>,
+    state: &mut State,
+    (stamp, tenant): (&Stamp, &str),
+    effects: &mut Effects,
+) -> Result<(WfRunId, Reply), Rejection> {
+    let id = root(if earlier.is_some() { &command.later_id } else { key_of(request) });
+    let run_wf = RunWf {
+        request: request.run.clone().map(|run| pb::RunWfRequest { id: Some(id.id.clone()), ..run }),
+        trace: command.trace.clone().map(Box::new),
+        unsampled_trace: command.unsampled_trace.clone().map(Box::new),
+        key: if earlier.is_some() { key_of(request).to_owned() } else { String::new() },
+        delay_ms: request.delay_ms,
+        // A refusal could not undo the rest of the command.
+        is_never_refused: earlier.is_some() || request.event.is_some(),
+        ..Default::default()
+    };
+    let version = MachineVersion::from_stamp(stamp);
+    let spec = super::accept(&run_wf, state, tenant, version)?.spec;
+    if let Some(event) = &request.event {
+        put_external_event::accept(&addressed(event, &id), state, tenant, Some(&spec), version)?;
+    }
+    if let Some(earlier) = earlier {
+        retire(state, stamp, (tenant, earlier), &id, effects);
+    }
+    run_wf.apply(state, stamp, tenant, effects).map(|reply| (id, reply))
+}
+
+/// Ends a run if it is open, and keeps a rescue from opening it again beside its `successor`.
+fn retire(
+    state: &mut State,
+    stamp: &Stamp,
+    (tenant, id): (&str, &WfRunId),
+    successor: &WfRunId,
+    effects: &mut Effects,
+) {
+    let run_key = key::run(tenant, id);
+    if state.run(&run_key).is_some_and(|run| !run.is_terminal()) {
+        let failure = failure::technical(REPLACED, format!("WfRun {} has taken the place of this one.", successor.id));
+        cancellation::cancel_tree(state, stamp, (tenant, id), (failure, true), effects);
+    }
+    if let Some(mut run) = state.run(&run_key).is_some_and(has_failed).then(|| state.take_run(&run_key)).flatten() {
+        run.history.taken_over_by = Some(Box::new(successor.clone()));
+        state.put_run(run);
+    }
+}
+
+fn response(
+    state: &State,
+    tenant: &str,
+    request: &StartWfRunRequest,
+    id: WfRunId,
+    (is_new, is_repeated): (bool, bool),
+) -> StartWfRunResponse {
+    let run = state.run(&key::run(tenant, &id));
+    let is_event_taken = run.and_then(|run| posted_event(run, request)).map(|event| event.claimed);
+    let is_over = |run: &Run| {
+        cancellation::has_ended_for_good(run) || run.is_terminal() && history::taken_over_by(&run.history).is_some()
+    };
+    let is_event_lost = is_event_taken.map(|is_taken| !is_taken && run.is_some_and(is_over));
+    StartWfRunResponse { wf_run_id: Some(id), is_new, is_repeated, is_event_taken, is_event_lost, wf_run: None }
+}
