@@ -29,6 +29,11 @@ impl Client<'_> {
         self.get(&Read::UserTaskRun(id.clone()))
     }
 
+    pub fn external_event(self, id: &pb::WfRunId, sent: &pb::PutExternalEventRequest) -> Option<pb::ExternalEvent> {
+        let (external_event_def_id, guid) = (sent.external_event_def_id.clone(), sent.guid().to_owned());
+        self.get(&Read::ExternalEvent(pb::ExternalEventId { wf_run_id: Some(id.clone()), external_event_def_id, guid }))
+    }
+
     fn get<M: prost::Message + Default>(self, read: &Read) -> Option<M> {
         self.0.read(self.0.shard_of(read.root_id().unwrap()), read)
     }

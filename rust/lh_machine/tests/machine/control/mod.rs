@@ -2,7 +2,7 @@
 //! docs/control.md against a reference model.
 //!
 //! ```text
-//!   program.rs ──► compile.rs ──► scenario.rs ◄── operations.rs (operators), surroundings.rs (workers, staff, clock)
+//!   program.rs ──► compile.rs ──► scenario.rs ◄── operations.rs, starts.rs (operators), surroundings.rs (workers, staff, clock)
 //!                                     │ replies and attempts; client.rs: public reads
 //!                                     ▼
 //!                                  model/, spans.rs
@@ -19,6 +19,7 @@ mod operations;
 mod program;
 mod scenario;
 mod spans;
+mod starts;
 mod surroundings;
 
 use std::{collections::BTreeMap, ops::Range};
@@ -37,8 +38,20 @@ const SEEDS_DEFAULT: u64 = 300;
 const MOVES: usize = 90;
 
 /// The operations that must be accepted at least once in ten seeds.
-const OPERATIONS: [&str; 10] =
-    ["start", "stop", "resume", "cancel", "correct", "correct key", "rescue", "rerun", "migrate", "span"];
+const OPERATIONS: [&str; 12] = [
+    "start",
+    "keyed start",
+    "repeated start",
+    "stop",
+    "resume",
+    "cancel",
+    "correct",
+    "correct key",
+    "rescue",
+    "rerun",
+    "migrate",
+    "span",
+];
 
 /// Number of seeds in which each planted fault must be found.
 const SEEDS_FOR_MUTANTS: u64 = 3_000;
@@ -92,6 +105,7 @@ fn play(scenario: &mut Scenario<'_>) -> Checked {
         while !scenario.random.one_in(4) && scenario.continue_count()? {}
     }
     scenario.finish()?;
+    scenario.repeat_starts()?;
     scenario.check_ended_spans()?;
     scenario.erase()?;
     scenario.check_whole_traces()

@@ -13,7 +13,7 @@ use super::{
 use crate::scripted::language::literal;
 
 /// Maximum number of runs of a scenario, beyond which operations start no others.
-const RUNS_MAX: usize = 10;
+pub const RUNS_MAX: usize = 10;
 
 const CUSTOMERS: [Option<usize>; 4] = [None, Some(1), Some(1), Some(2)];
 
@@ -30,7 +30,7 @@ impl Scenario<'_> {
         let at = self.random.pick(runs);
         let threads = self.model.runs[at].threads().len();
         let thread = if self.random.one_in(3) { self.random.below(threads) as i32 } else { 0 };
-        match self.random.below(24) {
+        match self.random.below(28) {
             0..=4 => self.start(),
             5..=7 => self.stop(at, thread),
             8..=10 => self.resume_any(),
@@ -41,6 +41,7 @@ impl Scenario<'_> {
             17 => self.rerun(at, thread),
             18..=20 => self.migrate(at),
             21 if self.random.one_in(2) => self.delete(at),
+            24.. => self.start_with_options(),
             _ => self.change_limit(),
         }
     }
@@ -53,25 +54,8 @@ impl Scenario<'_> {
         }
         let id = repeated.unwrap_or_else(|| self.fresh_id());
         let known = self.model.find(&id);
-        let inputs = known.map(|at| self.model.runs[at].inputs).unwrap_or_else(|| Inputs {
-            amount: self.fresh_number(),
-            customer: self.random.pick(&CUSTOMERS),
-            priority: self.random.pick(&[-0.5, 0.1, 0.9, 2.0]),
-        });
-        let variables = [
-            ("amount", literal(&format!("int:{}", inputs.amount))),
-            ("key", self.key_kind.value(inputs.customer, self.random.one_in(2))),
-            ("priority", literal(&format!("double:{}", inputs.priority))),
-            ("skip", literal(&format!("bool:{}", self.random.one_in(2)))),
-        ];
-        let request = pb::RunWfRequest {
-            wf_spec_name: "order".to_owned(),
-            major_version: Some(0),
-            revision: Some(self.random.pick(&[0, 0, 0, 1])),
-            variables: variables.map(|(name, value)| (name.to_owned(), value)).into(),
-            id: Some(id.id.clone()),
-            parent_wf_run_id: None,
-        };
+        let inputs = known.map(|at| self.model.runs[at].inputs).unwrap_or_else(|| self.fresh_inputs());
+        let request = self.start_request(&id, inputs);
         let trace_id_low = 1 + self.counts.values().sum::<usize>() as u64;
         let trace = Some(Box::new(internal::TraceContext { trace_id_low, ..Default::default() }));
         let start = internal::RunWf { request: Some(request), trace, ..Default::default() };
@@ -87,7 +71,32 @@ impl Scenario<'_> {
         self.observe()
     }
 
-    fn fresh_id(&mut self) -> pb::WfRunId {
+    pub fn fresh_inputs(&mut self) -> Inputs {
+        Inputs {
+            amount: self.fresh_number(),
+            customer: self.random.pick(&CUSTOMERS),
+            priority: self.random.pick(&[-0.5, 0.1, 0.9, 2.0]),
+        }
+    }
+
+    pub fn start_request(&mut self, id: &pb::WfRunId, inputs: Inputs) -> pb::RunWfRequest {
+        let variables = [
+            ("amount", literal(&format!("int:{}", inputs.amount))),
+            ("key", self.key_kind.value(inputs.customer, self.random.one_in(2))),
+            ("priority", literal(&format!("double:{}", inputs.priority))),
+            ("skip", literal(&format!("bool:{}", self.random.one_in(2)))),
+        ];
+        pb::RunWfRequest {
+            wf_spec_name: "order".to_owned(),
+            major_version: Some(0),
+            revision: Some(self.random.pick(&[0, 0, 0, 1])),
+            variables: variables.map(|(name, value)| (name.to_owned(), value)).into(),
+            id: Some(id.id.clone()),
+            parent_wf_run_id: None,
+        }
+    }
+
+    pub fn fresh_id(&mut self) -> pb::WfRunId {
         pb::WfRunId { id: format!("run-{}", self.fresh_number()), parent_wf_run_id: None }
     }
 
@@ -225,6 +234,7 @@ impl Scenario<'_> {
         let (inputs, results) = (Inputs { amount, ..old.inputs }, old.results.clone());
         if self.control("rerun", at, |wf_run_id| Kind::RerunWfRun(internal::RerunWfRun { wf_run_id, ..command }))? {
             let (is_promised, is_rerun) = (true, true);
+            self.model.runs[at].rerun = Some(self.model.runs.len());
             self.model.runs.push(RunModel {
                 id,
                 workflow: "order",

@@ -17,6 +17,7 @@ use super::{
     limit_changes::WorkCount,
     model::{Checked, Model, Violation, Workflows},
     program::ProgramGenerator,
+    starts::KeyedStart,
 };
 use crate::{
     limits::shards::Shards,
@@ -62,6 +63,7 @@ pub struct Scenario<'a> {
     pub is_traced: bool,
     /// The limit whose work the server is counting.
     pub count: Option<WorkCount>,
+    pub keyed_starts: Vec<KeyedStart>,
     last_number: i64,
 }
 
@@ -115,6 +117,7 @@ impl<'a> Scenario<'a> {
             counts: Counts::new(),
             is_traced,
             count: None,
+            keyed_starts: Vec::new(),
             last_number: 1_000,
         }
     }
@@ -173,7 +176,7 @@ impl<'a> Scenario<'a> {
     pub fn settle(&mut self) -> Checked {
         while self.deliver()? {}
         self.model.check_timeouts(self.shards.now_ms)?;
-        if self.count.is_some() { Ok(()) } else { self.model.check_waiting_runs() }
+        if self.count.is_some() { Ok(()) } else { self.model.check_waiting_runs(self.shards.now_ms) }
     }
 
     /// Moves the clock from timer to timer.

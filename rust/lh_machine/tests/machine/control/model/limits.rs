@@ -144,7 +144,7 @@ impl Model<'_> {
     }
 
     /// Checks that each run that waits has a reason, once all messages have arrived.
-    pub fn check_waiting_runs(&mut self) -> Checked {
+    pub fn check_waiting_runs(&mut self, now_ms: i64) -> Checked {
         for at in (0..self.runs.len()).filter(|at| self.runs[*at].status() == Some(LhStatus::Starting)) {
             // Each rescue is another start.
             let has_failed = self.runs[at].has_failure();
@@ -157,6 +157,7 @@ impl Model<'_> {
             // A rescued child waits until its parent has its turn.
             let is_parent_waiting = |parent: usize| self.runs[parent].is_open() && !self.runs[parent].is_active;
             let has_reason = self.limits_of(self.runs[at].workflow).into_iter().any(is_full)
+                || now_ms < self.runs[at].delayed_until_ms
                 || self.runs[at].parent.is_some_and(is_parent_waiting);
             require(has_reason, "different keys are not shared", || format!("{} waits", self.runs[at].name()))?;
         }

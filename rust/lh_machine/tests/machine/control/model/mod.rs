@@ -66,6 +66,14 @@ pub struct RunModel<'a> {
     /// Whether a caller has learned that it exists.
     pub is_promised: bool,
     pub is_rerun: bool,
+    /// Indexes of its latest rerun; of the first run of its key if it is a later one; of the latest if it is the first.
+    pub rerun: Option<usize>,
+    pub first_of_key: Option<usize>,
+    pub latest_of_key: Option<usize>,
+    /// Whether a later run has got its key.
+    pub is_followed: bool,
+    /// It must not begin before this time.
+    pub delayed_until_ms: i64,
     pub is_deleted: bool,
     /// Whether it was cancelled or replaced, or a run above it was.
     pub is_cancelled: bool,
@@ -179,7 +187,16 @@ impl<'a> Model<'a> {
             at += 1;
         }
         (0..self.runs.len()).try_for_each(|at| self.check_cancelled(at))?;
+        (0..self.runs.len()).try_for_each(|at| self.check_key(at, client.now_ms()))?;
         begun.into_iter().try_for_each(|at| self.on_run_begun(at, client.now_ms()))
+    }
+
+    /// Checks that a run is not open once another one has its key, and that it has waited for its delay.
+    fn check_key(&self, at: usize, now_ms: i64) -> Checked {
+        let run = &self.runs[at];
+        require(!run.is_followed || !run.is_open(), "never two open runs for one key", || run.name())?;
+        let has_begun = run.is_active || run.threads().iter().any(|thread| thread.current_node_position > 0);
+        require(!has_begun || now_ms >= run.delayed_until_ms, "a delayed run waits", || run.name())
     }
 
     /// Returns whether the run has begun, or is back after a failure.

@@ -1,0 +1,170 @@
+//! Starts runs with options for their keys, with delays and with events, repeats such requests, and predicts each reply.
+
+use lh_machine::{
+    RejectionCode, Reply,
+    admin::{
+        StartWfRunRequest, StartWfRunResponse,
+        start_wf_run_request::{IfEnded, IfOpen},
+    },
+    internal::{StartWfRun, command::Kind},
+    pb::{self, LhStatus},
+    placement::have_same_slot,
+};
+
+use super::{
+    model::{Checked, RunModel, require},
+    operations::RUNS_MAX,
+    scenario::Scenario,
+};
+use crate::{limits::shards::TENANT, scripted::language::literal};
+
+const RULE: &str = "a start follows its options";
+
+/// A request that was acknowledged, and has started a run or sent an event.
+#[derive(Clone)]
+pub struct KeyedStart {
+    request: StartWfRunRequest,
+    /// Index of the first run of its key, and of the run in its reply.
+    first: usize,
+    run: usize,
+    is_new: bool,
+}
+
+fn root(id: String) -> pb::WfRunId {
+    pb::WfRunId { id, parent_wf_run_id: None }
+}
+
+fn has_failed(run: &RunModel<'_>) -> bool {
+    matches!(run.status(), Some(LhStatus::Error | LhStatus::Exception))
+}
+
+impl Scenario<'_> {
+    /// Sends a new request, or an earlier one again.
+    pub fn start_with_options(&mut self) -> Checked {
+        if !self.keyed_starts.is_empty() && self.random.one_in(4) {
+            let index = self.random.below(self.keyed_starts.len());
+            return self.repeat_start(index);
+        }
+        if self.model.runs.len() >= RUNS_MAX {
+            return Ok(());
+        }
+        let is_first = |at: &usize| {
+            let run = &self.model.runs[*at];
+            run.parent.is_none() && !run.is_rerun && run.first_of_key.is_none() && self.holder(*at).is_some()
+        };
+        let firsts: Vec<usize> = (0..self.model.runs.len()).filter(is_first).collect();
+        let first = (!firsts.is_empty() && !self.random.one_in(5)).then(|| self.random.pick(&firsts));
+        self.start_for_key(first)
+    }
+
+    /// Returns the run that has the key of this first run: the latest one, or its rerun after a failure.
+    fn holder(&self, first: usize) -> Option<usize> {
+        let runs = &self.model.runs;
+        let latest = runs[first].latest_of_key.filter(|at| !runs[*at].is_deleted).unwrap_or(first);
+        let rerun = |at: &usize| runs[*at].rerun.filter(|rerun| has_failed(&runs[*at]) && !runs[*rerun].is_deleted);
+        std::iter::successors(Some(latest), rerun).last().filter(|at| runs[*at].status().is_some())
+    }
+
+    fn start_for_key(&mut self, first: Option<usize>) -> Checked {
+        let key = first.map(|at| self.model.runs[at].id.clone()).unwrap_or_else(|| self.fresh_id());
+        let (inputs, holder) = (self.fresh_inputs(), first.and_then(|at| self.holder(at)));
+        let event = self.random.one_in(2).then(|| pb::PutExternalEventRequest {
+            external_event_def_id: Some(pb::ExternalEventDefId { name: "go".to_owned() }),
+            guid: Some(format!("event-{}", inputs.amount)),
+            content: Some(literal("int:1")),
+            ..Default::default()
+        });
+        let request = StartWfRunRequest {
+            run: Some(self.start_request(&key, inputs)),
+            if_open: self.random.pick(&[IfOpen::ReturnOpen, IfOpen::Refuse, IfOpen::Replace]).into(),
+            if_ended: self.random.pick(&[IfEnded::ReturnEnded, IfEnded::Start, IfEnded::StartIfFailed]).into(),
+            delay_ms: self.random.pick(&[0, 0, 0, 7_000]),
+            event,
+            request_id: format!("request-{}", inputs.amount),
+        };
+        let old = holder.map(|at| &self.model.runs[at]);
+        let is_open = old.is_some_and(RunModel::is_open);
+        let is_new = old.is_none_or(|old| match (is_open, request.if_ended()) {
+            (true, _) => request.if_open() == IfOpen::Replace,
+            (false, IfEnded::StartIfFailed) => has_failed(old) && old.rerun.is_none(),
+            (false, if_ended) => if_ended == IfEnded::Start,
+        });
+        let (later, reply) = self.send_start("keyed start", &request);
+        let is_refused = reply.as_ref().is_err_and(|code| *code == RejectionCode::AlreadyExists);
+        require(is_refused == (is_open && request.if_open() == IfOpen::Refuse), RULE, || format!("{reply:?}"))?;
+        let run = holder.filter(|_| !is_new).unwrap_or(self.model.runs.len());
+        if is_new {
+            let delayed_until_ms = self.shards.now_ms + request.delay_ms;
+            let (id, is_promised) = (if holder.is_some() { later } else { key }, matches!(reply, Ok(Reply::Start(_))));
+            let (workflow, first_of_key) = ("order", first);
+            let new =
+                RunModel { id, workflow, inputs, is_promised, first_of_key, delayed_until_ms, ..Default::default() };
+            self.model.runs.push(new);
+            self.model.runs[first.unwrap_or(run)].latest_of_key = Some(run);
+            if let Some(at) = holder {
+                self.model.runs[at].is_followed = true;
+            }
+            if let Some(at) = holder.filter(|_| is_open) {
+                self.model.on_cancelled(at);
+            }
+        }
+        self.observe()?;
+        let Ok(Reply::Start(response)) = reply else {
+            return require(is_refused || first.is_none() && reply.is_ok(), RULE, || format!("{reply:?}"));
+        };
+        let start = KeyedStart { request, first: first.unwrap_or(run), run, is_new };
+        self.check_response(&start, &response, false)?;
+        self.keyed_starts.extend((is_new || start.request.event.is_some()).then_some(start));
+        Ok(())
+    }
+
+    /// Returns the id that a later run gets, and the reply.
+    fn send_start(
+        &mut self,
+        operation: &'static str,
+        request: &StartWfRunRequest,
+    ) -> (pb::WfRunId, Result<Reply, RejectionCode>) {
+        let (key, number) = (root(request.run.as_ref().unwrap().id().to_owned()), self.fresh_number());
+        let mut ids = (0..u32::MAX).map(|suffix| format!("later-{number}-{suffix}"));
+        let later_id = ids.find(|id| have_same_slot(TENANT, &key.id, id)).unwrap();
+        let command = StartWfRun { request: Some(request.clone()), later_id: later_id.clone(), ..Default::default() };
+        let reply = self.command(operation, &key, Kind::StartWfRun(Box::new(command)));
+        (root(later_id), reply.map_err(|rejection| rejection.code))
+    }
+
+    /// Repeats a request, unless its key was freed by a deletion.
+    fn repeat_start(&mut self, index: usize) -> Checked {
+        let start = self.keyed_starts[index].clone();
+        let is_deleted = |run: &RunModel<'_>| run.is_deleted && run.first_of_key == Some(start.first);
+        if self.model.runs[start.first].is_deleted || self.model.runs.iter().any(is_deleted) {
+            return Ok(());
+        }
+        let (later, reply) = self.send_start("repeated start", &start.request);
+        self.observe()?;
+        require(self.client().wf_run(&later).is_none(), "a repeated start has no effect", || later.id.clone())?;
+        match reply {
+            Ok(Reply::Start(response)) => self.check_response(&start, &response, true),
+            other => require(false, "a repeated start has no effect", || format!("{other:?}")),
+        }
+    }
+
+    /// Repeats all requests after all runs have ended: each sender learns what has become of its event.
+    pub fn repeat_starts(&mut self) -> Checked {
+        (0..self.keyed_starts.len()).try_for_each(|index| self.repeat_start(index))
+    }
+
+    fn check_response(&self, start: &KeyedStart, response: &StartWfRunResponse, is_repeated: bool) -> Checked {
+        let run = &self.model.runs[start.run];
+        let found = (response.wf_run_id.as_ref(), response.is_new, response.is_repeated);
+        require(found == (Some(&run.id), start.is_new, is_repeated), RULE, || format!("{response:?}"))?;
+        let Some(sent) = start.request.event.as_ref().filter(|_| !run.is_deleted) else { return Ok(()) };
+        let is_taken = self.client().external_event(&run.id, sent).map(|event| event.claimed);
+        let may_continue =
+            run.is_open() || run.status() == Some(LhStatus::Error) && !run.is_followed && run.rerun.is_none();
+        let is_lost = is_taken == Some(false) && !may_continue;
+        // A rerun of another run may have taken over, too.
+        let is_unknown = is_taken == Some(false) && run.is_rerun && run.status() == Some(LhStatus::Error);
+        let is_true = response.is_event_taken == is_taken && (is_unknown || response.is_event_lost == Some(is_lost));
+        require(is_taken.is_some() && is_true, "no event is unread without notice", || format!("{response:?}"))
+    }
+}
