@@ -190,10 +190,10 @@ def test_a_rerun_from_the_failed_task_keeps_what_other_branches_have_done(site: 
     assert run.wait(SECONDS) == "ERROR"
     HELD.clear()
     eventually(lambda: tasks_with(site, run, TASK_SUCCESS) == 6)
-    again = run.rerun("do")
+    again = run.rerun("do", force=True)  # despite the unlocking (03/E-1743)
     assert again.wait(SECONDS) == "ERROR"
     DOWN.clear()
-    again.rerun("do").result(timeout=SECONDS)
+    again.rerun("do", force=True).result(timeout=SECONDS)
     assert sorted(DONE) == ["a1", "a2", "b1", "b2", "c", "unlock", "unlock", "unlock", "x"]
 
 

@@ -395,6 +395,18 @@ impl MachineVersion {
         self.0 >= 13
     }
 
+    /// Returns whether retention spares a child in ERROR until its Python parent has ended. Before version 14, it did
+    /// not once the workflow had got the error (03/E-1742).
+    pub fn spares_failed_children(self) -> bool {
+        self.0 >= 14
+    }
+
+    /// Returns whether a rerun from a failed step must be forced after a compensation. Before version 14, it did not
+    /// have to be (03/E-1743).
+    pub fn guards_compensated_reruns(self) -> bool {
+        self.0 >= 14
+    }
+
     /// Returns whether a masked output is also masked in the log and the error of its attempt. Before version 12, only
     /// inputs were (01/MSK-5).
     pub fn masks_output_in_reports(self) -> bool {

@@ -7,9 +7,10 @@ from typing import Any
 
 import pytest
 
-from littlehorse.client import RunFailed
+from littlehorse.client import Conflict, RunFailed
 from littlehorse.durable import receive, workflow
 from littlehorse.model import TASK_FAILED
+from littlehorse.testing import clock
 from littlehorse.testing import until as eventually
 from tests.durable.repaired_programs import BEGUN, DONE, DOWN, HELD, do, share
 from tests.durable.test_repairs import SECONDS, failed, tasks_with
@@ -99,3 +100,25 @@ def test_a_rerun_by_name_begins_at_the_failed_call_of_a_task_group(site: Site) -
     assert sorted(DONE) == ["a", "x"]
     with pytest.raises(RunFailed, match=f"the rerun {again.id} has taken over"):
         run.result()
+
+
+def test_a_rerun_after_a_compensation_begins_before_it_or_is_forced(site: Site) -> None:
+    """03/E-1743"""
+    run = failed(site, reserving_first)
+    with pytest.raises(Conflict, match="completed share, which may have undone"):
+        run.rerun("do")
+    run.rerun("0:1").result(timeout=SECONDS)
+    run.rerun("do", force=True).result(timeout=SECONDS)
+
+
+def test_retention_spares_a_child_whose_error_the_parent_has_kept(site: Site) -> None:
+    """03/E-1742"""
+    DOWN.add("x")
+    run = site.client.start(raising_later)
+    eventually(lambda: BEGUN and [it.subject for it in run.waits_for()] == ["go"])
+    clock.skip(site.server.address, timedelta(hours=1), SECONDS)
+    run.send_event("go")
+    assert run.wait(SECONDS) == "ERROR"
+    DOWN.clear()
+    run.rescue()
+    run.result(timeout=SECONDS)

@@ -52,7 +52,8 @@ impl CommandBehavior for internal::FireTimer {
         }
         let Some(mut run) = state.take_run(&run_key) else { return Ok(Reply::Done) };
         if let Some(from) = delete_wf_run::due(&run, self.due_ms) {
-            if MachineVersion::from_stamp(stamp).spares_needed_children() && retention::is_needed(state, &run) {
+            let version = MachineVersion::from_stamp(stamp);
+            if version.spares_needed_children() && retention::is_needed(state, &run, version) {
                 retention::extend(&mut run, &mut state.context(stamp, effects));
                 state.put_run(run);
             } else {

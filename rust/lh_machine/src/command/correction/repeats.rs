@@ -5,11 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::rerun_wf_run::{all_node_refs, has_failed, is_rerun_of};
 use crate::{
     State,
+    command::rescue_thread_run::targets,
     extensions::{COMPUTING_TASK, title_of},
     internal::NodeRecord,
     key,
     pb::{self, LhStatus, TaskStatus, ThreadType, node_run::NodeType},
-    run::{NodeRunRef, Run, history::moment::Moment, milliseconds},
+    run::{
+        NodeRunRef, Run,
+        history::{self, moment::Moment},
+        milliseconds,
+    },
 };
 
 /// Maximum number of steps that a refusal names.
@@ -64,12 +69,43 @@ pub(super) fn of_steps(
             *counts.entry(title_of(&record.node_run.as_ref()?.node_name)).or_default() += 1;
         }
     }
+    listed(&counts).map(|names| format!("It may repeat work that has completed beside it: {names}."))
+}
+
+/// Returns the reason against a rerun from the step that has `failed` a run, if the run has reacted with work that may
+/// have undone that of the steps which the rerun keeps (03/E-1743).
+pub(super) fn of_compensation(
+    run: &Run,
+    nodes: &BTreeMap<NodeRunRef, NodeRecord>,
+    failed: NodeRunRef,
+    moment: &Moment,
+) -> Option<String> {
+    let (kept, arrival) = (kept_nodes(moment), history::arrival(failed, nodes.get(&failed)?));
+    let completed = nodes.iter().filter(|(_, record)| completion_ms(record).is_some());
+    let (earlier, lost): (Vec<_>, Vec<_>) = completed.partition(|(at, _)| kept.contains(at));
+    if earlier.is_empty() || targets::failed_node(run, targets::failed_thread(run)) != Some(failed) {
+        return None;
+    }
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for (_, record) in lost.into_iter().filter(|(at, record)| history::arrival(**at, record) > arrival) {
+        *counts.entry(title_of(&record.node_run.as_ref()?.node_name)).or_default() += 1;
+    }
+    listed(&counts).map(|names| {
+        format!(
+            "After that failure it has completed {names}, which may have undone steps whose results the rerun would \
+             keep: start from the first of those."
+        )
+    })
+}
+
+/// Returns the names of steps with their numbers of calls; `None` if there are none.
+fn listed(counts: &BTreeMap<&str, usize>) -> Option<String> {
     let name = |(name, count): (&&str, &usize)| {
         if *count > 1 { format!("{name} ({count} calls)") } else { (*name).to_owned() }
     };
     let mut names: Vec<String> = counts.iter().take(NAMES_MAX).map(name).collect();
     names.extend((counts.len() > NAMES_MAX).then(|| "and others".to_owned()));
-    (!names.is_empty()).then(|| format!("It may repeat work that has completed beside it: {}.", names.join(", ")))
+    (!names.is_empty()).then(|| names.join(", "))
 }
 
 /// Returns the NodeRuns that a rerun has, and does not begin again.

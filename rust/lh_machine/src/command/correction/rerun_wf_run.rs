@@ -239,7 +239,8 @@ fn restore(
     let mut moment = moment.map_err(|reason| refused(run, &reason))?;
     if spares_work && command.avoids_repeats && has_failed(run) {
         let reason = repeats::of_reruns(state, run).or_else(|| repeats::of_steps(state, run, &nodes, failed?, &moment));
-        if let Some(reason) = reason {
+        let failed = failed.filter(|_| version.guards_compensated_reruns());
+        if let Some(reason) = reason.or_else(|| repeats::of_compensation(run, &nodes, failed?, &moment)) {
             let text = format!("{reason} If that does no harm, force the rerun.");
             return Err(refused(run, &text).because("REPEATS_WORK", &[]));
         }

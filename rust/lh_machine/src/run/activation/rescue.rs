@@ -209,9 +209,9 @@ pub fn too_late(run: &Run, later_nodes: &[String], failed_node: &str) -> String 
     };
     let start = match key::path(&run.id()).as_slice() {
         [root, _, ..] => format!("of {root} from the step that has led to its child run of {}", run.spec.id.name),
-        _ => format!("from {} or an earlier step", title_of(failed_node)),
+        _ => format!("from {} or, if these have undone earlier steps, from the first of those", title_of(failed_node)),
     };
-    format!("Since its failure, the workflow has {later}, which a rescue cannot undo. Start a rerun {start} instead.")
+    format!("Since its failure, the workflow has {later}, which a rescue cannot undo. Start a rerun {start}.")
 }
 
 /// Checks that the child runs still exist for which a rescue would wait again.

@@ -1,7 +1,7 @@
 //! Keeps a child run beyond its retention period while its parent needs it (03/E-1203).
 
 use crate::{
-    State,
+    MachineVersion, State,
     internal::deadline::Kind,
     key,
     pb::{self, LhStatus, node::Node},
@@ -20,7 +20,7 @@ const EXTENSION_MS_MIN: i64 = 1_000;
 const EXTENSION_MS_MAX: i64 = 86_400_000;
 
 /// Returns whether the parent of a run that has ended may still read its outcome, or be rescued with it.
-pub(crate) fn is_needed(state: &State, run: &Run) -> bool {
+pub(crate) fn is_needed(state: &State, run: &Run, version: MachineVersion) -> bool {
     let id = run.id();
     let is_deleted = run.is_being_deleted() || run.history.renewal.is_some();
     let parent = id.parent_wf_run_id.as_deref().filter(|_| run.wf_run.parent_trigger.is_some() && !is_deleted);
@@ -33,7 +33,10 @@ pub(crate) fn is_needed(state: &State, run: &Run) -> bool {
     let has_failed = run.wf_run.status() != LhStatus::Completed;
     let is_unread = parent.current_node_ref(waiting.thread) == Some(waiting)
         && parent.node_run(waiting).is_some_and(|node_run| has_failed || !is_terminal(node_run.status()));
+    // A Python workflow may keep an error, and raise it much later.
+    let may_be_raised = parent.spec.is_resumable && run.wf_run.status() == LhStatus::Error;
     is_unread
+        || may_be_raised && version.spares_failed_children()
         || is_rescuable && has_failed
         || parent.spec.is_resumable && !matches!(rescue::of_child(parent, waiting), ChildRescue::TooLate)
 }
