@@ -101,7 +101,7 @@ def line_of(folder: Path, number: int) -> str:
         ("await receive('paid', key=[])  # here", "key"),
         ("lock = threading.Lock()\nawait check(1)  # here\nlock.acquire()", "The variable lock holds a _thread.lock"),
         ("held = {'a': [threading.Lock()]}\nawait check(1)  # here\nreturn len(held)", "The variable held holds"),
-        ("with threading.Lock():\n    await check(1)  # here", "This statement needs a _thread.lock"),
+        ("with threading.RLock():\n    await check(1)  # here", "This statement needs a _thread.RLock"),
         ("client = [CLIENT][0]\nawait client.aclose()  # here", "cannot await AsyncClient.aclose()"),
     ],
 )

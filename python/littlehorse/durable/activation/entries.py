@@ -96,6 +96,7 @@ class Entries(Table):
                 sys.modules.pop(_unused_modules.pop(), None)
         weakref.finalize(self, _unused_modules.append, name)
         module = sys.modules[name] = ModuleType(name)
+        del module.__spec__  # in Python 3.15, a traceback warns of one that is None
         vars(module).update(
             {FROZEN_MODULE: stored["module"], "_rt_": runtime, "_live_": self._live, "__builtins__": builtins}
         )

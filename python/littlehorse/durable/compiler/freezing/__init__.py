@@ -13,6 +13,7 @@
 from __future__ import annotations
 
 import ast
+import asyncio
 import contextlib
 import functools
 import inspect
@@ -50,7 +51,8 @@ _CONTEXT_MANAGERS: dict[Any, Any] = {
     each(iter).__code__: each  # type: ignore[arg-type]
     for each in (contextlib.contextmanager, contextlib.asynccontextmanager)
 }
-_ASYNC_CONTEXT_DECORATOR = contextlib.AsyncContextDecorator()(iter).__code__
+_ASYNC_CONTEXT_DECORATOR = contextlib.AsyncContextDecorator()(asyncio.sleep).__code__
+"""Since Python 3.15, each kind of function gets another wrapper."""
 
 
 class Freezer:
