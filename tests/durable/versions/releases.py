@@ -3,8 +3,8 @@
 import itertools
 import sys
 from collections.abc import Mapping
+from importlib.util import module_from_spec, spec_from_file_location
 from pathlib import Path
-from types import ModuleType
 from typing import Any
 
 import pytest
@@ -97,13 +97,14 @@ class Shop:
         path = self._folder / str(next(_numbers)) / f"{name}_{self.number}.py"
         path.parent.mkdir()
         path.write_text(text.replace("_N", f"_{self.number}").replace("-N", f"-{self.number}"))
-        self._monkeypatch.setitem(sys.modules, path.stem, ModuleType(path.stem))
+        spec = spec_from_file_location(path.stem, path)
+        assert spec is not None
+        self._monkeypatch.setitem(sys.modules, path.stem, module_from_spec(spec))
         return path
 
     def load(self, edits: Mapping[str, str] | None = None, text: str = SHOP, name: str = "shop") -> list[Any]:
         """Imports it, and returns its definitions."""
         path = self.write(edits, text, name)
         namespace = vars(sys.modules[path.stem])
-        namespace["__file__"] = str(path)
         exec(compile(path.read_text(), path, "exec"), namespace)
         return [each for each in namespace.values() if isinstance(each, (TaskDefinition, WorkflowDefinition))]
