@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{NodeRunRef, Run, TrackedMap, deadline, milliseconds, timestamp};
+use super::{NodeRunRef, Run, TrackedMap, deadline, encoding::archived_parts, milliseconds, timestamp};
 use crate::{
     internal::{self, deadline::Kind},
     mutants::{self, Mutant},
@@ -198,16 +198,9 @@ impl RunEvents {
         Some(event)
     }
 
-    /// Takes back the claim of the latest claimed event of a definition that has no correlation key.
-    pub(super) fn release_latest(&mut self, definition: &str) {
-        let is_claimed = |it: &internal::PostedEvent| it.key.is_empty() && it.event.iter().any(|event| event.claimed);
-        let claimed = self.external_events.iter().filter(|(names, it)| names.0 == definition && is_claimed(it));
-        let Some(names) = claimed.max_by_key(|(_, it)| it.sequence).map(|(names, _)| names.clone()) else { return };
-        let Some(posted) = self.external_events.get_mut(&names) else { return };
-        self.unclaimed.insert((names.0, posted.sequence), names.1);
-        if let Some(event) = &mut posted.event {
-            event.claimed = false;
-        }
+    fn release(&mut self, posted: &internal::PostedEvent) {
+        let event = posted.event.clone().map(|event| pb::ExternalEvent { claimed: false, ..event });
+        self.insert(internal::PostedEvent { event, ..posted.clone() });
     }
 
     fn remove_unclaimed(&mut self, definition: &str, guid: &str) {
@@ -291,6 +284,23 @@ pub fn claim_for_node(run: &mut Run, definition: &str, node_ref: NodeRunRef) -> 
 pub fn claim_for_interrupt(run: &mut Run, id: &pb::ExternalEventId) {
     run.events.claim(id);
     clear_retention(run, id);
+}
+
+/// Takes back the claim of one event without a correlation key for each of these definitions, the latest first.
+pub(super) fn release_latest<'a>(run: &mut Run, definitions: impl Iterator<Item = &'a str>) {
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    definitions.for_each(|definition| *counts.entry(definition).or_default() += 1);
+    let is_claimed = |it: &&internal::PostedEvent| it.key.is_empty() && it.event.iter().any(|event| event.claimed);
+    let mut released = Vec::new();
+    for (definition, count) in counts {
+        let from = run.events.external_events.range((definition.to_owned(), String::new())..);
+        let all = from.take_while(|(names, _)| names.0 == definition).map(|(_, posted)| posted);
+        let mut claimed: Vec<_> = all.filter(is_claimed).collect();
+        claimed.sort_unstable_by_key(|posted| std::cmp::Reverse(posted.sequence));
+        released.extend(claimed.into_iter().take(count).cloned());
+    }
+    archived_parts::restore_events(run, &released);
+    released.iter().for_each(|posted| run.events.release(posted));
 }
 
 fn clear_retention(run: &mut Run, id: &pb::ExternalEventId) {

@@ -1,7 +1,7 @@
 //! Finishes NodeRuns, completes ThreadRuns and ends WfRuns (03/E-302, E-221).
 
 use super::{
-    NodeRunRef, Run, activation, control::cancellation, edge, handler, is_terminal, migration, scope::masking,
+    NodeRunRef, Run, activation, control::cancellation, edge, events, handler, is_terminal, migration, scope::masking,
     thread_limit, timestamp,
 };
 use crate::{
@@ -28,9 +28,8 @@ pub fn finish_node(
         return cancellation::finish_cleanup(run, None, context);
     }
     if is_exit && node_ref.thread == 0 && run.spec.is_resumable && context.machine_version.releases_unread_events() {
-        for event in activation::renewal::unread(run, node_ref).iter().filter(|event| event.key.is_empty()) {
-            run.events.release_latest(&event.name);
-        }
+        let unread = activation::renewal::unread(run, node_ref);
+        events::release_latest(run, unread.iter().filter(|it| it.key.is_empty()).map(|it| it.name.as_str()));
     }
     if is_exit {
         complete_thread(run, node_ref.thread, output, context);

@@ -24,7 +24,7 @@ impl CommandBehavior for ChangeSchedule {
         // An overloaded server still lets operators pause a schedule.
         let adds_work = self.target.is_some() || self.run_id.is_some();
         let class = if adds_work { AdmissionClass::Run } else { AdmissionClass::ExistingWork };
-        CommandProperties::new("ChangeSchedule", class)
+        CommandProperties::new("ChangeSchedule", class).deferrable()
     }
 
     fn records(&self, _state: &State, tenant: &str, _claims_before: usize) -> Vec<Vec<u8>> {

@@ -171,6 +171,15 @@ pub fn restore_thread(run: &mut Run, number: i32) {
     run.stored.archived.threads.remove(number as u64);
 }
 
+/// Does the same for claimed ExternalEvents that are about to be unclaimed.
+pub fn restore_events(run: &mut Run, events: &[internal::PostedEvent]) {
+    let archived = events.iter().filter(|posted| run.stored.archived.has_event(posted.sequence));
+    let part = internal::RunRecord { external_events: archived.cloned().collect(), ..Default::default() };
+    run.stored.index.extend(index::of_part(run, &part).into_keys());
+    run.stored.index.sort_unstable();
+    part.external_events.iter().for_each(|posted| run.stored.archived.events.remove(posted.sequence));
+}
+
 /// Reads records of a store with `get_many`, with their large values, and joins those of runs with their archived
 /// parts.
 ///
@@ -263,6 +272,7 @@ fn decode_parts(values: &[&[u8]]) -> Result<(internal::RunRecord, ArchivedParts)
     }
     // The record of the run is newer than a part that has the same data.
     run.archived.iter().for_each(|thread| archived.threads.remove(thread.number as u64));
+    run.external_events.iter().for_each(|posted| archived.events.remove(posted.sequence));
     run.archived = merge(data.archived, run.archived, |thread| thread.number);
     run.threads = merge(data.threads, run.threads, |thread| thread.number);
     run.variables = merge(data.variables, run.variables, |variable| {
