@@ -230,7 +230,10 @@ def test_tasks_and_events_stay_in_their_tenant(tenants: list[Tenant]) -> None:
     polls.put(None)
     assert other.stub.CountTaskRun(CountTaskRunRequest(task_def_name="charge", status=TASK_SCHEDULED)).value == 1
     assert acme.stub.GetTaskRun(task.task_run_id).status == TASK_RUNNING
-    assert other.stub.GetTaskRun(task.task_run_id).status == TASK_SCHEDULED, "its own, which has the same id"
+    with pytest.raises(grpc.RpcError, match="NOT_FOUND"):
+        other.stub.GetTaskRun(task.task_run_id)
+    tasks = other.stub.ListTaskRuns(ListTaskRunsRequest(wf_run_id=RUN)).results
+    (own,) = (each.id for each in tasks if each.status == TASK_SCHEDULED)
     report = ReportTaskRun(task_run_id=task.task_run_id, attempt_number=task.attempt_number, status="TASK_SUCCESS")
     report.time.GetCurrentTime()
     acme.stub.ReportTask(report)
@@ -239,4 +242,4 @@ def test_tasks_and_events_stay_in_their_tenant(tenants: list[Tenant]) -> None:
     claimed = SearchExternalEventRequest(external_event_def_id=paid, is_claimed=True)
     eventually(lambda: acme.stub.SearchExternalEvent(claimed).results, "the order of acme has taken its event")
     assert other.read_all()["SearchExternalEvent"] is None
-    assert other.stub.GetTaskRun(task.task_run_id).status == TASK_SCHEDULED
+    assert other.stub.GetTaskRun(own).status == TASK_SCHEDULED

@@ -27,7 +27,8 @@ def test_a_channel_is_set_up_on_the_page(open_page: Callable[..., Any]) -> None:
         card = page.get_by_role("listitem").filter(has_text="on-call")
         card.get_by_text(re.compile(r"\d+ messages?, the last")).wait_for()
         card.get_by_text(
-            "a new cause of failures, tasks that no worker takes, a full disk or a silent server"
+            "a new cause of failures, tasks that no worker takes, "
+            "a schedule that has not started a run, a full disk or a silent server"
         ).wait_for()
         assert page.url.partition("#")[0] in chat.messages[0]["text"]
         card.get_by_role("button", name="Send a trial message").click()
