@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import shlex
-from datetime import timedelta
+from datetime import UTC, timedelta
 
+import grpc
 import pytest
 
 from littlehorse import create_workflow_spec
 from littlehorse.cli.main import main
-from littlehorse.client import AsyncClient, Client, Conflict, InvalidRequest, NotFound, Schedule
+from littlehorse.client import AsyncClient, Client, ClientError, Conflict, InvalidRequest, NotFound, Schedule
 from littlehorse.config import LHConfig
+from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest
 from littlehorse.durable import CONTEXT, current_run, task, workflow
 from littlehorse.model import DeleteWfRunRequest, DeleteWfSpecRequest, WfRunId, WfSpecId
 from littlehorse.testing import Server
@@ -70,14 +72,67 @@ def test_overlaps(server: Server) -> None:
         assert outcomes(wait) == ["started"] * 4
 
 
+def test_used_keys_and_reruns(server: Server) -> None:
+    """07/E-1708, E-1709, E-1702."""
+    with Client() as client:
+        replace, skip = (
+            client.schedule("nap", every=HOUR, inputs={"minutes": 6000}, overlap=it) for it in ("replace", "skip")
+        )
+        skip.pause()
+        first = replace.run_now(key="first")
+        server.skip(hours=11, minutes=5)
+        before = replace.status()
+        assert first not in before.starts
+        assert replace.run_now(key="first") == first
+        assert replace.status() == before
+        foreign = skip.run_now(key="first")
+        assert (foreign.outcome, foreign.run_id) == ("failed", None)
+
+        # The schedule follows each rerun, also after the deletion of the origin.
+        origin = client.run_by_id(skip.run_now().run_id or "")
+        origin.cancel()
+        step = "1-sleep-SLEEP"
+        origin.rerun(step, force=True).cancel()
+        rerun = origin.rerun(step, force=True)
+        with LHConfig() as config:
+            config.stub().DeleteWfRun(DeleteWfRunRequest(id=origin.wf_run_id))
+        server.skip()
+        assert skip.run_now(key="later").outcome == "skipped"
+        rerun.cancel()
+        assert skip.run_now(key="later").outcome == "started"
+
+        # Concurrent requests get the same millisecond.
+        allow = client.schedule("nap", every=HOUR)
+        with grpc.insecure_channel(server.address) as channel:
+            change = channel.unary_unary("/lhadmin.Admin/ChangeSchedule", ChangeScheduleRequest.SerializeToString)
+            ids = ["a", "first", "b", "later", "c"]
+            for call in [change.future(ChangeScheduleRequest(id=allow.id, run_id=it)) for it in ids]:
+                call.result()
+        server.skip()
+        assert {it.run_id for it in allow.status().starts} == {"a", "b", "c", None}
+
+
+def test_a_key_names_one_schedule(server: Server) -> None:
+    """07/E-1711."""
+    with Client() as client, serving(server.address) as api:
+        body = {"workflow": "nap", "cron": "0 8 1 1 *"}
+        id = client.schedule("nap", "0 9 1 1 *", key="from_python").id
+        assert ok(api.put("/schedules/from_python", json=body))["schedule"] == id
+        for command in ("create nap '0 8 1 1 *' --id", "update --overlap skip", "pause", "run", "get", "delete"):
+            assert main(shlex.split(f"schedules {command} from_python")) == 0
+        ok(api.put("/schedules/from_http", json=body))
+        assert client.get_schedule("from_http").id == client.schedule("nap", "0 8 1 1 *", key="from_http").id
+        assert [it.id for it in client.schedules("nap")] == ["from_http"]
+
+
 def test_changes(server: Server) -> None:
-    """07/E-1700, E-1702, E-1703."""
+    """07/E-1700, E-1702, E-1703, E-1710."""
     with Client() as client:
         schedule = client.schedule("nap", every=HOUR, key="a/b", inputs={"minutes": 1})
         first = schedule.status().next_start
         server.skip(minutes=10)
         assert client.schedule("nap", every=HOUR, key="a/b", inputs={"minutes": 1}).status().next_start == first
-        with pytest.raises(Conflict):
+        with pytest.raises(Conflict, match="with other policies"):
             client.schedule("nap", every=HOUR, key="a/b", inputs={"minutes": 1}, overlap="skip")
         assert first
         assert client.get_schedule("a/b").pause().next_start is None
@@ -94,12 +149,20 @@ def test_changes(server: Server) -> None:
             ({"every": timedelta(0)}, "between one second"),
             ({"cron": "0 0 30 2 *"}, "none of its months"),
             ({"inputs": {"hours": 1}}, "hours"),
+            ({"inputs": {"token": "*****"}}, "Give the real one"),
+            ({"cron": "every 15m"}, "every=timedelta"),
         ):
             with pytest.raises(InvalidRequest, match=reason):
                 schedule.update(**change)
         with pytest.raises(ValueError, match="one of allow, skip"):
             schedule.update(overlap="queue")  # type: ignore[arg-type]
+        with pytest.raises(TypeError, match="time_zone must be a name"):
+            schedule.update(time_zone=UTC)  # type: ignore[arg-type]
         assert schedule.status() == status
+        schedule.update(inputs={"token": "x" * 2_500_000})
+        with pytest.raises(ClientError, match="The request has"):
+            schedule.update("0 9 * * *" + " " * 2_000_000)
+        schedule.update(inputs={"token": ""})
         status = schedule.update("30 9 * * *", time_zone="asia/kathmandu")
         assert (status.every, status.time_zone) == (None, "Asia/Kathmandu")
         assert str(status.next_start).endswith("09:30:00+05:45")

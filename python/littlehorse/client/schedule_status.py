@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Self
 
+from littlehorse.client.errors import InvalidRequest
 from littlehorse.connection.admin import schedule_options_pb2, schedules
 from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest, Schedule
 from littlehorse.connection.admin.scheduled_time import local_time
@@ -69,11 +70,15 @@ class ScheduleStatus:
 def change_request(
     id: str, cron: str | None, every: timedelta | None, time_zone: str | None, overlap: str | None, catch_up: str | None
 ) -> ChangeScheduleRequest:
-    """Returns the request that sets what is not None. Raises TypeError and ValueError."""
+    """Returns the request that sets what is not None. Raises TypeError, ValueError and InvalidRequest."""
     if cron is not None and every is not None:
         raise ValueError("A schedule has either cron or every, not both")
     if not isinstance(every, timedelta | None):
         raise TypeError(f"every must be a timedelta, not {every!r}")
+    if not isinstance(time_zone, str | None):
+        raise TypeError(f"time_zone must be a name such as 'Europe/Berlin', not {time_zone!r}")
+    if isinstance(cron, str) and cron.lower().startswith("every "):
+        raise InvalidRequest(f"{cron!r} is no cron expression: give an interval as every=timedelta(...)")
     every_ms = None if every is None else every // timedelta(milliseconds=1)
     request = ChangeScheduleRequest(id=id, cron=cron, every_ms=every_ms, time_zone=time_zone)
     schedules.set_policies(request, overlap, catch_up)

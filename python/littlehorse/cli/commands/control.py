@@ -27,7 +27,6 @@ from littlehorse.model import (
     DeleteWfRunRequest,
     RescueThreadRunRequest,
     ResumeWfRunRequest,
-    ScheduledWfRunId,
     SearchWfRunRequest,
     StopWfRunRequest,
     WfRun,
@@ -223,7 +222,7 @@ def delete_wf_run(connection: Connection, arguments: argparse.Namespace) -> Comm
 
 def delete_schedule(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls DeleteScheduledWfRun, which responds the same whether the schedule exists or not (07/SC-12)."""
-    id = ScheduledWfRunId(id=arguments.id)
+    id = schedule.stored_id(connection, arguments)
     existed = if_permitted(lambda: find(connection, "GetScheduledWfRun", id) is not None, otherwise=True)
     reply = schedule.delete(connection, arguments).message
     deleted = f"Deleted schedule {arguments.id}. The runs that it started continue."

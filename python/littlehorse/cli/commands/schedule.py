@@ -25,6 +25,7 @@ from littlehorse.connection.admin.schedules import (
     CATCH_UPS,
     OUTCOMES,
     OVERLAPS,
+    find_schedule_id,
     is_problem,
     set_policies,
     start_now,
@@ -40,6 +41,7 @@ from littlehorse.model import (
     SearchScheduledWfRunRequest,
 )
 from littlehorse.runs.fallback.refusals import refusal_reason
+from littlehorse.text.keys import id_of_key
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.readers.durations import interval_ms, second_text
 from littlehorse.values.readers.timestamps import time_text
@@ -97,13 +99,19 @@ def add_search_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--revision", type=int, help="revision of the workflow, with --major")
 
 
+def stored_id(connection: Connection, arguments: argparse.Namespace) -> ScheduledWfRunId:
+    """Returns the id of the schedule that the command names by its id or its key."""
+    return ScheduledWfRunId(id=find_schedule_id(connection.call, arguments.id, arguments.id))
+
+
 def schedule(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls ScheduleWf, or ChangeSchedule for what the contract lacks."""
-    change = _change_request(arguments.id or uuid.uuid4().hex, arguments.cron, arguments)
+    id = arguments.id and stored_id(connection, arguments).id
+    change = _change_request(id or uuid.uuid4().hex, arguments.cron, arguments)
     is_plain = not arguments.update and change == ChangeScheduleRequest(id=change.id, cron=change.cron)
     wf_spec = declaring_inputs(connection, arguments)
     request = ScheduleWfRequest(
-        id=arguments.id,
+        id=id,
         wf_spec_name=arguments.wf_spec,
         major_version=arguments.major,
         revision=arguments.revision,
@@ -144,13 +152,14 @@ def _change_request(id: str, when: list[str], arguments: argparse.Namespace) -> 
 
 def update(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls ChangeSchedule with the parts that are given."""
-    request = _change_request(arguments.id, [] if arguments.when is None else [arguments.when], arguments)
+    id = stored_id(connection, arguments)
+    request = _change_request(id.id, [] if arguments.when is None else [arguments.when], arguments)
     if arguments.var or arguments.input is not None:
-        found: Schedule = connection.call_admin("GetSchedule", ScheduledWfRunId(id=arguments.id))
+        found: Schedule = connection.call_admin("GetSchedule", id)
         version = [getattr(found, name) if found.HasField(name) else None for name in ("major_version", "revision")]
         wf_spec = get_wf_spec(connection, found.schedule.wf_spec_id.name, *version)
         request.MergeFrom(ChangeScheduleRequest(inputs=read_inputs(connection, arguments, wf_spec)))
-    if request == ChangeScheduleRequest(id=arguments.id):
+    if request == ChangeScheduleRequest(id=id.id):
         raise CliError("Name what to change: --when, --time-zone, --overlap, --catch-up or --var.", exit_code=2)
     reply: Schedule = connection.call_admin("ChangeSchedule", request)
     return CommandResult(reply, _blocks(reply.schedule, reply))
@@ -158,7 +167,7 @@ def update(connection: Connection, arguments: argparse.Namespace) -> CommandResu
 
 def pause(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Pauses or resumes a schedule."""
-    request = ChangeScheduleRequest(id=arguments.id, is_paused=arguments.is_paused)
+    request = ChangeScheduleRequest(id=stored_id(connection, arguments).id, is_paused=arguments.is_paused)
     reply: Schedule = connection.call_admin("ChangeSchedule", request)
     state = f"starts next at {_next_text(reply)}"
     if arguments.is_paused:
@@ -168,7 +177,8 @@ def pause(connection: Connection, arguments: argparse.Namespace) -> CommandResul
 
 def run_now(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Starts a run of a schedule now. Raises CliError if the start is skipped or fails."""
-    start = start_now(connection.call, arguments.id, arguments.run_id or uuid.uuid4().hex)
+    run_id = id_of_key(arguments.run_id or uuid.uuid4().hex)
+    start = start_now(connection.call, stored_id(connection, arguments).id, run_id)
     if is_problem(start):
         raise CliError(f"Schedule {arguments.id} has not started a run: {start.reason.rstrip('.')}.")
     state = "has started" if start.outcome == ScheduleStart.STARTED else "starts when the previous one has ended"
@@ -178,7 +188,7 @@ def run_now(connection: Connection, arguments: argparse.Namespace) -> CommandRes
 def get(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls GetScheduledWfRun. Shows also its latest starts, and why one has failed (07/SC-3)."""
     reply: ScheduledWfRun
-    reply, metadata = connection.call_with_metadata("GetScheduledWfRun", ScheduledWfRunId(id=arguments.id))
+    reply, metadata = connection.call_with_metadata("GetScheduledWfRun", stored_id(connection, arguments))
     found = _details(connection, reply)
     if found is None or not found.time_zone:
         return CommandResult(reply, _blocks(reply, found), _refused_start(metadata))
@@ -269,6 +279,6 @@ def _table(schedules: Iterable[Schedule]) -> Table:
 
 def delete(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls DeleteScheduledWfRun. It succeeds even if the schedule does not exist."""
-    id = ScheduledWfRunId(id=arguments.id)
+    id = stored_id(connection, arguments)
     reply = connection.call("DeleteScheduledWfRun", DeleteScheduledWfRunRequest(id=id))
     return CommandResult(reply, [], f"Schedule {arguments.id} starts no more runs; those that it started continue.")

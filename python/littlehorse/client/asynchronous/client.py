@@ -13,7 +13,7 @@ from littlehorse.client.asynchronous.completion import AsyncCompletionWait
 from littlehorse.client.asynchronous.prepared import AsyncJobStart, AsyncNamedStart, AsyncPreparedStart
 from littlehorse.client.asynchronous.run import AsyncRun
 from littlehorse.client.asynchronous.run_of_key import AsyncRunOfKey
-from littlehorse.client.asynchronous.schedule import AsyncSchedule, store_schedule
+from littlehorse.client.asynchronous.schedule import AsyncSchedule, schedule_id, store_schedule
 from littlehorse.client.asynchronous.sending import adapt_to_waiters
 from littlehorse.client.asynchronous.starts import AsyncJobStarter, AsyncWorkflowStarter
 from littlehorse.client.asynchronous.user_task import AsyncForms, AsyncUserTask
@@ -23,7 +23,7 @@ from littlehorse.client.events import SentEvent
 from littlehorse.client.forms import OPEN, UserTaskStatus
 from littlehorse.client.job_call import NOT_GIVEN, JobCall, PlainFunction, Task
 from littlehorse.client.job_registry import JobRegistry
-from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text, new_id, user_task_id_of
+from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text, user_task_id_of
 from littlehorse.client.other_versions import is_same_schedule, record_type
 from littlehorse.client.schedule_status import change_request
 from littlehorse.client.start_options import KeyOptions, StartOptions
@@ -383,7 +383,9 @@ class AsyncClient:
         """
         if cron is None and every is None:
             raise TypeError("A schedule needs cron or every")
-        options = change_request(new_id(key), cron, every, time_zone or "", overlap, catch_up)
+        options = change_request(
+            await schedule_id(self._connection, key), cron, every, time_zone or "", overlap, catch_up
+        )
         options.keeps_existing = not update
         is_plain = (every, time_zone, overlap, catch_up, update) == (None, None, "allow", "all", False)
         name = workflow_name(workflow)
@@ -408,7 +410,7 @@ class AsyncClient:
 
     async def get_schedule(self, key: Key) -> AsyncSchedule:
         """Returns the schedule with this key. Raises NotFound."""
-        id = ScheduledWfRunId(id=id_of_key(key))
+        id = ScheduledWfRunId(id=await schedule_id(self._connection, key_text(key)))
         return AsyncSchedule(self._connection, await self._connection.call(self._connection.rpcs.GetScheduledWfRun, id))
 
     async def schedules(self, workflow: AnyWorkflow) -> AsyncIterator[AsyncSchedule]:

@@ -8,11 +8,11 @@ from typing import Any
 
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import Conflict, InvalidRequest
-from littlehorse.client.keys import Key, new_id
+from littlehorse.client.keys import Key, key_text, new_id
 from littlehorse.client.schedule_status import ScheduleStart, ScheduleStatus, change_request
 from littlehorse.client.values import inputs_as_declared, moment, to_scheduled_values
 from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest
-from littlehorse.connection.admin.schedules import CatchUp, Overlap, start_now
+from littlehorse.connection.admin.schedules import CatchUp, Overlap, find_schedule_id, start_now
 from littlehorse.model import DeleteScheduledWfRunRequest, GetLatestWfSpecRequest, ScheduledWfRun, ScheduleWfRequest
 
 
@@ -87,6 +87,14 @@ class AsyncSchedule:
         found = await self._connection.call(getattr(self._connection.rpcs, rpc), request)
         self.workflow, self.cron = found.schedule.wf_spec_id.name, found.schedule.cron_expression
         return ScheduleStatus.from_message(found)
+
+
+async def schedule_id(connection: AsyncConnection, key: Key | None) -> str:
+    """Returns the id of the schedule with this key, whoever has created it, or the id for a new one."""
+    id = new_id(key)
+    if key is None or id == key_text(key):
+        return id
+    return await connection.fetch_with(lambda call: find_schedule_id(call, key_text(key), id))
 
 
 async def store_schedule(

@@ -17,7 +17,7 @@ from littlehorse.client.events import SentEvent
 from littlehorse.client.forms import OPEN, UserTaskStatus
 from littlehorse.client.job_call import NOT_GIVEN, JobCall, PlainFunction, Task
 from littlehorse.client.job_registry import JobRegistry
-from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text, new_id, user_task_id_of
+from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text, user_task_id_of
 from littlehorse.client.other_versions import is_same_schedule, record_type
 from littlehorse.client.schedule_status import change_request
 from littlehorse.client.start_options import KeyOptions, StartOptions
@@ -26,7 +26,7 @@ from littlehorse.client.synchronous.completion import CompletionWait
 from littlehorse.client.synchronous.prepared import JobStart, NamedStart, PreparedStart
 from littlehorse.client.synchronous.run import Run
 from littlehorse.client.synchronous.run_of_key import RunOfKey
-from littlehorse.client.synchronous.schedule import Schedule, store_schedule
+from littlehorse.client.synchronous.schedule import Schedule, schedule_id, store_schedule
 from littlehorse.client.synchronous.sending import adapt_to_waiters
 from littlehorse.client.synchronous.starts import JobStarter, WorkflowStarter
 from littlehorse.client.synchronous.user_task import Forms, UserTask
@@ -382,7 +382,7 @@ class Client:
         """
         if cron is None and every is None:
             raise TypeError("A schedule needs cron or every")
-        options = change_request(new_id(key), cron, every, time_zone or "", overlap, catch_up)
+        options = change_request(schedule_id(self._connection, key), cron, every, time_zone or "", overlap, catch_up)
         options.keeps_existing = not update
         is_plain = (every, time_zone, overlap, catch_up, update) == (None, None, "allow", "all", False)
         name = workflow_name(workflow)
@@ -405,7 +405,7 @@ class Client:
 
     def get_schedule(self, key: Key) -> Schedule:
         """Returns the schedule with this key. Raises NotFound."""
-        id = ScheduledWfRunId(id=id_of_key(key))
+        id = ScheduledWfRunId(id=schedule_id(self._connection, key_text(key)))
         return Schedule(self._connection, self._connection.call(self._connection.rpcs.GetScheduledWfRun, id))
 
     def schedules(self, workflow: AnyWorkflow) -> Iterator[Schedule]:

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
-from typing import Any, Literal, get_args
+from typing import Literal, get_args
 
 import grpc
 
 from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest, Schedule
-from littlehorse.connection.admin.schedule_options_pb2 import ScheduleOptions, ScheduleStart
+from littlehorse.connection.admin.schedule_options_pb2 import ScheduledTime, ScheduleOptions, ScheduleStart
+from littlehorse.connection.reads import PERMISSION_DENIED, Call, find
+from littlehorse.model import ScheduledWfRunId, WfRunId
+from littlehorse.text.keys import id_of_key
 
 Overlap = Literal["allow", "skip", "wait", "replace"]
 CatchUp = Literal["all", "latest", "none"]
@@ -49,10 +51,33 @@ def set_policies(request: ChangeScheduleRequest, overlap: str | None, catch_up: 
         request.catch_up = getattr(ScheduleOptions, catch_up.upper())
 
 
-def start_now(call: Callable[[str, Any], Any], schedule_id: str, run_id: str) -> ScheduleStart:
+def find_schedule_id(call: Call, key: str, new_id: str) -> str:
+    """Returns the id of the schedule that a key names, and `new_id` if there is none (07/E-1711).
+
+    The Python client converts a key such as `daily_report` to an id, whereas all other callers store the text itself.
+    """
+    ids = list(dict.fromkeys([new_id, key, id_of_key(key)])) if key and key.isprintable() else []
+    absent = PERMISSION_DENIED, grpc.StatusCode.INVALID_ARGUMENT
+    stored = (it for it in ids if find(call, "GetScheduledWfRun", ScheduledWfRunId(id=it), *absent))
+    return next(stored, new_id) if len(ids) > 1 else new_id
+
+
+def start_now(call: Call, schedule_id: str, run_id: str) -> ScheduleStart:
     """Has a schedule start a run; returns once that exists, or it is known why not. Raises grpc.RpcError."""
-    schedule: Schedule = call("ChangeSchedule", ChangeScheduleRequest(id=schedule_id, run_id=run_id))
+    schedule: Schedule = call("GetSchedule", ScheduledWfRunId(id=schedule_id))
     start = ScheduleStart(wf_run_id={"id": run_id}, time={"schedule_id": schedule_id, "is_manual": True})
+    if schedule.schedule.HasField("parent_wf_run_id"):
+        start.wf_run_id.parent_wf_run_id.CopyFrom(schedule.schedule.parent_wf_run_id)
+    # The schedule remembers only its latest starts, and may cancel a run to make room for this one (07/E-1708).
+    if earlier := _scheduled_time(call, start.wf_run_id):
+        if earlier.schedule_id == schedule_id:
+            start.time.CopyFrom(earlier)
+        else:
+            start.outcome = ScheduleStart.FAILED
+            start.reason = f"the id {run_id} belongs to a run that this schedule has not started"
+            start.time.time_ms = round(time.time() * 1000)
+        return start
+    schedule = call("ChangeSchedule", ChangeScheduleRequest(id=schedule_id, run_id=run_id))
     deadline, pause = time.monotonic() + _DECISION_SECONDS, 0.005
     while True:
         start = next((it for it in schedule.starts if it.wf_run_id.id == run_id), start)
@@ -62,10 +87,13 @@ def start_now(call: Callable[[str, Any], Any], schedule_id: str, run_id: str) ->
         schedule = call("GetSchedule", schedule.schedule.id)
 
 
-def _has_run(call: Callable[[str, Any], Any], start: ScheduleStart) -> bool:
-    try:
-        return start.outcome == ScheduleStart.STARTED and call("GetWfRun", start.wf_run_id) is not None
-    except grpc.RpcError as error:
-        if error.code() is not grpc.StatusCode.NOT_FOUND:
-            raise
-        return False
+def _has_run(call: Call, start: ScheduleStart) -> bool:
+    """Returns whether the run exists. Somebody else may have taken its id meanwhile."""
+    found = _scheduled_time(call, start.wf_run_id) if start.outcome == ScheduleStart.STARTED else None
+    return found is not None and found.schedule_id == start.time.schedule_id
+
+
+def _scheduled_time(call: Call, id: WfRunId) -> ScheduledTime | None:
+    """Returns None if there is no such run, and an empty message if no schedule has started it."""
+    history = find(call, "GetWfRun", id) and find(call, "GetWfRunHistory", id)
+    return history.scheduled if history else None

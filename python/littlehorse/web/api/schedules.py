@@ -11,7 +11,14 @@ from starlette.responses import Response
 from littlehorse.client.keys import new_id
 from littlehorse.client.schedule_status import ScheduleStart, ScheduleStatus
 from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest, ListSchedulesRequest, Schedule
-from littlehorse.connection.admin.schedules import CATCH_UPS, OUTCOMES, OVERLAPS, set_policies, start_now
+from littlehorse.connection.admin.schedules import (
+    CATCH_UPS,
+    OUTCOMES,
+    OVERLAPS,
+    find_schedule_id,
+    set_policies,
+    start_now,
+)
 from littlehorse.durable.job_workflow import register_if_missing
 from littlehorse.model import DeleteScheduledWfRunRequest, ScheduledWfRunId, ScheduleWfRequest
 from littlehorse.runs.fallback.names import named_task
@@ -61,12 +68,17 @@ def _schedule_json(found: Schedule) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if value is not None}
 
 
-def _request(call: Call, fields: dict[str, Any]) -> ChangeScheduleRequest:
+async def _id(call: Call) -> str:
+    key = call.path["schedule"]
+    return await call.connection.fetch_with(lambda rpc: find_schedule_id(rpc, key, key))
+
+
+async def _request(call: Call, fields: dict[str, Any]) -> ChangeScheduleRequest:
     if "cron" in fields and "every_seconds" in fields:
         raise Problem(422, "A schedule has either cron or every_seconds, not both")
     every_ms = round(fields["every_seconds"] * 1000) if "every_seconds" in fields else None
     request = ChangeScheduleRequest(
-        id=call.path["schedule"], cron=fields.get("cron"), every_ms=every_ms, time_zone=fields.get("time_zone")
+        id=await _id(call), cron=fields.get("cron"), every_ms=every_ms, time_zone=fields.get("time_zone")
     )
     set_policies(request, fields.get("overlap"), fields.get("catch_up"))
     return request
@@ -85,7 +97,7 @@ async def _put(call: Call) -> Response:
         await call.connection.fetch_with(lambda rpc: register_if_missing(rpc, name))
 
     async def put(workflow: WorkflowInterface) -> Response:
-        request = _request(call, fields)
+        request = await _request(call, fields)
         try:
             inputs = workflow.read_inputs(fields.get("inputs", {}))
         except ValueMismatch as mismatch:
@@ -97,11 +109,11 @@ async def _put(call: Call) -> Response:
 
 
 async def _patch(call: Call) -> Response:
-    return await _change(call, _request(call, await call.fields()))
+    return await _change(call, await _request(call, await call.fields()))
 
 
 async def _get(call: Call) -> Response:
-    found = await call.connection.call_admin("GetSchedule", ScheduledWfRunId(id=call.path["schedule"]))
+    found = await call.connection.call_admin("GetSchedule", ScheduledWfRunId(id=await _id(call)))
     return json_response(_schedule_json(found))
 
 
@@ -112,17 +124,20 @@ async def _list(call: Call) -> Response:
 
 
 def _pausing(is_paused: bool) -> Callable[[Call], Awaitable[Response]]:
-    return lambda call: _change(call, ChangeScheduleRequest(id=call.path["schedule"], is_paused=is_paused))
+    async def pause(call: Call) -> Response:
+        return await _change(call, ChangeScheduleRequest(id=await _id(call), is_paused=is_paused))
+
+    return pause
 
 
 async def _run_now(call: Call) -> Response:
-    run_id = call.key_id or new_id(None)
-    start = await call.connection.fetch_with(lambda rpc: start_now(rpc, call.path["schedule"], run_id))
+    run_id, id = call.key_id or new_id(None), await _id(call)
+    start = await call.connection.fetch_with(lambda rpc: start_now(rpc, id, run_id))
     return json_response(_start_json(ScheduleStart.from_message(start)))
 
 
 async def _delete(call: Call) -> Response:
-    request = DeleteScheduledWfRunRequest(id=ScheduledWfRunId(id=call.path["schedule"]))
+    request = DeleteScheduledWfRunRequest(id=ScheduledWfRunId(id=await _id(call)))
     await call.connection.call(call.connection.rpcs.DeleteScheduledWfRun, request)
     return Response(status_code=204)
 

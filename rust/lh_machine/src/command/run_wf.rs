@@ -128,8 +128,13 @@ fn accept(
 /// Deletes a run that a limit has refused, as if it had not been requested, and informs its schedule.
 pub(super) fn delete_refused(state: &mut State, stamp: &Stamp, run: Box<Run>, pool: &str, effects: &mut Effects) {
     let limits = run.threads.get(&0).and_then(|thread| thread.limits.clone()).unwrap_or_default();
-    let command =
-        internal::RunWf { schedule_id: limits.schedule_id, scheduled_ms: limits.scheduled_ms, ..Default::default() };
+    let command = internal::RunWf {
+        request: Some(pb::RunWfRequest { id: Some(run.id().id), ..Default::default() }),
+        schedule_id: limits.schedule_id,
+        scheduled_ms: limits.scheduled_ms,
+        scheduled: run.history.scheduled.clone(),
+        ..Default::default()
+    };
     let refused = Rejection::new(RejectionCode::FailedPrecondition, run_start::refusal(pool));
     scheduled_wf_run::send_refusal(state, &run.tenant, &command, refused, effects);
     let (tenant, id, mut posted) =

@@ -10,9 +10,11 @@ mod change;
 mod starts;
 mod timetable;
 
-pub(crate) use starts::{on_due, on_run_status, on_watch, record_refusal, report_end, send_refusal};
+pub(crate) use starts::{on_due, on_run_status, on_watch, record_refusal, report_end, report_rerun, send_refusal};
 pub use timetable::add_leader_zone;
 pub(crate) use timetable::{adopt_zone_rules, reschedule};
+
+use std::collections::BTreeMap;
 
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
@@ -122,7 +124,7 @@ impl CommandBehavior for internal::ScheduleWf {
         let known = state.record(&record_key(tenant, id)).and_then(|record| record.kind.schedule());
         if let Some(known) = known {
             let reply = || Reply::ScheduledWfRun(Box::new(masked_schedule(known)));
-            return (request_of(known) == Some(request)).then(reply).ok_or_else(|| already_exists(id));
+            return (request_of(known) == Some(request)).then(reply).ok_or_else(|| already_exists(id, ""));
         }
         let version = MachineVersion::from_stamp(stamp);
         let mut schedule = internal::Schedule {
@@ -152,8 +154,8 @@ fn require_id(id: &str) -> Result<(), Rejection> {
     Ok(())
 }
 
-fn already_exists(id: &str) -> Rejection {
-    Rejection::new(RejectionCode::AlreadyExists, format!("Another ScheduledWfRun {id} already exists."))
+fn already_exists(id: &str, difference: &str) -> Rejection {
+    Rejection::new(RejectionCode::AlreadyExists, format!("Another ScheduledWfRun {id} already exists{difference}."))
 }
 
 fn new_record(tenant: &str, schedule: internal::Schedule) -> Box<Run> {
@@ -163,30 +165,36 @@ fn new_record(tenant: &str, schedule: internal::Schedule) -> Box<Run> {
 }
 
 /// Checks the request of a schedule against its WfSpec, and notes that and the masked variables. One that was masked
-/// before stays so.
+/// before stays so. Returns the initial values of a run.
 fn bind_to_spec(
     schedule: &mut internal::Schedule,
     state: &State,
     tenant: &str,
     version: MachineVersion,
-) -> Result<(), Rejection> {
-    let Some(request) = request_of(schedule) else { return Ok(()) };
-    let values = request.variables.iter().map(|(name, value)| (format!("Variable {name}"), value));
-    request_size::check("request", prost::Message::encoded_len(request), values)?;
+) -> Result<BTreeMap<String, pb::VariableValue>, Rejection> {
+    let Some(request) = request_of(schedule) else { return Ok(BTreeMap::new()) };
+    check_size(request)?;
     let name = &request.wf_spec_name;
     let spec = state.definitions.wf_spec(tenant, name, request.major_version, request.revision);
     let spec = spec.ok_or_else(|| Rejection::invalid(format!("WfSpec {name} does not exist.")))?;
     require_supported(&spec)?;
-    if version.checks_schedules() {
-        require_startable(state, tenant, request, &spec, version)?;
-    }
+    let values = if version.checks_schedules() {
+        require_startable(state, tenant, request, &spec, version)?
+    } else {
+        BTreeMap::new()
+    };
     let thread = &spec.wf_spec.entrypoint_thread_name;
     let is_masked = |name: &&String| {
         schedule.masked.contains(name) || spec.declared(thread, name).is_some_and(|declared| declared.masked)
     };
     schedule.masked = request.variables.keys().filter(is_masked).cloned().collect();
     schedule.wf_spec_id.clone_from(&spec.wf_spec.id);
-    Ok(())
+    Ok(values)
+}
+
+fn check_size(request: &pb::ScheduleWfRequest) -> Result<(), Rejection> {
+    let values = request.variables.iter().map(|(name, value)| (format!("Variable {name}"), value));
+    request_size::check("request", prost::Message::encoded_len(request), values)
 }
 
 /// Rejects variables that `RunWf` would reject now, with the same message, and a missing parent WfRun. A given parent
@@ -197,14 +205,14 @@ fn require_startable(
     request: &pb::ScheduleWfRequest,
     spec: &CompiledWfSpec,
     version: MachineVersion,
-) -> Result<(), Rejection> {
+) -> Result<BTreeMap<String, pb::VariableValue>, Rejection> {
     if request.parent_wf_run_id.is_none() {
         require_parent(&spec.wf_spec, None)?;
     }
     let thread = &spec.wf_spec.entrypoint_thread_name;
     let inputs =
         crate::schema::entrances::inputs(spec, request.variables.clone(), &state.definitions, tenant, version)?;
-    initial_values(spec, thread, inputs, &state.definitions.of(tenant)).map(drop)
+    initial_values(spec, thread, inputs, &state.definitions.of(tenant))
 }
 
 impl CommandBehavior for pb::DeleteScheduledWfRunRequest {

@@ -148,6 +148,19 @@ pub fn contains_mask(value: &VariableValue, is_masked: bool) -> bool {
     }
 }
 
+/// Checks the new value of a variable.
+///
+/// # Errors
+/// It contains the mask, which would take the place of the secret.
+pub fn refuse_mask(name: &str, value: &VariableValue, is_masked: bool) -> Result<(), String> {
+    if contains_mask(value, is_masked) {
+        return Err(format!(
+            "Variable {name} invalid: {MASK} is what reads show for a masked value. Give the real one."
+        ));
+    }
+    Ok(())
+}
+
 /// Replaces a masked value, or the masked fields of another one (MSK-2).
 pub fn apply(value: &mut VariableValue, is_masked: bool) {
     if is_masked { *value = mask_value() } else { mask_structs(value) }

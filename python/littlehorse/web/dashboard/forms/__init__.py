@@ -22,7 +22,7 @@ from typing import Any
 import grpc
 
 from littlehorse.connection.admin.admin_pb2 import ChangeInboxTaskRequest, InboxTask
-from littlehorse.connection.admin.schedules import is_problem, start_now
+from littlehorse.connection.admin.schedules import find_schedule_id, is_problem, start_now
 from littlehorse.model import (
     ASSIGNED,
     CANCELLED,
@@ -118,13 +118,15 @@ def _earlier_inputs(client: ServerClient, like: str) -> RunInputs:
 
 def _start(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
     """Starts a run, or creates a schedule. The inputs of the run `like` apply to all unchanged fields."""
+    if rpc == "ScheduleWf" and request.id:
+        request.id = find_schedule_id(client.call, request.id, request.id)
     with _add_inputs(client, request, given).refusals():
         return client.call(rpc, request)
 
 
 def _change_schedule(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
     """Changes a schedule. `cron` may be an interval, and an empty id or `run_id` stands for a new one."""
-    request.id = request.id or uuid.uuid4().hex
+    request.id = find_schedule_id(client.call, request.id, request.id) or uuid.uuid4().hex
     if request.HasField("run_id"):
         start = start_now(client.call, request.id, request.run_id or uuid.uuid4().hex)
         if is_problem(start):

@@ -6,7 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{repeats, set_variable::accept};
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
-    command::{AdmissionClass, CommandBehavior, CommandProperties, empty_command, rescue_thread_run, tree_has_moved},
+    command::{
+        AdmissionClass, CommandBehavior, CommandProperties, empty_command, rescue_thread_run, scheduled_wf_run,
+        tree_has_moved,
+    },
     extensions,
     internal::{self, NodeRecord, RerunOrigin},
     key,
@@ -75,6 +78,9 @@ impl CommandBehavior for internal::RerunWfRun {
         run.stored = StoreState::default();
         (run.reported_status, run.history.incarnation) = (None, incarnation);
         run.history.scheduled.clone_from(&old.history.scheduled);
+        if has_failed(old) {
+            scheduled_wf_run::report_rerun(state, old, &new_id, effects);
+        }
         run.history.trace = trace::of_rerun(self.trace.as_deref(), old, &new_key, stamp);
         run.history.unsampled_trace = trace::unsampled(self.unsampled_trace.as_deref(), stamp);
         if MachineVersion::from_stamp(stamp).withdraws_attempts() {

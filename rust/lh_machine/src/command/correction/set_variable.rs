@@ -14,10 +14,7 @@ use crate::{
         history::VariableWriter,
     },
     state::DefinitionsOf,
-    value::{
-        self,
-        mask::{self, MASK},
-    },
+    value::{self, mask},
 };
 
 impl CommandBehavior for internal::SetVariable {
@@ -113,9 +110,8 @@ pub(super) fn accept(
             .map_err(|error| Rejection::invalid(format!("Variable {name} invalid: {}", error.message)))?,
         None => value,
     };
-    if version.refuses_mask_as_value() && mask::contains_mask(&value, variable.masked) {
-        let text = format!("Variable {name} invalid: {MASK} is what reads show for a masked value. Give the real one.");
-        return Err(Rejection::invalid(text));
+    if version.refuses_mask_as_value() {
+        mask::refuse_mask(name, &value, variable.masked).map_err(Rejection::invalid)?;
     }
     Ok(value)
 }

@@ -1,8 +1,10 @@
 //! Executes ChangeSchedule: creates, updates, pauses and resumes a schedule, and starts a run of it now (07/E-1700).
 
 use super::{
-    adopt_zone_rules, already_exists, auxiliary_record, bind_to_spec, new_record, on_due, record_key, request_of,
-    require_id, schedule_start, starts, timetable::first_start, zone_name,
+    adopt_zone_rules, already_exists, auxiliary_record, bind_to_spec, check_size, new_record, on_due, record_key,
+    request_of, require_id, schedule_start, starts,
+    timetable::{cron_text, first_start},
+    zone_name,
 };
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
@@ -12,6 +14,7 @@ use crate::{
     internal::{ChangeSchedule, Schedule},
     pb,
     run::deadline,
+    value::mask,
 };
 
 /// Timers are not precise enough for shorter intervals.
@@ -47,8 +50,8 @@ impl CommandBehavior for ChangeSchedule {
             schedule_start(&mut record, next_ms);
         }
         if let Some(schedule) = record.kind.schedule_mut() {
-            let Schedule { refused, starts, latest_run, .. } = std::mem::take(schedule);
-            *schedule = Schedule { refused, starts, latest_run, catch_up_starts: 0, ..new };
+            let Schedule { refused, starts, latest_run, latest_run_ms, .. } = std::mem::take(schedule);
+            *schedule = Schedule { refused, starts, latest_run, latest_run_ms, catch_up_starts: 0, ..new };
         }
         starts::on_changed(&mut record, self.run_id.as_deref(), &mut context);
         auxiliary_record::put_back_or_delete(state, stamp, record, effects);
@@ -72,19 +75,33 @@ fn check(change: &ChangeSchedule, state: &State, stamp: &Stamp, tenant: &str) ->
         return Err(Rejection::invalid("A new schedule needs a cron expression or an interval."));
     }
     let mut new = changed(change, known, stamp.now_ms);
-    let differs = |known: &Schedule| {
-        (request_of(known), known.options.unwrap_or_default()) != (request_of(&new), new.options.unwrap_or_default())
-            || !zone_name(known).eq_ignore_ascii_case(zone_name(&new))
-    };
-    if change.keeps_existing && known.is_some_and(differs) {
-        return Err(already_exists(&change.id));
+    if let Some(what) = known.filter(|_| change.keeps_existing).and_then(|known| difference(known, &new)) {
+        return Err(already_exists(&change.id, &format!(", with {what}. Update it, or choose another id")));
     }
     // A schedule whose workflow no longer fits it can still be paused.
     if change.target.is_some() || !change.inputs.is_empty() {
-        bind_to_spec(&mut new, state, tenant, version)?;
+        for (name, value) in bind_to_spec(&mut new, state, tenant, version)? {
+            if request_of(&new).is_some_and(|request| request.variables.contains_key(&name)) {
+                mask::refuse_mask(&name, &value, new.masked.contains(&name)).map_err(Rejection::invalid)?;
+            }
+        }
+    } else if change.cron.is_some() {
+        request_of(&new).map_or(Ok(()), check_size)?;
     }
     let next_ms = first_start(&new, stamp, change.cron.is_some())?;
     Ok((new, next_ms))
+}
+
+/// Names the first difference between two definitions.
+fn difference(known: &Schedule, new: &Schedule) -> Option<&'static str> {
+    let (one, other) = (known.options.unwrap_or_default(), new.options.unwrap_or_default());
+    let differences = [
+        (cron_text(known) != cron_text(new) || one.every_ms != other.every_ms, "other times"),
+        (!zone_name(known).eq_ignore_ascii_case(zone_name(new)), "another time zone"),
+        (one != other, "other policies"),
+        (request_of(known) != request_of(new), "another workflow or other inputs"),
+    ];
+    differences.into_iter().find_map(|(differs, what)| differs.then_some(what))
 }
 
 fn check_fields(change: &ChangeSchedule) -> Result<(), Rejection> {

@@ -61,6 +61,10 @@ fn is_manual(start: &ScheduleStart) -> bool {
     start.time.as_ref().is_some_and(|time| time.is_manual)
 }
 
+fn has_run_id(start: &ScheduleStart, id: &str) -> bool {
+    start.wf_run_id.as_ref().is_some_and(|known| known.id == id)
+}
+
 /// A schedule during one command.
 struct Scheduler<'a, 'b> {
     schedule: &'a mut Schedule,
@@ -155,7 +159,7 @@ impl<'a, 'b> Scheduler<'a, 'b> {
             let may_be_open = !std::mem::take(&mut has_latest_ended) && self.options.overlap() != Overlap::Allow;
             if let Some(id) = self.schedule.latest_run.clone().filter(|_| may_be_open) {
                 let schedule_id = id_of(self.schedule).to_owned();
-                let watch = ScheduledRun { schedule_id, wf_run_id: Some(id.clone()), is_open: false };
+                let watch = ScheduledRun { schedule_id, wf_run_id: Some(id.clone()), ..Default::default() };
                 return self.send_to_run(&id, Message::WatchScheduledRun(watch));
             }
             // A shard that was restored from a backup may have sent this id before.
@@ -207,7 +211,9 @@ impl<'a, 'b> Scheduler<'a, 'b> {
             ..Default::default()
         };
         self.send_to_run(&id, Message::RunWf(run_wf));
-        self.schedule.latest_run = Some(id).filter(|_| is_recorded);
+        if is_recorded {
+            (self.schedule.latest_run, self.schedule.latest_run_ms) = (Some(id), time_ms(&start));
+        }
         self.record(ScheduleStart { reason: String::new(), ..start }, Outcome::Started);
     }
 
@@ -227,7 +233,12 @@ impl<'a, 'b> Scheduler<'a, 'b> {
     /// Records a start without a run. The server logs each outage, and other reasons once in a row (07/SC-3).
     fn give_up(&mut self, start: ScheduleStart, outcome: Outcome, reason: &str) {
         let schedule_id = id_of(self.schedule).to_owned();
-        let refused = StartRefused { schedule_id, scheduled_ms: time_ms(&start), reason: reason.to_owned() };
+        let refused = StartRefused {
+            schedule_id,
+            scheduled_ms: time_ms(&start),
+            reason: reason.to_owned(),
+            run_id: String::new(),
+        };
         if outcome == Outcome::Missed || self.schedule.refused.as_ref().is_none_or(|known| known.reason != reason) {
             let logged = RefusedStart { tenant: self.tenant.to_owned(), refused: refused.clone() };
             self.context.effects.refused_starts.push(logged);
@@ -258,7 +269,10 @@ impl<'a, 'b> Scheduler<'a, 'b> {
     }
 
     fn on_refused(&mut self, refused: &StartRefused) {
-        let is_it = |it: &ScheduleStart| it.outcome() == Outcome::Started && time_ms(it) == refused.scheduled_ms;
+        let is_it = |it: &ScheduleStart| {
+            (it.outcome(), time_ms(it)) == (Outcome::Started, refused.scheduled_ms)
+                && (refused.run_id.is_empty() || has_run_id(it, &refused.run_id))
+        };
         let start = match self.schedule.starts.iter().rposition(is_it) {
             Some(index) => self.schedule.starts.remove(index),
             None if self.schedule.created_ms < refused.scheduled_ms => self.start_at(refused.scheduled_ms, None),
@@ -280,8 +294,10 @@ pub(crate) fn on_due(record: &mut Run, due_ms: i64, was_missed: bool, context: &
 pub(super) fn on_changed(record: &mut Run, run_id: Option<&str>, context: &mut Context<'_>) {
     let Some(mut scheduler) = Scheduler::new(record, context) else { return };
     scheduler.start_waiting(false);
-    let ids = || scheduler.schedule.starts.iter().filter_map(|start| start.wf_run_id.as_ref());
-    if run_id.is_some_and(|id| ids().all(|known| known.id != id)) {
+    let Some(id) = run_id else { return };
+    // A start that has got no run is tried again.
+    scheduler.schedule.starts.retain(|it| !(is_problem(it) && has_run_id(it, id)));
+    if !scheduler.schedule.starts.iter().any(|it| has_run_id(it, id)) {
         scheduler.add(scheduler.start_at(scheduler.context.now_ms, run_id));
     }
 }
@@ -312,9 +328,13 @@ pub(crate) fn record_refusal(
     receive(state, stamp, &record_key(tenant, &refused.schedule_id), effects, |it| it.on_refused(refused));
 }
 
-/// Continues with the waiting starts, if the message is about the latest run.
+/// Continues with the waiting starts, if the message is about the latest run or its rerun.
 pub(crate) fn on_run_status(state: &mut State, stamp: &Stamp, tenant: &str, run: &ScheduledRun, effects: &mut Effects) {
     receive(state, stamp, &record_key(tenant, &run.schedule_id), effects, |scheduler| {
+        if run.rerun_of_ms == Some(scheduler.schedule.latest_run_ms) {
+            scheduler.schedule.latest_run.clone_from(&run.wf_run_id);
+            return scheduler.start_waiting(false);
+        }
         match run.wf_run_id.as_ref().filter(|_| scheduler.schedule.latest_run == run.wf_run_id) {
             Some(id) if run.is_open => scheduler.on_open(id),
             Some(_) => scheduler.start_waiting(true),
@@ -335,7 +355,10 @@ pub(crate) fn send_refusal(state: &State, tenant: &str, run_wf: &RunWf, refused:
         return;
     }
     let (schedule_id, scheduled_ms) = (run_wf.schedule_id.clone(), run_wf.scheduled_ms);
-    let message = Message::StartRefused(StartRefused { schedule_id, scheduled_ms, reason: refused.message });
+    // Only starts from machine version 14 on have their time.
+    let request = run_wf.request.as_ref().filter(|_| run_wf.scheduled.is_some());
+    let run_id = request.map_or("", pb::RunWfRequest::id).to_owned();
+    let message = Message::StartRefused(StartRefused { schedule_id, scheduled_ms, reason: refused.message, run_id });
     effects.pending_messages.push(to_schedule(&state.slots, tenant, &run_wf.schedule_id, message));
 }
 
@@ -354,11 +377,20 @@ pub(crate) fn on_watch(state: &mut State, tenant: &str, watch: &ScheduledRun, ef
     effects.pending_messages.push(to_schedule(&state.slots, tenant, &watch.schedule_id, message));
 }
 
+/// Informs the schedule of a failed run that a rerun does its work (07/E-1709).
+pub(crate) fn report_rerun(state: &State, origin: &Run, rerun: &pb::WfRunId, effects: &mut Effects) {
+    let Some(time) = &origin.history.scheduled else { return };
+    let (schedule_id, rerun_of_ms) = (time.schedule_id.clone(), Some(time.time_ms));
+    let status = ScheduledRun { schedule_id, wf_run_id: Some(rerun.clone()), is_open: true, rerun_of_ms };
+    let message = to_schedule(&state.slots, &origin.tenant, &time.schedule_id, Message::ScheduledRunStatus(status));
+    effects.pending_messages.push(message);
+}
+
 /// Informs the schedule that watches a run of its end or deletion.
 pub(crate) fn report_end(run: &mut Run, context: &mut Context<'_>) {
     let is_watched = std::mem::take(&mut run.history.is_watched_by_schedule);
     let Some(time) = run.history.scheduled.as_ref().filter(|_| is_watched) else { return };
-    let ended = ScheduledRun { schedule_id: time.schedule_id.clone(), wf_run_id: Some(run.id()), is_open: false };
+    let ended = ScheduledRun { schedule_id: time.schedule_id.clone(), wf_run_id: Some(run.id()), ..Default::default() };
     let message = to_schedule(context.slots, &run.tenant, &time.schedule_id, Message::ScheduledRunStatus(ended));
     context.effects.pending_messages.push(message);
 }

@@ -83,7 +83,7 @@ impl Timetable {
     }
 }
 
-fn cron_text(schedule: &Schedule) -> &str {
+pub(super) fn cron_text(schedule: &Schedule) -> &str {
     request_of(schedule).map_or("", |request| &request.cron_expression)
 }
 
