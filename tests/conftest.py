@@ -2,6 +2,7 @@
 
 import gc
 import os
+import sys
 import tempfile
 from collections.abc import Generator
 from pathlib import Path
@@ -44,3 +45,10 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         if item.get_closest_marker("slow") and not item.get_closest_marker("timeout"):
             item.add_marker(pytest.mark.timeout(SLOW_TEST_SECONDS))
     items.sort(key=lambda item: item.path != ROOT / "tests" / "cluster" / "test_replicas.py")
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _forget_tasks() -> None:
+    """Keeps the functions of other modules from giving their options to calls by name."""
+    if module := sys.modules.get("littlehorse.worker.task_definition"):
+        module._known_tasks.clear()

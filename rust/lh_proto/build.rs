@@ -12,10 +12,11 @@ use protox::prost_reflect::prost_types::{
 /// and a WfRun an `lhadmin.RunOutcome`. `lhadmin.EarlyActivation` describes the fields 1060, and
 /// `worker_fit.proto` the fields 1095. `retry_extensions.proto` describes the fields 1145 and 1146.
 /// The field 1163 is an `lhadmin.ScheduledTime`.
-const ADDED_FIELDS: [(&str, &str, i32, Type); 18] = [
+const ADDED_FIELDS: [(&str, &str, i32, Type); 19] = [
     ("ScheduledTask", "traceparent", 1000, Type::String),
     ("ScheduledTask", "tracestate", 1001, Type::String),
     ("ScheduledTask", "expected_schemas", 1095, Type::String),
+    ("ScheduledTask", "replaced", 1141, Type::String), // 04/E-1610
     ("ScheduledTask", "scheduled", 1163, Type::Bytes),
     ("PollTaskRequest", "fit", 1095, Type::Bytes),
     ("PollTaskRequest", "workflow", 1000, Type::String),

@@ -242,6 +242,25 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
         variant._given_options |= {name for name, it in given.items() if it is not None}
         return variant
 
+    def listed_as(self, name: str) -> Self:
+        """Returns the task under a further name, with its options but without its limits."""
+        if name == self.name:
+            return self
+        variant = self._with({})
+        variant.name, variant.is_used_by_workflow = name, False
+        variant.options = replace(self.options, limits=())
+        variant.declared_options = replace(self.declared_options, limits=())
+        vars(variant).pop("implementation", None)
+        vars(variant.implementation)["definition"] = self  # which other processes can import
+        return variant
+
+    def uncovered_by_limits(self, name: str) -> str:
+        """See `DeclaredTask`."""
+        if name == self.name or not self.options.limits:
+            return ""
+        limits = ", ".join(limit.name for limit in self.options.limits)
+        return f'The limits of {self.name} ({limits}) do not cover it under the name {name}: write @task(name="{name}")'
+
     async def _call(self, call: partial[Any]) -> R:
         await asyncio.sleep(0)  # as in a run, other branches continue during every task
         call = with_direct_context(call, self.__signature__, self.name)

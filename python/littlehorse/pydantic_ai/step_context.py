@@ -12,7 +12,7 @@ from littlehorse.model import TypeDefinition, VariableValue
 from littlehorse.pydantic_ai.steps import Step, Steps
 from littlehorse.values.converter.type_hints import from_typed_value, to_typed_value
 from littlehorse.worker import CheckpointContext, WorkerContext
-from littlehorse.worker.context import _return_annotation
+from littlehorse.worker.calling.checkpoints import return_annotation
 
 current_context: ContextVar[WorkerContext] = ContextVar("context")
 
@@ -45,17 +45,17 @@ class StepContext(WorkerContext):
         run_id = self._steps.journal.records["run"]["id"]
         return hashlib.sha256(f"{run_id}/{self._step.key}".encode(errors="replace")).hexdigest()[:20]
 
-    async def execute_and_checkpoint(self, callable: Callable[[CheckpointContext], Any]) -> Any:
+    async def execute_and_checkpoint(self, callable: Callable[[CheckpointContext], Any], key: str | None = None) -> Any:
         """Returns the result of `callable`, which is executed at most once over all attempts of this tool call."""
-        self._checkpoints += 1
-        key = f"{self._step.key}/checkpoint/{self._checkpoints}"
+        self._checkpoints += key is None
+        key = f"{self._step.key}/checkpoint/{self._checkpoints if key is None else f'={key}'}"
         if (record := self._steps.journal.records.get(key)) is not None:
             value = VariableValue.FromString(bytes.fromhex(record["value"]))
-            return from_typed_value(value, _return_annotation(callable))
+            return from_typed_value(value, return_annotation(callable))
         context = CheckpointContext(self._scheduled_task.variables)
         result = callable(context)
         if inspect.isawaitable(result):
             result = await result
         record = {"value": to_typed_value(result, TypeDefinition()).SerializeToString().hex()}
-        await self._steps.write(context.log_output, {"end": key, "record": record})
+        await self._in_worker_loop(self._steps.write(context.log_output, {"end": key, "record": record}))
         return result

@@ -4,22 +4,26 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from datetime import UTC, datetime
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any, TypeVar, get_type_hints
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import grpc
+from google.protobuf.unknown_fields import UnknownFieldSet
 from google.protobuf.wrappers_pb2 import UInt64Value
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.connection.admin.scheduled_time import local_time, scheduled_time_of
+from littlehorse.logs import Log
 from littlehorse.model.object_id_pb2 import CheckpointId, NodeRunId, TaskRunId, WfRunId
 from littlehorse.model.service_pb2 import PutCheckpointRequest, PutCheckpointResponse, ScheduledTask
 from littlehorse.model.task_run_pb2 import Checkpoint, VarNameAndVal
-from littlehorse.model.type_definition_pb2 import TypeDefinition
-from littlehorse.values.converter.type_hints import from_typed_value, to_typed_value
+from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
+from littlehorse.values.converter.type_hints import to_typed_value
 from littlehorse.worker.attempt import RunningAttempt
+from littlehorse.worker.calling import checkpoints
+from littlehorse.worker.calling.masked_texts import MASK
 from littlehorse.worker.calling.task_log import TaskLog
 from littlehorse.worker.failover import UNREACHABLE_CODES, first_response
 from littlehorse.worker.reports import ReportTooLarge, is_refused_for_its_size
@@ -31,14 +35,17 @@ T = TypeVar("T")
 
 _SERIAL_TAG = b"\xa0\x47"
 """Tag of the number in field 1140, which the server adds to `PutCheckpointRequest` (rust/lh_proto/build.rs)."""
+_REPLACED_FIELD = 1141
+"""The server adds it to `ScheduledTask`."""
+
+_log = Log("worker")
 
 
-def _return_annotation(function: Callable[..., Any]) -> Any:
-    """Returns the annotated return type of a function; `Any` if it cannot be read."""
+def _running_loop() -> asyncio.AbstractEventLoop | None:
     try:
-        return get_type_hints(function).get("return", Any)
-    except Exception:  # evaluating annotations can raise anything; the result is then plain data
-        return Any
+        return asyncio.get_running_loop()
+    except RuntimeError:
+        return None
 
 
 class _Log:
@@ -83,6 +90,10 @@ class WorkerContext(_Log):
         self._scheduled_task = scheduled_task
         self._client = client
         self._checkpoints = 0
+        self._calls = checkpoints.Calls()
+        self._is_loaded = False
+        self._next_number: int | None = scheduled_task.total_observed_checkpoints
+        self._loop = _running_loop()
         self._serial = scheduled_task.attempt_number << 32
         self.resources = resources
 
@@ -161,8 +172,8 @@ class WorkerContext(_Log):
 
     @property
     def idempotency_key(self) -> str:
-        """Identical for all attempts of this task. Other WfRuns may use the same key (see `unique_idempotency_key`)."""
-        return self.task_run_id.task_guid
+        """Identical for all attempts of this task, also after a rescue. Other WfRuns may use the same key."""
+        return self._replaced[0][0] if self._replaced else self.task_run_id.task_guid
 
     @property
     def unique_idempotency_key(self) -> str:
@@ -205,44 +216,106 @@ class WorkerContext(_Log):
         """Number of checkpoints that this attempt has passed."""
         return self._checkpoints
 
-    async def execute_and_checkpoint(self, callable: Callable[[CheckpointContext], Any]) -> Any:
-        """Returns the result of `callable`, which is executed at most once over all attempts of this task (PY-39).
+    async def execute_and_checkpoint(self, callable: Callable[[CheckpointContext], Any], key: str | None = None) -> Any:
+        """Returns the result of `callable`, or the one that an earlier attempt of this task has stored (PY-39).
 
-        `callable` may be a coroutine function. A result that an earlier attempt stored is converted to the annotated
-        return type of `callable`, or, without an annotation, to a plain dict, list or scalar. Raises RuntimeError if
-        the server says that this attempt must end. A result that is too large for the server fails the attempt, without
-        a retry. During an outage of the server, the call waits for as long as the attempt may continue.
+        `callable` may be a coroutine function. Checkpoints are told apart by their `key`, or else by the order of the
+        calls. A stored result is converted to the annotated return type of `callable`; TypeError is raised if it would
+        differ from the original. Raises RuntimeError if the order has changed, or if the server says that this attempt
+        must end. A result that is too large for the server fails the attempt, without a retry. During an outage of the
+        server, the call waits for as long as the attempt may continue.
         """
-        if self._checkpoints < self._scheduled_task.total_observed_checkpoints:
-            checkpoint_id = CheckpointId(task_run=self.task_run_id, checkpoint_number=self._checkpoints)
-            checkpoint = await self._read_checkpoint(checkpoint_id)
-            self._checkpoints += 1
-            return from_typed_value(checkpoint.value, _return_annotation(callable))
+        annotation = checkpoints.return_annotation(callable)
+        with self._calls.calling(callable, key) as call:
+            await self._in_worker_loop(self._load())
+            if (found := self._calls.find(call)) is not None:
+                self._checkpoints += 1
+                return checkpoints.restore(*found, annotation)
+            context = CheckpointContext(self._scheduled_task.variables)
+            try:
+                result = callable(context)
+                result = await result if inspect.isawaitable(result) else result
+            except BaseException:
+                self._calls.record_failure(call)
+                raise
+            value = to_typed_value(result, TypeDefinition())
+            if "lost" in (kind := checkpoints.kind_of(result, value, annotation)):
+                _log.about(self._scheduled_task).warning("%s", checkpoints.lost_text(kind))
+            await self._in_worker_loop(self._put(call, value, kind, context.log_output))
+            return result
 
-        context = CheckpointContext(self._scheduled_task.variables)
-        result = callable(context)
-        if inspect.isawaitable(result):
-            result = await result
-        request = PutCheckpointRequest(
-            task_run_id=self.task_run_id,
-            task_attempt=self.attempt_number,
-            value=to_typed_value(result, TypeDefinition()),
-            logs=context.log_output,
-        )
-        size = request.ByteSize()
+    def checkpoint(self, callable: Callable[[CheckpointContext], Any], key: str | None = None) -> Any:
+        """Does the same as `execute_and_checkpoint` in a function without `async`."""
+        if _running_loop() is self._loop is not None:
+            raise RuntimeError("This would block the worker: write `await context.execute_and_checkpoint(...)`")
+        # Without an event loop in this thread, `callable` may use blocking libraries and further checkpoints.
+        steps = self.execute_and_checkpoint(callable, key)
         try:
-            if size > settings.REPORT_MAX_BYTES:
+            steps.send(None)
+        except StopIteration as stop:
+            return stop.value
+        steps.close()
+        raise TypeError("`checkpoint` takes a function without `async`")
+
+    async def _in_worker_loop(self, call: Coroutine[Any, Any, T]) -> T:
+        """Makes a call where the clients work. It blocks a thread that has no event loop."""
+        if self._loop in (None, running := _running_loop()):
+            return await call
+        assert self._loop is not None
+        future = asyncio.run_coroutine_threadsafe(call, self._loop)
+        return future.result() if running is None else await asyncio.wrap_future(future)
+
+    @cached_property
+    def _replaced(self) -> list[tuple[str, int]]:
+        """The guid and the number of checkpoints of each task that a rescue has replaced by this one (04/E-1610)."""
+        fields: Any = UnknownFieldSet(self._scheduled_task)
+        text = next((it.data.decode() for it in fields if it.field_number == _REPLACED_FIELD), "")
+        return [(guid, int(count)) for guid, _, count in (each.rpartition(":") for each in text.split())]
+
+    async def _load(self) -> None:
+        """Reads the checkpoints of earlier attempts, once."""
+        if self._is_loaded:
+            return
+        own = self.task_run_id.task_guid
+        async with self._storing:
+            for guid, count in () if self._is_loaded else [*self._replaced, (own, self._next_number or 0)]:
+                task_run = TaskRunId(wf_run_id=self.wf_run_id, task_guid=guid)
+                for number in range(count):
+                    try:
+                        found = await self._read_checkpoint(CheckpointId(task_run=task_run, checkpoint_number=number))
+                    except grpc.RpcError as error:
+                        if guid == own or error.code() is not grpc.StatusCode.NOT_FOUND:
+                            raise
+                        break  # a rerun has no copies of them
+                    if guid != own and found.value.str == MASK:
+                        raise RuntimeError(
+                            "The checkpoints from before the rescue are masked, like the result of this task. Skip the "
+                            "step, or start a rerun, which executes them again"
+                        )
+                    self._calls.add_stored(found)
+            self._is_loaded = True
+
+    async def _put(self, call: checkpoints.Call, value: VariableValue, kind: checkpoints.Label, logs: str) -> None:
+        async with self._storing:
+            number, self._next_number = self._next_number, None  # it stays unknown if the call is interrupted
+            request = PutCheckpointRequest(
+                task_run_id=self.task_run_id,
+                task_attempt=self.attempt_number,
+                value=value,
+                logs=checkpoints.labelled(logs, call, number, kind),
+            )
+            if (size := request.ByteSize()) > settings.REPORT_MAX_BYTES:
                 raise ReportTooLarge("The result of a checkpoint", size)
-            async with self._storing:
-                may_continue = await self._store(request)
-        except grpc.RpcError as error:
-            if is_refused_for_its_size(size, error):
-                raise ReportTooLarge("The result of a checkpoint", size) from error
-            raise
+            try:
+                may_continue = await self._store(request, number)
+            except grpc.RpcError as error:
+                if is_refused_for_its_size(size, error):
+                    raise ReportTooLarge("The result of a checkpoint", size) from error
+                raise
+            self._next_number = None if number is None else number + 1
         self._checkpoints += 1
         if not may_continue:
             raise RuntimeError("Halting execution because the server told us to.")
-        return result
 
     async def _read_checkpoint(self, id: CheckpointId) -> Checkpoint:
         return await self._call_server(lambda client, timeout: client.GetCheckpoint(id, timeout=timeout))
@@ -252,11 +325,11 @@ class WorkerContext(_Log):
         """Keeps checkpoints in the order of their serial numbers."""
         return asyncio.Lock()
 
-    async def _store(self, request: PutCheckpointRequest) -> bool:
+    async def _store(self, request: PutCheckpointRequest, number: int | None) -> bool:
         """Stores a checkpoint once, even if a response is lost (04/E-1601). Returns whether the task may continue."""
         self._serial += 1
         request.MergeFromString(_SERIAL_TAG + UInt64Value(value=self._serial).SerializeToString()[1:])
-        id, was_sent = CheckpointId(task_run=self.task_run_id, checkpoint_number=self._checkpoints), False
+        id, was_sent = CheckpointId(task_run=self.task_run_id, checkpoint_number=number), False
 
         async def put(client: LittleHorseAsyncStub, timeout: float) -> bool:
             nonlocal was_sent
@@ -266,7 +339,7 @@ class WorkerContext(_Log):
             except grpc.RpcError as error:
                 if error.code() is not grpc.StatusCode.NOT_FOUND:
                     raise
-            was_sent = True
+            was_sent = number is not None
             response = await client.PutCheckpoint(request, timeout=timeout)
             return response.flow_control_continue_type == PutCheckpointResponse.FlowControlContinue.CONTINUE_TASK
 

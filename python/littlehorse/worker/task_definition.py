@@ -52,6 +52,14 @@ class DeclaredTask(ABC):
         """The function for workers and for the registration of the TaskDef."""
 
     @abstractmethod
+    def listed_as(self, name: str) -> DeclaredTask:
+        """Returns the task under a further name, such as its key in `TASKS`."""
+
+    @abstractmethod
+    def uncovered_by_limits(self, name: str) -> str:
+        """Explains that its limits do not apply under this name; empty if none is lost."""
+
+    @abstractmethod
     def node_options(self) -> dict[str, Any]:
         """Returns its options by the names of the fields of a TASK node; None for those that it was not given.
 

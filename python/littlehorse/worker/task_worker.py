@@ -19,6 +19,7 @@ from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.worker.blocked_loop import detect_blocking
 from littlehorse.worker.calling.event_loop import contain_exits, require_real_threads
 from littlehorse.worker.calling.forks import isolate_forks
+from littlehorse.worker.calling.task_threads import stuck_calls
 from littlehorse.worker.connection import LHConnection, describe
 from littlehorse.worker.failover import first_response
 from littlehorse.worker.health import LHLivenessController, LHTaskWorkerHealth, TaskWorkerHealthReason
@@ -70,7 +71,8 @@ class LHTaskWorker:
         return self._liveness.health()
 
     def _stuck_functions(self) -> int:
-        return sum(connection.stuck_functions() for connection in list(self._connection_tasks.values()))
+        running = sum(connection.stuck_functions() for connection in list(self._connection_tasks.values()))
+        return max(running, stuck_calls(self._task_def_name))  # both count a function in a thread
 
     @property
     def problem(self) -> str:

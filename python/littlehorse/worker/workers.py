@@ -10,6 +10,7 @@ from typing import Any, Protocol, Self
 
 from littlehorse.config import LHConfig
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK
+from littlehorse.logs import Log
 from littlehorse.worker.calling.event_loop import require_real_threads
 from littlehorse.worker.calling.heartbeat_timeout import checked_heartbeat_timeout, heartbeat_timeout_of
 from littlehorse.worker.calling.hooks import Hook, check_hooks, check_manager_function
@@ -25,6 +26,8 @@ from littlehorse.worker.serving.retrying_workers import (
 from littlehorse.worker.step_workers import TaskFunctions, built_in_steps_of
 from littlehorse.worker.task_definition import DeclaredTask, implementation_of, task_methods
 from littlehorse.worker.task_worker import LHTaskWorker
+
+_log = Log("worker")
 
 Lifespan = Callable[["Workers"], AbstractContextManager[Any] | AbstractAsyncContextManager[Any]]
 """Returns a context manager that surrounds all tasks of workers. Tasks get its value as `context.resources`."""
@@ -135,6 +138,7 @@ class Workers:
         checked_hooks = check_hooks(hooks)
         self._lifespan = None if lifespan is None else check_manager_function(lifespan, "lifespan")
         self._resources: Any = None
+        self._entering: asyncio.Task[Any] | None = None
         self._exits = AsyncExitStack()
         self._own_config = LHConfig() if config is None else None
         self._processes = ProcessPool()
@@ -143,8 +147,12 @@ class Workers:
         _ = effective_config.code_keys  # an invalid one is reported now, and not by each activation
 
         def create(cls: type[RetryingWorker], name: str, function: Callable[..., Any], workflow: str) -> RetryingWorker:
+            if isinstance(function, DeclaredTask):
+                if warning := function.uncovered_by_limits(name):
+                    _log.warning("%s", warning)
+                function = function.listed_as(name).implementation
             return cls(
-                implementation_of(function),
+                function,
                 name,
                 effective_config,
                 registers,
@@ -187,11 +195,13 @@ class Workers:
 
     async def __aenter__(self) -> Self:
         if self._lifespan is not None:
+            self._entering = asyncio.current_task()
             manager = self._lifespan(self)
             if isinstance(manager, AbstractAsyncContextManager):
                 self._resources = await self._exits.enter_async_context(manager)
             else:
                 self._resources = self._exits.enter_context(manager)
+        self._entering = None
         self._running = [asyncio.create_task(worker.start()) for worker in self._all]
         self._serving_children = asyncio.create_task(self._former_children.serve(self._start_for_child))
         return self
@@ -215,6 +225,8 @@ class Workers:
 
     async def ready(self) -> None:
         """Returns when every worker is registered. Raises the error of a worker that can never work."""
+        if self._entering is asyncio.current_task():
+            raise RuntimeError("The workers start when the lifespan yields, so it cannot wait for `ready()` before")
 
         async def all_registered() -> None:
             for worker in list(self._all):

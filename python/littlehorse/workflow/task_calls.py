@@ -65,6 +65,8 @@ def require_unambiguous(task: Any, positional: int, options: dict[str, Any]) -> 
 
 def task_options(task: Any, given: dict[str, Any], defaults: dict[str, Any]) -> dict[str, Any]:
     """Returns the options of a TASK node: those of the call, else of the task's decorator, else of the workflow."""
+    if isinstance(task, str) and (known := known_task(task)) is not None:
+        task = getattr(known.function, "definition", known.function)
     own = task.node_options() if isinstance(task, DeclaredTask) else {}
     backoff = own.pop("default_backoff", None)
     implied = {"exponential_backoff": backoff} if given.get("retries") is None else {}

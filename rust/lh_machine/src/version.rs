@@ -503,6 +503,12 @@ impl MachineVersion {
         self.0 >= 14
     }
 
+    /// Returns whether the task of a rescue knows those that it replaces. Before version 14, it had another idempotency
+    /// key and no checkpoints (04/E-1610).
+    pub fn links_rescued_tasks(self) -> bool {
+        self.0 >= 14
+    }
+
     /// Returns whether a checkpoint that is sent again is stored once. Before version 14, its serial number was ignored,
     /// as older programs do (04/E-1601).
     pub fn ignores_repeated_checkpoints(self) -> bool {

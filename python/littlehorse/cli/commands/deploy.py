@@ -10,7 +10,7 @@ import argparse
 import inspect
 import logging
 import os
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, nullcontext
 from types import ModuleType
 from typing import TYPE_CHECKING, Any
@@ -78,7 +78,7 @@ def _findings(connection: Connection, decorated: Deployment, module: ModuleType,
     if not (decorated.tasks or decorated.workflows):
         return Findings()
     served = [each.name for each in vars(module).values() if isinstance(each, TaskDefinition)]
-    served += getattr(module, "TASKS", {})
+    served += listed_tasks(module)
     return decorated.check(CommandConfig(connection.settings), served, is_required=is_required)
 
 
@@ -159,8 +159,10 @@ def deploy_module(
 
     logging.getLogger("littlehorse.workflow").setLevel(logging.WARNING)  # mistakes that are no errors
     workflows, decorated = _definitions(source, module, only)
-    for name, function in getattr(module, "TASKS", {}).items():
-        put_task_def_request(function, name)  # records the name, which `thread.execute(function)` uses
+    functions = {name: it for task in decorated.tasks.values() for name, it in task.task_functions().items()}
+    for name, function in {**functions, **listed_tasks(module)}.items():
+        with with_user_location(f"The function of task {name}", module.__file__):
+            put_task_def_request(function, name)  # records it for `thread.execute`
     config = CommandConfig(connection.settings)
     registered = WfSpecIdList()
     table = Table(_HEADINGS)
@@ -213,12 +215,40 @@ def deploy_module(
     return CommandResult(registered, [table], next_steps[0])
 
 
+def listed_tasks(module: ModuleType) -> Mapping[str, Any]:
+    """Returns the functions in `TASKS` of a module, by name. Raises CliError."""
+    from littlehorse.worker.task_definition import task_def_name
+
+    tasks = getattr(module, "TASKS", {})
+    if isinstance(tasks, Mapping):
+        return tasks
+    if not isinstance(tasks, list | tuple) or not all(map(callable, tasks)):
+        raise CliError("TASKS must be a list of functions, or map names to them: {'charge-card': charge_card}.")
+    from littlehorse.durable import WorkflowDefinition
+
+    with with_user_location("TASKS", module.__file__):
+        return {task_def_name(each): each for each in tasks if not isinstance(each, WorkflowDefinition)}
+
+
+def _module_values(module: ModuleType) -> list[Any]:
+    """Returns the values of a module, with each decorated task in `TASKS` under its key. Raises CliError."""
+    from littlehorse.durable import TaskDefinition
+
+    listed = {name: it for name, it in listed_tasks(module).items() if isinstance(it, TaskDefinition)}
+    for name, task in listed.items():
+        if refusal := task.uncovered_by_limits(name):
+            raise CliError(f"{refusal}.")
+    others = [it for it in vars(module).values() if not (isinstance(it, TaskDefinition) and it.name in listed)]
+    with with_user_location("TASKS", module.__file__):
+        return others + [task.listed_as(name) for name, task in listed.items()]
+
+
 def _definitions(source: str, module: ModuleType, name: str) -> tuple[list[Any], Deployment]:
     """Returns a module's workflows of the builder and its decorated functions, or the one with this name.
 
     Raises CliError if there are neither.
     """
-    values = [getattr(module, name, None)] if name else list(vars(module).values())
+    values = [getattr(module, name, None)] if name else _module_values(module)
     decorated = decorated_among(values, module, source)
     is_empty = not decorated.tasks and not decorated.workflows
     if name:
@@ -290,7 +320,7 @@ def task_function(module: ModuleType, name: str) -> Callable[..., Any] | None:
     """Returns the function of a TaskDef in a module, unless it has a decorator and is found by that."""
     from littlehorse.durable import TaskDefinition
 
-    function = getattr(module, "TASKS", {}).get(name) or getattr(module, name.replace("-", "_"), None)
+    function = listed_tasks(module).get(name) or getattr(module, name.replace("-", "_"), None)
     return function if callable(function) and not isinstance(function, TaskDefinition) else None
 
 

@@ -25,10 +25,16 @@ def call_as(function: Callable[..., Any], call: Callable[[], Any]) -> Any:
     return call()
 
 
+def _delays(error: BaseException) -> list[float]:
+    if isinstance(error, BaseExceptionGroup):
+        return [seconds for member in error.exceptions for seconds in _delays(member)]
+    return [error.seconds] if isinstance(error, RetryAfter) else []
+
+
 def advice_for(error: BaseException) -> bytes:
     """Returns the serialized fields that the report of the running task gets for this exception."""
-    if isinstance(error, RetryAfter):
-        delay_ms = math.ceil(min(error.seconds, _DELAY_SECONDS_MAX) * 1000)
+    if delays := _delays(error):
+        delay_ms = math.ceil(min(max(delays), _DELAY_SECONDS_MAX) * 1000)
         return RetryAdvice(retry_after_ms=max(delay_ms, 1)).SerializeToString()
     is_final = getattr(current_function.get(), "_lh_is_final", None)
     try:

@@ -5,7 +5,9 @@ from __future__ import annotations
 import atexit
 import concurrent.futures
 import os
+import sys
 import threading
+import time
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
@@ -65,6 +67,27 @@ def _complete(future: Future[T], call: Callable[[], T]) -> None:
             future.set_result(call())
         except BaseException as error:  # the caller gets it
             future.set_exception(error)
+
+
+def stuck_calls(task_def_name: str) -> int:
+    """Returns the number of a task's attempts that have ended long ago, but still occupy a thread."""
+    attempts = {each for each in _unfinished.copy().values() if each is not None and each.has_ended_long_ago()}
+    return sum(each.task.task_def_id.name == task_def_name for each in attempts)
+
+
+def exit_soon(code: int) -> None:
+    """Ends the process if what tasks have left behind keeps it from exiting (09/E-1603)."""
+
+    def watch() -> None:
+        _wait_for_calls()
+        time.sleep(settings.STUCK_FUNCTION_SECONDS)
+        try:
+            print("lh: threads or asyncio tasks are still running; exiting without them.", file=sys.stderr, flush=True)
+            sys.stdout.flush()
+        finally:
+            os._exit(code)
+
+    threading.Thread(target=watch, name="lh-exit", daemon=True).start()
 
 
 @atexit.register

@@ -11,7 +11,7 @@ use crate::{
     key,
     limits::delayed_rescue,
     missing_records::{ancestor_records, family_records},
-    node::user_task,
+    node::{task_rescue, user_task},
     pb::{self, LhStatus, node_run::NodeType, wait_for_threads_run::WaitingThreadStatus},
     read::public_wf_run,
     run::{
@@ -218,6 +218,15 @@ fn rescue_copy(
         };
         let node = node.map_err(|error| could_not(&error.message))?;
         advance::enter(&mut rescued, thread, &node, context).map_err(|failure| could_not(&failure.message))?;
+        if context.machine_version.links_rescued_tasks() && !(skip && thread == number) {
+            let failed = match origin(run, thread) {
+                Some(origin) => run.resident_node(NodeRunRef::new(thread, origin.position)),
+                None => run.nodes.get(&node_ref).map(Box::as_ref),
+            };
+            if let Some(failed) = failed {
+                task_rescue::replace(&mut rescued, thread, failed);
+            }
+        }
         // A thread below a halted one may have started threads on its arrival.
         let is_halting = rescued.thread(thread).is_some_and(|thread| thread.status() == LhStatus::Halting);
         if is_halting && context.machine_version.withdraws_attempts() {

@@ -22,6 +22,7 @@ from littlehorse.cli.commands.deploy import (
     compile_workflow,
     decorated_among,
     deploy_module,
+    listed_tasks,
     static_task_defs,
     task_function,
     workflows_in,
@@ -93,11 +94,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def work(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Runs the workers until a signal ends them."""
-    # Another program that calls `main` may have other arguments, or a set-up that the child would lack.
-    is_own_program = Path(sys.argv[0]).name == "lh"
     if arguments.reload and SUPERVISED in os.environ:
         ignore_forwarded_interrupts()
-    elif arguments.reload and is_own_program and sys.platform != "win32" and _exists(arguments.source):
+    elif arguments.reload and _is_own_program() and sys.platform != "win32" and _exists(arguments.source):
         sys.exit(Supervisor(arguments.source, sys.argv[1:], os.environ).run())  # the child has printed the result
     with output_to_stderr() if arguments.output == "json" else contextlib.nullcontext():
         reloader = Reloader(arguments.source) if arguments.reload else None
@@ -105,6 +104,11 @@ def work(connection: Connection, arguments: argparse.Namespace) -> CommandResult
     if reloader is not None and must_restart:
         reloader.restart()
     return CommandResult({}, [], "The workers have ended.")
+
+
+def _is_own_program() -> bool:
+    """Returns False in a program that calls `main`: it may have other arguments, its own set-up and further work."""
+    return Path(sys.argv[0]).name == "lh"
 
 
 def _work_once(connection: Connection, arguments: argparse.Namespace, reloader: Reloader | None) -> bool:
@@ -119,7 +123,7 @@ def _work_once(connection: Connection, arguments: argparse.Namespace, reloader: 
         else:
             workers, names = _create_workers(connection, arguments, module, functions)
             greeting = f"Working on {names} for the server at {connection.settings.address}. Press Ctrl-C to stop."
-            must_restart = asyncio.run(_work(workers, greeting, reloader))
+            must_restart = asyncio.run(_work_and_exit(workers, greeting, reloader))
     except CliError as error:
         if reloader is None or not _exists(arguments.source):
             raise
@@ -211,6 +215,40 @@ def _complete_logging() -> None:
         root.addHandler(terminal)
 
 
+async def _work_and_exit(workers: Workers, greeting: str, reloader: Reloader | None) -> bool:
+    """Does the same as `_work`, and limits the time that the process takes to exit afterwards."""
+    from littlehorse.worker.calling.task_threads import exit_soon
+
+    code: int | None = 1 if reloader is None else None  # with --reload, an error does not end the command
+    try:
+        must_restart = await _work(workers, greeting, reloader)
+        code = None if must_restart else 0
+        return must_restart
+    finally:
+        if code is not None and _is_own_program():
+            exit_soon(code)
+
+
+async def _start(workers: Workers, stack: contextlib.AsyncExitStack, signalled: asyncio.Task[object]) -> bool:
+    """Enters the lifespan and starts the workers; returns False if a signal has cancelled that."""
+    try:
+        async with asyncio.timeout(None) as limit:
+
+            def cancel(_: object) -> None:
+                limit.reschedule(0)
+
+            signalled.add_done_callback(cancel)
+            try:
+                with with_user_location("TASK_LIFESPAN"):
+                    await stack.enter_async_context(workers)
+            finally:
+                signalled.remove_done_callback(cancel)
+    except TimeoutError:
+        print("Stopped while TASK_LIFESPAN was starting.", flush=True)
+        return False
+    return True
+
+
 async def _work(workers: Workers, greeting: str, reloader: Reloader | None) -> bool:
     """Runs the workers; returns whether a changed file has ended them. Raises the error of one that can never work."""
     from littlehorse.exceptions import TaskSchemaMismatchException
@@ -220,8 +258,8 @@ async def _work(workers: Workers, greeting: str, reloader: Reloader | None) -> b
     is_signalled, has_ended = _handle_stop_signals(), threading.Event()
     ends: list[asyncio.Task[object]] = [asyncio.create_task(is_signalled.wait())]
     async with contextlib.AsyncExitStack() as stack:
-        with with_user_location("TASK_LIFESPAN"):
-            await stack.enter_async_context(workers)
+        if not await _start(workers, stack, ends[0]):
+            return False
         if reloader is not None:
             ends.append(asyncio.create_task(_wait_for_change(reloader, has_ended)))
         ready = asyncio.create_task(workers.ready())
@@ -275,7 +313,7 @@ def _handle_stop_signals() -> asyncio.Event:
 def _functions(module: ModuleType, source: str) -> Functions:
     """Returns the functions of the module's tasks by TaskDef."""
     functions = decorated_among(vars(module).values(), module, source).task_functions()
-    functions |= getattr(module, "TASKS", {})
+    functions |= listed_tasks(module)
     for workflow in workflows_in(module, source):
         for name in static_task_defs(compile_workflow(workflow, module)):
             function = task_function(module, name)

@@ -198,6 +198,10 @@ pub(super) fn retry_step(run: &Run, node_ref: NodeRunRef) -> BranchStep {
     match (chosen.as_ref().or(declared.and_then(|it| it.node.as_ref())), &record.task_run, node_type(run, node_ref)) {
         (Some(Node::Task(node)), Some(task_run), _) => {
             step.arguments = arguments::encode(Node::Task(arguments::with_inputs(node, task_run, &[])));
+            // Only runs from machine version 14 on have an incarnation. An older replica would not store the field.
+            if run.history.incarnation != 0 {
+                step.replaced = crate::node::task_rescue::replaced_by_retry(record);
+            }
         }
         (_, _, Some(NodeType::WaitForChildWf(pb::WaitForChildWfNodeRun { child_wf_run_id: Some(id) }))) => {
             let child_wf_run_id = Some(arguments::literal(value::of(Value::WfRunId(id.clone())), false));

@@ -8,9 +8,9 @@ use super::{activations_mut, arguments, rerun, steps};
 use crate::{
     admin::{ActivationFailure, BranchStep, OperationOutcome, branch_step::Action, operation_outcome::Kind},
     internal::PendingOutcome,
-    node::user_task,
+    node::{task_rescue, user_task},
     pb::{self, LhStatus, TaskStatus, node::Node, variable_assignment::Source, variable_value::Value},
-    run::{Run, failure, history, scope::RunScope},
+    run::{NodeRunRef, Run, failure, history, scope::RunScope},
     spec::variables_of,
     state::Context,
     value,
@@ -122,12 +122,23 @@ pub(super) fn retry(run: &mut Run, pending: PendingOutcome, context: &mut Contex
     let Some(outcome) = pending.outcome else { return };
     activations_mut(run).uncancelled.retain(|operation| *operation != outcome.operation);
     let cancelled = activations_mut(run).cancelled_user_tasks.remove(&outcome.operation);
-    let Some(step) = pending.retry.and_then(|step| corrected(run, step, context)) else {
+    let arguments = pending.retry.as_ref().map(|step| step.arguments.clone());
+    let Some(mut step) = pending.retry.and_then(|step| corrected(run, step, context)) else {
         return set_outdated(run, outcome);
     };
+    let mut replaced = std::mem::take(&mut step.replaced);
+    if replaced.is_empty() {
+        let failed = run.resident_node(NodeRunRef::new(outcome.thread_run_number, outcome.position));
+        replaced = failed.map(task_rescue::replaced_by_retry).unwrap_or_default();
+    }
+    let is_same_call = context.machine_version.links_rescued_tasks() && arguments.as_ref() == Some(&step.arguments);
     steps::enter(run, step, outcome.follows_shortcuts, context);
     let thread = activations_mut(run).threads.get(&outcome.branch).copied();
-    if let Some((cancelled, node_ref)) = cancelled.zip(thread.and_then(|thread| run.current_node_ref(thread))) {
+    let node_ref = thread.and_then(|thread| run.current_node_ref(thread));
+    if let Some(node_ref) = node_ref.filter(|_| is_same_call) {
+        task_rescue::set_replaced(run, node_ref, replaced);
+    }
+    if let Some((cancelled, node_ref)) = cancelled.zip(node_ref) {
         user_task::resume(run, node_ref, cancelled, context);
     }
 }

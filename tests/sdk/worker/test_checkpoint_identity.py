@@ -1,0 +1,151 @@
+"""A retry and a rescue get the key and the checkpoints of the earlier attempts."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import Counter
+from dataclasses import dataclass
+from datetime import datetime
+from decimal import Decimal
+from typing import Any
+
+from littlehorse.client import AsyncClient
+from littlehorse.durable import CONTEXT, Backoff, task, workflow
+from littlehorse.testing import Server
+from littlehorse.worker import WorkerContext
+from tests.sdk.worker.runs import SECONDS
+
+effects = Counter[str]()
+
+
+def effect(name: str) -> str:
+    effects[name] += 1
+    return name
+
+
+def fail(_: object) -> str:
+    raise OSError
+
+
+async def upload(context: WorkerContext, name: str, key: str | None = None) -> Any:
+    async def step(_: object) -> str:
+        await asyncio.sleep(0.02 if name.endswith("a") else 0)
+        return effect(name)
+
+    return await context.execute_and_checkpoint(step, **({"key": key} if key else {}))
+
+
+async def concurrent(context: WorkerContext) -> Any:
+    return await asyncio.gather(upload(context, "a"), upload(context, "b"))
+
+
+async def reordered(context: WorkerContext) -> Any:
+    return await asyncio.gather(*(upload(context, name) for name in ["c", "d"][:: -1 if context.attempt_number else 1]))
+
+
+async def named(context: WorkerContext) -> Any:
+    return {name: await upload(context, name, name) for name in ["e", "f"][:: -1 if context.attempt_number else 1]}
+
+
+async def optional(context: WorkerContext) -> Any:
+    with contextlib.suppress(OSError):
+        await context.execute_and_checkpoint(fail)
+    return await upload(context, "charge")
+
+
+async def repeated(context: WorkerContext) -> Any:
+    outages = [] if context.attempt_number else [1]
+    while True:
+        with contextlib.suppress(OSError):
+            return await context.execute_and_checkpoint(lambda it: fail(outages.pop()) if outages else effect("again"))
+
+
+async def nested(context: WorkerContext) -> Any:
+    async def outer(_: object) -> str:
+        return f"outer:{await upload(context, 'inner')}"
+
+    return [await context.execute_and_checkpoint(outer), await upload(context, "last")]
+
+
+async def typed(context: WorkerContext) -> Any:
+    values = Decimal("1.10"), {7: "Ada"}, datetime(2026, 1, 1, 9)
+    return [await context.execute_and_checkpoint(lambda _, value=value: value) for value in values]
+
+
+@dataclass
+class Receipt:
+    cents: int
+
+
+async def unannotated(context: WorkerContext) -> Any:
+    return await context.execute_and_checkpoint(lambda _: Receipt(5))
+
+
+async def threaded(context: WorkerContext) -> Any:
+    own_loop = await asyncio.to_thread(asyncio.run, upload(context, "own loop"))
+    return own_loop, await asyncio.to_thread(context.checkpoint, lambda _: effect("no loop"))
+
+
+def test_a_retry_gets_the_same_results_or_an_error(lh_server: Server) -> None:
+    """09/E-1608, E-1609."""
+    errors = {"reordered": "Give each checkpoint a name", "unannotated": "cannot restore the Receipt"}
+    cases = concurrent, reordered, named, optional, repeated, nested, typed, unannotated, threaded
+    seen: dict[str, list[Any]] = {case.__name__: [] for case in cases}
+
+    @task(retries=1, backoff=Backoff(initial=0.01))
+    async def twice(name: str, context: WorkerContext = CONTEXT) -> None:
+        try:
+            seen[name].append(await globals()[name](context))
+        except (RuntimeError, TypeError) as error:
+            seen[name].append(error)
+        if context.attempt_number == 0:
+            raise LookupError
+
+    async def scenario() -> None:
+        async with lh_server.workers(twice), AsyncClient() as client:
+            for job in [await client.run_task(twice, name) for name in seen]:
+                await job.result(timeout=SECONDS)
+
+    asyncio.run(scenario())
+    wrong = {
+        name: (first, second)
+        for name, (first, second) in seen.items()
+        if not (errors[name] in str(second) if name in errors else first == second)
+    }
+    assert not wrong
+    assert max(effects.values()) == 1
+
+
+keys: dict[str, list[str]] = {"job": [], "workflow": []}
+
+
+@task
+async def debit(kind: str, context: WorkerContext = CONTEXT) -> None:
+    keys[kind].append(context.unique_idempotency_key)
+    for number in range(len(keys[kind])):
+        assert await upload(context, f"{kind} {number}") == f"{kind} {number}"
+    if len(keys[kind]) < 3:
+        raise ConnectionError
+
+
+@workflow
+async def collect() -> None:
+    await debit("workflow")
+
+
+def test_a_rescue_keeps_the_key_and_the_checkpoints(lh_server: Server) -> None:
+    """04/E-1610: also a second one."""
+
+    async def scenario() -> None:
+        async with lh_server.workers(collect), AsyncClient() as client:
+            runs: list[Any] = [await client.run_task(debit, "job"), await client.start(collect)]
+            for run in runs:
+                for _ in range(2):
+                    await run.wait(timeout=SECONDS)
+                    await run.rescue()
+                await run.result(timeout=SECONDS)
+
+    asyncio.run(scenario())
+    assert [len(set(each)) for each in keys.values()] == [1, 1]
+    assert [effects[f"{kind} {number}"] for kind in keys for number in range(3)] == [1] * 6
