@@ -23,6 +23,7 @@ from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 from littlehorse.values.converter.type_hints import to_typed_value
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling import checkpoints
+from littlehorse.worker.calling.checkpoints import Call, Label
 from littlehorse.worker.calling.masked_texts import MASK
 from littlehorse.worker.calling.task_log import TaskLog
 from littlehorse.worker.failover import UNREACHABLE_CODES, first_response
@@ -295,7 +296,7 @@ class WorkerContext(_Log):
                     self._calls.add_stored(found)
             self._is_loaded = True
 
-    async def _put(self, call: checkpoints.Call, value: VariableValue, kind: checkpoints.Label, logs: str) -> None:
+    async def _put(self, call: Call, value: VariableValue, kind: Label, logs: str) -> None:
         async with self._storing:
             number, self._next_number = self._next_number, None  # it stays unknown if the call is interrupted
             request = PutCheckpointRequest(

@@ -59,6 +59,15 @@ def functions_of(definitions: Iterable[Definition | object]) -> dict[str, Callab
     return functions
 
 
+def _served_as(function: Callable[..., Any], name: str) -> Callable[..., Any]:
+    """Returns what the worker of a TaskDef calls (09/E-1611)."""
+    if not isinstance(function, DeclaredTask):
+        return function
+    if warning := function.uncovered_by_limits(name):
+        _log.warning("%s", warning)
+    return function.listed_as(name).implementation
+
+
 def _concurrency_limits(names: Collection[str], given: int | Mapping[str, int] | None) -> dict[str, int]:
     """Returns the limit of each function that has one. Raises ValueError."""
     limits = dict.fromkeys(names, given) if isinstance(given, int) else dict(given or {})
@@ -147,12 +156,8 @@ class Workers:
         _ = effective_config.code_keys  # an invalid one is reported now, and not by each activation
 
         def create(cls: type[RetryingWorker], name: str, function: Callable[..., Any], workflow: str) -> RetryingWorker:
-            if isinstance(function, DeclaredTask):
-                if warning := function.uncovered_by_limits(name):
-                    _log.warning("%s", warning)
-                function = function.listed_as(name).implementation
             return cls(
-                function,
+                _served_as(function, name),
                 name,
                 effective_config,
                 registers,

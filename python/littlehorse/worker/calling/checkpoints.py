@@ -194,9 +194,13 @@ def _is_same(result: Any, restored: Any) -> bool:
         return len(result) == len(restored) and all(map(_is_same, result, restored))
     if isinstance(result, dict) and isinstance(restored, dict):
         return result.keys() == restored.keys() and all(_is_same(it, restored[key]) for key, it in result.items())
-    if type(result) is type(restored) and (type(result).__eq__ is object.__eq__ or repr(result) == repr(restored)):
+    if type(result) is type(restored) and (not _has_equality(type(result)) or repr(result) == repr(restored)):
         return True
     return bool(result == restored)
+
+
+def _has_equality(cls: type) -> bool:
+    return any("__eq__" in vars(each) for each in cls.__mro__[:-1])
 
 
 def restore(label: Label, value: VariableValue, annotation: Any) -> Any:
