@@ -10,7 +10,10 @@ import pytest
 from littlehorse import create_workflow_spec
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
+from littlehorse.connection.admin.client import rpc_on
 from littlehorse.durable import deploy
+from littlehorse.runs.story import describe_run
+from littlehorse.runs.story.run_data import fetch_run_data
 from littlehorse.testing import Server
 from littlehorse.web.in_process import Dashboard, serve
 from littlehorse.workflow import Workflow
@@ -59,6 +62,25 @@ def test_a_handler_shows_the_exception_that_it_has_raised(client: Client, served
     assert only(diagram, "divide raised ZeroDivisionError")["status"] == "ERROR"
     assert statuses(diagram, "parts") == statuses(diagram, "limit") == ["HALTED"]
     assert not red_steps(diagram)
+
+
+def test_a_thread_may_start_while_a_run_is_read(client: Client) -> None:
+    """It is newer than the record of the run, and was not archived."""
+    run = client.start(listening)
+    with LHConfig() as config:
+        stub = config.stub()
+
+        def call(rpc: str, request: Any) -> Any:
+            if rpc == "GetWfRun":
+                return before
+            return (getattr(stub, rpc, None) or rpc_on(config.channel(), rpc))(request)
+
+        before = stub.GetWfRun(run.wf_run_id)
+        run.send_event("parts", 0)
+        eventually(lambda: any(it.shown_status == "ERROR" for it in run.story().threads), "the handler has failed")
+        assert stub.GetWfRun(run.wf_run_id).greatest_threadrun_number > before.greatest_threadrun_number
+        assert len(describe_run(fetch_run_data(call, run.wf_run_id)).threads) == len(before.thread_runs)
+    run.send_event("closed")
 
 
 def red_steps(diagram: Shape) -> list[str]:

@@ -122,6 +122,8 @@ def fetch_run_data(call: Call, wf_run_id: WfRunId, archived_threads: int = ARCHI
         events=all_results(call, "ListExternalEvents", ListExternalEventsRequest(wf_run_id=wf_run_id)),
         thrown=all_results(call, "ListWorkflowEvents", ListWorkflowEventsRequest(wf_run_id=wf_run_id)),
     )
+    # A thread may have started after the run was read.
+    data.nodes = [node for node in data.nodes if node.id.thread_run_number <= run.greatest_threadrun_number]
     present = {thread.number for thread in run.thread_runs}
     archived = sorted({node.id.thread_run_number for node in data.nodes} - present)
     data.left_out = max(0, len(archived) - archived_threads)
