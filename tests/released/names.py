@@ -88,7 +88,8 @@ def _function(path: str, function: Any) -> tuple[str, Any]:
 def _of_class(path: str, kind: type, bases: Sequence[type]) -> Iterator[tuple[str, Any]]:
     """Yields the bases and members of a class, except members inherited from a base that is listed itself."""
     names = [base.__name__ for base in kind.__mro__]
-    yield f"class {path}", {"bases": names, "attributes": attributes(kind)}
+    settable = [name for name, member in vars(kind).items() if isinstance(member, property) and member.fset]
+    yield f"class {path}", {"bases": names, "attributes": attributes(kind) + settable}
     for name in (name for name in dir(kind) if not name.startswith("_")):
         member = getattr(kind, name)
         if any(getattr(base, name, None) == member for base in bases):

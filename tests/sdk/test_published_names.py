@@ -32,13 +32,16 @@ def accepts(own: list[Any] | None, expected: list[Any] | None) -> bool:
     if own is None or expected is None:
         return own == expected
     further = own[len(expected) :]
-    if expected and expected[-1][1].startswith("VAR_"):
+    if expected and expected[-1][1] == "VAR_KEYWORD":
         return own == expected
     by_name = {name: [kind, default] for name, kind, default in own}
     keyword_only = [each for each in expected if each[1] == "KEYWORD_ONLY"]
     positional = [each for each in expected if each[1] != "KEYWORD_ONLY"]
     return (
-        own[: len(positional)] == positional
+        len(own) >= len(positional)
+        and all(
+            then in (now, [*now[:2], None]) for now, then in zip(own, positional, strict=False)
+        )  # may gain a default
         and all(by_name.get(name) == [kind, default] for name, kind, default in keyword_only)
         and all(default is not None or kind.startswith("VAR_") for _name, kind, default in further)
     )

@@ -53,9 +53,6 @@ NOT_GIVEN: Any = _NotGiven()
 """Default of an option of `run_task`. Any value, even None, may have been meant for a parameter of the task."""
 
 
-_INPUTS_FIRST = ("timeout", "expires")
-"""Options of `run_task` that fill a parameter of their name, because released programs pass such inputs by name."""
-
 _signatures: dict[str, tuple[Callable[..., Any], list[Parameter]]] = {}
 """The function that was last used for each TaskDef, with its parameters."""
 
@@ -100,7 +97,7 @@ class JobCall:
         """Returns whether the call has a value for a parameter that the function has, but the TaskDef does not."""
         added = [parameter.name for parameter in self._parameters()[len(task_def.input_vars) :]]
         has_more = len(self.positional) > len(task_def.input_vars)
-        is_option_input = self.shares_keywords and any(it in self.options and it in added for it in _INPUTS_FIRST)
+        is_option_input = self.shares_keywords and "timeout" in self.options and "timeout" in added
         return bool(added) and (has_more or is_option_input or not self.named.keys().isdisjoint(added))
 
     def to_job(self, task_def: TaskDef) -> Job:
@@ -153,7 +150,8 @@ class JobCall:
         named, options = dict(self.named), dict(self.options)
         if not self.shares_keywords:
             return named, options
-        named |= {name: options.pop(name) for name in _INPUTS_FIRST if name in options and name in open_parameters}
+        if "timeout" in options and "timeout" in open_parameters:  # released programs pass this input by name
+            named["timeout"] = options.pop("timeout")
         for keyword in options:
             if keyword in open_parameters:
                 raise TypeError(

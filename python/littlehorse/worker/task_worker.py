@@ -81,6 +81,10 @@ class LHTaskWorker:
             return f"its function still runs for {stuck} attempt{'s' * (stuck > 1)} that the server has ended"
         return self._problem
 
+    @problem.setter
+    def problem(self, text: str) -> None:
+        self._problem = text
+
     @property
     def is_running(self) -> bool:
         """True until `stop()`."""

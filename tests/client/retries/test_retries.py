@@ -156,15 +156,15 @@ def test_a_job_expires_in_its_queue(lh_server: Server) -> None:
             return bool(begun)
 
         async with AsyncClient() as client:
-            unserved = await client.run_task(remind, "unserved", expires=60)
+            unserved = await client.task(remind, expires=60)("unserved")
             delayed = await client.task(remind, delay=600, expires=60)("delayed")
             await lh_server.async_skip(minutes=2)
             with pytest.raises(RunFailed, match="expired in its queue"):
                 await unserved.result(timeout=30)
             async with Workers([remind]):
-                running = await client.run_task(remind, "running", expires=60)
+                running = await client.task(remind, expires=60)("running")
                 await async_until(has_begun)
-                limited = await client.run_task(remind, "limited", expires=60)
+                limited = await client.task(remind, expires=60)("limited")
                 await lh_server.async_skip(minutes=2, patience=0.05)
                 assert await limited.wait(30) == "ERROR"
                 finish.set()
@@ -198,7 +198,7 @@ def test_pauses_and_expiry_survive_a_crash(tmp_path: Path, monkeypatch: pytest.M
         with connect() as client:
             asyncio.run(fail_once(client))
             before = moments(client)
-            client.run_task(tasks.ping, 0, key="late", expires=1)
+            client.task(tasks.ping, key="late", expires=1)(0)
             server.kill()
         with connect() as client:
             assert moments(client) == before

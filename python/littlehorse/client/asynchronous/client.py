@@ -175,7 +175,6 @@ class AsyncClient:
         retries: int = ...,
         timeout: Any = ...,
         delay: float | timedelta = ...,
-        expires: Any = ...,
         **named: Any,
     ) -> AsyncRun: ...
 
@@ -192,7 +191,6 @@ class AsyncClient:
         retries: int = ...,
         timeout: float | timedelta | None = ...,
         delay: float | timedelta = ...,
-        expires: float | timedelta | None = ...,
     ) -> AsyncRun[R]: ...
 
     async def run_task(  # type: ignore[misc]
@@ -203,7 +201,6 @@ class AsyncClient:
         retries: int = NOT_GIVEN,
         timeout: Any = NOT_GIVEN,
         delay: float | timedelta = NOT_GIVEN,
-        expires: Any = NOT_GIVEN,
         **named: Any,
     ) -> AsyncRun:
         """Starts a job: executes one task on a worker, without a workflow of your own.
@@ -224,10 +221,9 @@ class AsyncClient:
             timeout: As for `task`. If the function has a parameter of this name that `inputs` does not fill, the value
                 is that input instead.
             delay: As for `task`.
-            expires: As for `task`, or the input of this name, like `timeout`.
             named: Inputs by name.
         """
-        keywords = {"key": key, "retries": retries, "timeout": timeout, "delay": delay, "expires": expires}
+        keywords = {"key": key, "retries": retries, "timeout": timeout, "delay": delay}
         options = {name: value for name, value in keywords.items() if value is not NOT_GIVEN}
         job_call = JobCall(task, inputs, named, options, shares_keywords=True)
         return await AsyncJobStart(self._connection, self._jobs, job_call)._start()

@@ -174,7 +174,6 @@ class Client:
         retries: int = ...,
         timeout: Any = ...,
         delay: float | timedelta = ...,
-        expires: Any = ...,
         **named: Any,
     ) -> Run: ...
 
@@ -191,7 +190,6 @@ class Client:
         retries: int = ...,
         timeout: float | timedelta | None = ...,
         delay: float | timedelta = ...,
-        expires: float | timedelta | None = ...,
     ) -> Run[R]: ...
 
     def run_task(  # type: ignore[misc]
@@ -202,7 +200,6 @@ class Client:
         retries: int = NOT_GIVEN,
         timeout: Any = NOT_GIVEN,
         delay: float | timedelta = NOT_GIVEN,
-        expires: Any = NOT_GIVEN,
         **named: Any,
     ) -> Run:
         """Starts a job: executes one task on a worker, without a workflow of your own.
@@ -223,10 +220,9 @@ class Client:
             timeout: As for `task`. If the function has a parameter of this name that `inputs` does not fill, the value
                 is that input instead.
             delay: As for `task`.
-            expires: As for `task`, or the input of this name, like `timeout`.
             named: Inputs by name.
         """
-        keywords = {"key": key, "retries": retries, "timeout": timeout, "delay": delay, "expires": expires}
+        keywords = {"key": key, "retries": retries, "timeout": timeout, "delay": delay}
         options = {name: value for name, value in keywords.items() if value is not NOT_GIVEN}
         job_call = JobCall(task, inputs, named, options, shares_keywords=True)
         return JobStart(self._connection, self._jobs, job_call)._start()

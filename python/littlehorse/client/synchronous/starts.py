@@ -38,12 +38,12 @@ class WorkflowStarter(Generic[P, R]):
         connection: Connection,
         workflow: WorkflowDefinition[P, R] | str,
         key: Key | None,
-        options: Mapping[str, Any],
+        options: Mapping[str, Any] | None = None,
     ) -> None:
         self._connection = connection
         self._workflow = workflow
         self._key = workflow.overrides.get("key") if key is None and not isinstance(workflow, str) else key
-        self._options = check_options(options, self._key)
+        self._options = check_options(options or {}, self._key)
 
     def __call__(self, /, *inputs: P.args, **named: P.kwargs) -> Run[R]:
         """Starts a run. Every argument is an input of the workflow, whatever its name. Raises as `start`."""
@@ -67,13 +67,13 @@ class JobStarter(Generic[P, R]):
         registry: JobRegistry,
         task: Task,
         options: Mapping[str, Any],
-        of_key: Mapping[str, Any],
+        of_key: Mapping[str, Any] | None = None,
     ) -> None:
         self._connection = connection
         self._registry = registry
         self._task = task
         self._options = options
-        self._of_key = check_options(of_key, options.get("key"))
+        self._of_key = check_options(of_key or {}, options.get("key"))
 
     def __call__(self, /, *inputs: P.args, **named: P.kwargs) -> Run[R]:
         """Starts a job. Every argument is an input of the task, whatever its name. Raises as `run_task`."""
