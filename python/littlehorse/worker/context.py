@@ -88,6 +88,8 @@ class WorkerContext(_Log):
     ) -> None:
         super().__init__(scheduled_task.variables)
         self._attempt = RunningAttempt(scheduled_task) if attempt is None else attempt
+        self._is_in_worker = attempt is not None
+        """Otherwise, the client may be a unit test's fake, which takes only the requests of the published SDK."""
         self._scheduled_task = scheduled_task
         self._client = client
         self._checkpoints = 0
@@ -221,7 +223,7 @@ class WorkerContext(_Log):
         """Returns the result of `callable`, or the one that an earlier attempt of this task has stored (PY-39).
 
         `callable` may be a coroutine function. Checkpoints are told apart by their `key`, or else by the order of the
-        calls. A stored result is converted to the annotated return type of `callable`; TypeError is raised if it would
+        calls. A stored result is converted to the annotated return type of `callable`; a warning is logged if it would
         differ from the original. Raises RuntimeError if the order has changed, or if the server says that this attempt
         must end. A result that is too large for the server fails the attempt, without a retry. During an outage of the
         server, the call waits for as long as the attempt may continue.
@@ -293,7 +295,7 @@ class WorkerContext(_Log):
                             "The checkpoints from before the rescue are masked, like the result of this task. Skip the "
                             "step, or start a rerun, which executes them again"
                         )
-                    self._calls.add_stored(found)
+                    self._calls.add_stored(number, found)
             self._is_loaded = True
 
     async def _put(self, call: Call, value: VariableValue, kind: Label, logs: str) -> None:
@@ -319,7 +321,10 @@ class WorkerContext(_Log):
             raise RuntimeError("Halting execution because the server told us to.")
 
     async def _read_checkpoint(self, id: CheckpointId) -> Checkpoint:
-        return await self._call_server(lambda client, timeout: client.GetCheckpoint(id, timeout=timeout))
+        return await self._call_server(lambda client, timeout: client.GetCheckpoint(id, **self._limit(timeout)))
+
+    def _limit(self, timeout: float) -> dict[str, Any]:
+        return {"timeout": timeout} if self._is_in_worker else {}
 
     @cached_property
     def _storing(self) -> asyncio.Lock:
@@ -328,20 +333,21 @@ class WorkerContext(_Log):
 
     async def _store(self, request: PutCheckpointRequest, number: int | None) -> bool:
         """Stores a checkpoint once, even if a response is lost (04/E-1601). Returns whether the task may continue."""
-        self._serial += 1
-        request.MergeFromString(_SERIAL_TAG + UInt64Value(value=self._serial).SerializeToString()[1:])
+        if self._is_in_worker:
+            self._serial += 1
+            request.MergeFromString(_SERIAL_TAG + UInt64Value(value=self._serial).SerializeToString()[1:])
         id, was_sent = CheckpointId(task_run=self.task_run_id, checkpoint_number=number), False
 
         async def put(client: LittleHorseAsyncStub, timeout: float) -> bool:
             nonlocal was_sent
             try:  # older servers ignore the serial number
-                if was_sent and (await client.GetCheckpoint(id, timeout=timeout)).value == request.value:
+                if was_sent and (await client.GetCheckpoint(id, **self._limit(timeout))).value == request.value:
                     return True
             except grpc.RpcError as error:
                 if error.code() is not grpc.StatusCode.NOT_FOUND:
                     raise
             was_sent = number is not None
-            response = await client.PutCheckpoint(request, timeout=timeout)
+            response = await client.PutCheckpoint(request, **self._limit(timeout))
             return response.flow_control_continue_type == PutCheckpointResponse.FlowControlContinue.CONTINUE_TASK
 
         return await self._call_server(put)

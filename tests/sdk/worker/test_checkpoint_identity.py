@@ -10,6 +10,8 @@ from datetime import datetime
 from decimal import Decimal
 from typing import Any
 
+import pytest
+
 from littlehorse.client import AsyncClient
 from littlehorse.durable import CONTEXT, Backoff, task, workflow
 from littlehorse.testing import Server
@@ -87,9 +89,9 @@ async def threaded(context: WorkerContext) -> Any:
     return own_loop, await asyncio.to_thread(context.checkpoint, lambda _: effect("no loop"))
 
 
-def test_a_retry_gets_the_same_results_or_an_error(lh_server: Server) -> None:
+def test_a_retry_gets_the_same_results_or_an_error(lh_server: Server, caplog: pytest.LogCaptureFixture) -> None:
     """09/E-1608, E-1609."""
-    errors = {"reordered": "Give each checkpoint a name", "unannotated": "cannot restore the Receipt"}
+    errors = {"reordered": "Give each checkpoint a name"}
     cases = concurrent, reordered, named, optional, repeated, nested, typed, unannotated, threaded
     seen: dict[str, list[Any]] = {case.__name__: [] for case in cases}
 
@@ -97,7 +99,7 @@ def test_a_retry_gets_the_same_results_or_an_error(lh_server: Server) -> None:
     async def twice(name: str, context: WorkerContext = CONTEXT) -> None:
         try:
             seen[name].append(await globals()[name](context))
-        except (RuntimeError, TypeError) as error:
+        except RuntimeError as error:
             seen[name].append(error)
         if context.attempt_number == 0:
             raise LookupError
@@ -108,6 +110,8 @@ def test_a_retry_gets_the_same_results_or_an_error(lh_server: Server) -> None:
                 await job.result(timeout=SECONDS)
 
     asyncio.run(scenario())
+    assert seen.pop("unannotated") == [Receipt(5), {"cents": 5}]
+    assert caplog.text.count("A retry gets plain data in place of the Receipt") == 1
     wrong = {
         name: (first, second)
         for name, (first, second) in seen.items()

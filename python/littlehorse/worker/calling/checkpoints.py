@@ -70,11 +70,11 @@ class Calls:
         self._failed: dict[str, Call] = {}
         self._concurrent: set[str] = set()
 
-    def add_stored(self, checkpoint: Checkpoint) -> None:
+    def add_stored(self, number: int, checkpoint: Checkpoint) -> None:
         """Records a checkpoint of an earlier attempt."""
         line = checkpoint.logs.partition("\n")[0]
         label = json.loads(line.removeprefix(_LABEL_START)) if line.startswith(_LABEL_START + "{") else {}
-        self._stored[label.get("place", str(checkpoint.id.checkpoint_number))] = label, checkpoint.value
+        self._stored[label.get("place", str(number))] = label, checkpoint.value
 
     @contextmanager
     def calling(self, function: Callable[..., Any], key: str | None) -> Iterator[Call]:
@@ -186,7 +186,7 @@ def kind_of(result: Any, value: VariableValue, annotation: Any) -> Label:
         with suppress(Exception):  # the conversion does not fit
             if isinstance(result, VariableValue) or _is_same(result, restorer(from_typed_value(value, annotation))):
                 return {"as": name} if name else {}
-    return {"lost": type(result).__name__, "annotation": _digest(annotation)}
+    return {"lost": type(result).__name__}
 
 
 def _is_same(result: Any, restored: Any) -> bool:
@@ -204,9 +204,7 @@ def _has_equality(cls: type) -> bool:
 
 
 def restore(label: Label, value: VariableValue, annotation: Any) -> Any:
-    """Returns the result of an earlier attempt. Raises TypeError if it would differ."""
-    if label.get("annotation") == _digest(annotation):
-        raise TypeError(lost_text(label))
+    """Returns the result of an earlier attempt; plain data if it cannot be restored, as the contract says (PY-39)."""
     restored = from_typed_value(value, annotation)
     is_converted = annotation is not Any and label.get("as") in ("Decimal", "UUID", "date")  # annotated since then
     return restored if is_converted and not isinstance(restored, str) else _RESTORERS[label.get("as", "")](restored)
@@ -215,6 +213,6 @@ def restore(label: Label, value: VariableValue, annotation: Any) -> Any:
 def lost_text(label: Label) -> str:
     """Explains why a result cannot be restored."""
     return (
-        f"A retry cannot restore the {label['lost']} that a checkpoint has returned. Annotate the result of its "
-        "function with the exact type, and give times a time zone"
+        f"A retry gets plain data in place of the {label['lost']} that a checkpoint has returned. Annotate the result "
+        "of its function with the exact type, and give times a time zone"
     )
