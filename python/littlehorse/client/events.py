@@ -54,7 +54,8 @@ class SentEvent(_Truth):  # type: ignore[misc]
 
     is_lost: bool | None
     """Whether the run has ended for good without taking the event. None if that is unknown, e.g. because there is no
-    such run. An event for a correlation key is never lost: it waits for a run."""
+    such run, or because the sender has not waited for the workflow's code. An event for a correlation key is never
+    lost: it waits for a run."""
 
     def __new__(
         cls, is_new: bool, is_taken: bool | None = None, runs: tuple[str, ...] = (), is_lost: bool | None = False
@@ -88,11 +89,11 @@ class SentEvent(_Truth):  # type: ignore[misc]
         return cls.to_key(None if is_unknown else newest, is_new=False)
 
     @classmethod
-    def to_run(cls, event: ExternalEvent | None, is_new: bool, is_over: bool | None = None) -> Self:
-        """Returns the result for an event for one run; None if it could not be read. `is_over` is true of the run."""
+    def to_run(cls, event: ExternalEvent | None, is_new: bool, is_lost: bool | None = None) -> Self:
+        """Returns the result for an event for one run; None if it could not be read."""
         if event is None:
             return cls(is_new, is_lost=None)
-        return cls(is_new, True, (run_name(event.id.wf_run_id),)) if event.claimed else cls(is_new, False, (), is_over)
+        return cls(is_new, event.claimed, (run_name(event.id.wf_run_id),) if event.claimed else (), is_lost)
 
 
 def read_reply(event: ExternalEvent, annotation: Any, run: str, name: str) -> Any:

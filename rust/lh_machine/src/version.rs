@@ -492,6 +492,12 @@ impl MachineVersion {
         self.0 >= 14
     }
 
+    /// Returns whether the rerun of a failed run gets its key. Before version 14, the key stayed with the origin
+    /// (03/E-1669).
+    pub fn passes_keys_to_reruns(self) -> bool {
+        self.0 >= 14
+    }
+
     /// Returns whether a worker can decline a task. Before version 12, it could only fail the attempt (04/E-1300).
     pub fn knows_misfits(self) -> bool {
         self.0 >= 12

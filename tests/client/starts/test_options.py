@@ -13,7 +13,7 @@ from littlehorse import create_external_event_def, create_workflow_spec
 from littlehorse.cli.main import main
 from littlehorse.client import AsyncClient, Client, Conflict, InvalidRequest, Limit, NotFound, Run, RunFailed
 from littlehorse.config import LHConfig
-from littlehorse.durable import receive, send_event, task, workflow
+from littlehorse.durable import on, receive, send_event, task, workflow
 from littlehorse.model import WorkflowRetentionPolicy
 from littlehorse.testing import Server, async_until, until
 from littlehorse.workflow import Workflow, WorkflowThread
@@ -90,7 +90,7 @@ def test_a_repeated_or_invalid_start_changes_nothing(client: Client) -> None:
     first, second, third = (client.workflow("inbox", key="k", if_open="replace", request_id=it) for it in range(3))
     ids = [start().id for start in (first, second, third)]
     assert [(run.id, run.is_new) for run in (second(), first(), third())] == [(ids[at], True) for at in (1, 0, 2)]
-    with pytest.raises(RunFailed, match=f"{ids[1]} has taken the place") as failure:
+    with pytest.raises(RunFailed, match=f"replaced at number by a newer run: {ids[1]}") as failure:
         client.run_by_id("k").result()
     assert failure.value.name == "replaced"
     replace = client.workflow("inbox", key="k", if_open="replace")
@@ -147,6 +147,54 @@ def test_a_key_outlives_its_first_run_and_is_freed_with_its_latest(client: Clien
     assert (third.id, third.is_new) == ("k", True)
 
 
+def test_a_rerun_has_the_key_at_every_entrance_and_after_retention(client: Client, lh_server: Server) -> None:
+    """03/E-1669."""
+    origins = [client.start("brief", key=key) for key in ("k", "done")]
+    for origin in origins:
+        origin.cancel()
+    rerun, done = (origin.rerun("0:1") for origin in origins)
+    assert (client.run("k").status(), client.start("brief", key="k").id) == ("RUNNING", rerun.id)
+    assert client.run("done").send_event("number", 1).runs == (done.id,)
+    origins[1].delete()
+    assert client.start("brief", key="done").is_new
+    lh_server.skip(timedelta(seconds=61))
+    with pytest.raises(NotFound):
+        origins[0].status()
+    with pytest.raises(Conflict, match=rerun.id):
+        client.workflow("brief", key="k", if_open="refuse", if_ended="start")()
+
+
+def test_a_start_with_an_event_inherits_queued_events(client: Client, lh_server: Server) -> None:
+    """03/E-1670: their senders learn that they were taken, also by a rerun."""
+    failed, rerun = (run_in("ERROR", client, lh_server, key) for key in ("failed", "rerun"))
+    queue = {key: client.workflow("inbox", key=key, if_ended="return").prepare() for key in ("failed", "rerun")}
+    for start in queue.values():
+        assert start.start_with_event("number", 1, event_id="a")[1].is_lost is False
+    heirs = client.workflow("inbox", key="failed").prepare().start_with_event("number", 2)[0], rerun.rerun("0:1")
+    for old, heir in zip((failed, rerun), heirs, strict=True):
+        assert heir.result() == 1
+        for sent in (
+            queue[old.id].start_with_event("number", 1, event_id="a")[1],
+            old.send_event("number", 1, key="a"),
+        ):
+            assert (sent.is_taken, sent.is_lost, sent.runs) == (True, False, (heir.id,))
+
+
+def test_a_later_run_takes_over_from_the_children_too(client: Client, lh_server: Server) -> None:
+    """03/E-1664."""
+
+    def parent(thread: WorkflowThread) -> None:
+        thread.wait_for_child_wf(thread.run_wf("inbox", {}))
+
+    with LHConfig() as config:
+        create_workflow_spec(Workflow("parent", parent), config)
+    client.start("parent", key="k")
+    lh_server.skip(timedelta(seconds=3601))
+    (child,) = until(lambda: list(client.runs("inbox", status="ERROR")))
+    assert client.workflow("parent", key="k", if_ended="start")().is_new
+    assert child.send_event("number", 1).is_lost
+
+
 def test_an_event_starts_a_run_if_necessary(client: Client, caplog: pytest.LogCaptureFixture) -> None:
     """03/E-1665, E-1666."""
     start = client.workflow("inbox", key="k").prepare()
@@ -201,6 +249,8 @@ def test_lh_has_the_options(client: Client, capsys: pytest.CaptureFixture[str]) 
     lh("runs start inbox --id k --event number")
     until(lambda: second.status() != "RUNNING")
     assert "will never take the event" in lh("runs start inbox --id k --event number --if-ended return", 1)
+    lh("runs start inbox --id user_42")
+    assert client.run("user_42").status() == "RUNNING"
     assert "need --id" in lh("runs start inbox --if-open replace", 2)
 
 
@@ -253,7 +303,7 @@ async def impatient() -> int:
 
 
 def test_an_event_that_loses_the_race_with_a_timeout_is_lost(lh_server: Server) -> None:
-    """03/E-1668: the server still waits for it, because no worker has seen the timeout yet."""
+    """03/E-1668, E-1671: the server still waits for it, because no worker has seen the timeout yet."""
 
     async def test() -> None:
         async with AsyncClient() as client:
@@ -262,10 +312,42 @@ def test_an_event_that_loses_the_race_with_a_timeout_is_lost(lh_server: Server) 
                 run = await client.start(impatient, key="k")
                 await async_until(lambda: run.waits_for("item"))
             await lh_server.async_skip(timedelta(seconds=61))
-            await start.start_with_event("item", 1, event_id="late")
+            _, sent = await start.start_with_event("item", 1, event_id="late", wait=0.05)
+            assert (sent.is_taken, sent.is_lost) == (False, False)
             async with lh_server.workers(impatient):
                 result = await run.result(timeout=30)
             _, sent = await start.start_with_event("item", 1, event_id="late")
             assert (result, sent.is_taken, sent.is_lost) == (0, False, True)
+
+    asyncio.run(test())
+
+
+@workflow
+async def hasty() -> list[int]:
+    done: list[int] = []
+
+    @on("item")
+    async def add(seconds: int) -> None:
+        await asyncio.sleep(seconds)
+        done.append(seconds)
+
+    await receive("stop", int)
+    return done
+
+
+def test_an_event_is_taken_when_its_handler_has_finished(lh_server: Server) -> None:
+    """03/E-1671: the return cancels the handler of the earlier event."""
+
+    async def test() -> None:
+        async with lh_server.workers(hasty), AsyncClient() as client:
+            run, _ = await client.workflow(hasty, key="k").prepare().start_with_event("item", 900, event_id=900)
+            await run.send_event("item", 60, key=60)
+            assert (await run.send_event("item", 0, wait=30)).is_taken
+            assert not (await run.send_event("item", 60, key=60, wait=0.05)).is_taken
+            await lh_server.async_skip(timedelta(seconds=61))
+            assert (await run.send_event("item", 60, key=60, wait=30)).is_taken
+            await run.send_event("stop", 0)
+            assert await run.result(timeout=30) == [0, 60]
+            assert (await run.send_event("item", 900, key=900)).is_lost
 
     asyncio.run(test())

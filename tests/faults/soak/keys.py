@@ -203,15 +203,18 @@ def _of_keys(history: KeyHistory) -> Iterator[str]:
 
 
 def _of_requests(history: KeyHistory) -> Iterator[str]:
-    runs = {run.id: run for run in history.runs}
     starts = Counter(run.request for run in history.runs)
     copies = Counter(guid for run in history.runs for guid in run.events)
+    reads = Counter(guid for run in history.runs for guid, is_claimed in run.events.items() if is_claimed)
+    holders = Counter(guid for _, guid in {(run.id, guid) for run in history.runs for guid in run.events})
     for request in history.requests.values():
-        if starts[request.id] != request.is_new:
+        is_doubled = copies[request.id] > holders[request.id] or reads[request.id] > 1
+        # A repetition returns the run that has inherited the event, which the request has not started.
+        if not request.is_new <= starts[request.id] <= (request.is_new or copies[request.id] > 1):
             yield f"a request has started {starts[request.id]} runs: {request}"
-        if copies[request.id] != (request.has_event and request.run is not None):
-            yield f"an event is stored {copies[request.id]} times: {request}"
+        if bool(copies[request.id]) != (request.has_event and request.run is not None) or is_doubled:
+            yield f"an event is stored {copies[request.id]} times, and read {reads[request.id]} times: {request}"
         elif request.has_event and request.run is not None:
-            is_taken = request.run in runs and runs[request.run].events.get(request.id)
+            is_taken = reads[request.id]
             if request.notice != ("taken" if is_taken else "lost"):
                 yield f"an event is unread without notice, or read despite one: {request}"

@@ -46,6 +46,7 @@ from littlehorse.runs.display.spelling import is_current, status_word, word
 from littlehorse.runs.display.terminal import Screen, visible
 from littlehorse.runs.fallback.names import named_task
 from littlehorse.runs.story.run_data import fetch_program
+from littlehorse.text.keys import id_of_key
 from littlehorse.text.run_ids import run_name
 from littlehorse.text.typed_text import trimmed
 from littlehorse.values.readers.composites import StructDefs
@@ -165,7 +166,7 @@ def run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
         wf_spec_name=arguments.wf_spec,
         major_version=arguments.major,
         revision=arguments.revision,
-        id=arguments.id,
+        id=arguments.id and id_of_key(arguments.id),
         parent_wf_run_id=None if arguments.parent is None else parse_wf_run_id(arguments.parent),
         variables=read_inputs(connection, arguments, wf_spec),
     )

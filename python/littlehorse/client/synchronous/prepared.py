@@ -101,7 +101,7 @@ class PreparedStart(ABC, Generic[R]):
         id = ExternalEventId(wf_run_id=response.wf_run_id, external_event_def_id=definition, guid=guid)
         event = ExternalEvent(id=id, claimed=response.is_event_taken) if response.HasField("is_event_taken") else None
         sent = SentEvent.to_run(event, not response.is_repeated, response.is_event_lost)
-        if wait and not sent.is_lost:
+        if wait and not (sent.is_taken or sent.is_lost):
             sent = follow_event(connection, event, not response.is_repeated, wait)
         return self._run_of(response), warn_if_lost(sent, response.wf_run_id, name)
 

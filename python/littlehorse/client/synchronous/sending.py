@@ -64,32 +64,53 @@ def post_to_run(
 
 
 def follow_event(connection: Connection, event: ExternalEvent | None, is_new: bool, seconds: float = 0) -> SentEvent:
-    """Returns the result for an event for one run once it is taken or lost, or as it is after this time."""
+    """Returns the result for an event for one run once it is taken or lost, or as it is after this time.
+
+    Without a time, an event that has reached its step counts as taken, and `is_lost` is None while it may yet be lost.
+    """
     began, end = time.monotonic(), deadline(seconds)
-    sent = SentEvent.to_run(event, is_new)
+    sent = SentEvent.to_run(event, is_new) if event is None or not seconds else SentEvent(is_new, False, (), None)
+    if sent.is_taken and is_new:
+        return sent
     try:
-        while event is not None and not event.claimed:
-            is_over = _is_over(connection, event.id.wf_run_id)
-            if not is_over and time.monotonic() >= end:
-                return SentEvent.to_run(event, is_new, is_over)
-            if not is_over:
-                connection.sleep(min(poll_delay(began), max(end - time.monotonic(), 0)))
-            # The run may have taken it just before its end.
-            event = connection.read(connection.rpcs.GetExternalEvent, event.id)
-            sent = SentEvent.to_run(event, is_new, is_over or None)
-            if is_over:
+        while event is not None:
+            event, is_taken, is_over = _fate_of(connection, event)
+            if event is None or is_taken:
+                return SentEvent.to_run(event, is_new, None if is_over is None else False)
+            is_early = event.claimed and not seconds and not is_over
+            sent = SentEvent.to_run(event, is_new) if is_early else SentEvent(is_new, False, (), is_over)
+            if is_over or time.monotonic() >= end:
                 break
+            connection.sleep(min(poll_delay(began), max(end - time.monotonic(), 0)))
+            if (event := connection.read(connection.rpcs.GetExternalEvent, event.id)) is None:
+                return SentEvent.to_run(None, is_new)
     except ClientError as error:  # an exception would make the caller send the event again
         _log.warning("An event was sent, but whether its run can take it is unknown: %s", error)
     return sent
 
 
-def _is_over(connection: Connection, id: WfRunId) -> bool | None:
-    """Returns whether a run has ended so that no rescue can continue it; None if it cannot be read."""
-    run = connection.read(connection.rpcs.GetWfRun, id)
-    if run is not None and run.status == ERROR:
-        return (history_of(connection, id)).HasField("taken_over_by")
-    return None if run is None else run.status in ENDS
+def _fate_of(connection: Connection, event: ExternalEvent) -> tuple[ExternalEvent | None, bool, bool | None]:
+    """Returns the event in the run that has inherited it, or else in its own, and whether it is taken (03/E-1671).
+
+    The last item says whether that run has ended so that no rescue can continue it; None if it cannot be read.
+    """
+    rpcs, definition, guid = connection.rpcs, event.id.external_event_def_id, event.id.guid
+    while True:
+        run = connection.read(rpcs.GetWfRun, event.id.wf_run_id)
+        if run is None or not (event.claimed or run.status in ENDS):
+            return event, event.claimed, None if run is None else False
+        # The run may have taken it just before its end.
+        found = event if event.claimed else connection.read(rpcs.GetExternalEvent, event.id)
+        if found is None:
+            return None, False, None
+        history = history_of(connection, run.id)
+        is_taken = found.claimed and f"{definition.name}/{guid}" not in history.unfinished_events
+        if is_taken or run.status not in ENDS or not history.HasField("taken_over_by"):
+            return found, is_taken, run.status in ENDS and run.status != ERROR
+        copy = ExternalEventId(wf_run_id=history.taken_over_by, external_event_def_id=definition, guid=guid)
+        if (inherited := connection.read(rpcs.GetExternalEvent, copy)) is None:
+            return found, False, True
+        event = inherited
 
 
 def warn_if_lost(sent: SentEvent, id: WfRunId, name: str) -> SentEvent:

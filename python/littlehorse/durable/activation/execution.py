@@ -136,7 +136,7 @@ class _Activation:
         loop, main, error = self._loop, self._loop.main, self._delivery.error
         if error is not None and self._delivery.is_halted:
             return self._failed(error)
-        is_over = main is not None and main.done() and not loop.tasks
+        is_over, events = main is not None and main.done() and not loop.tasks, self._delivery.event_report()
         steps = self._steps.build(self._delivery.idle | {self._request.branch} - {0}) if main else []
         if main is not None and is_over:
             steps = [each for each in steps if each.branch != MAIN_BRANCH] + [self._last_step(main, error)]
@@ -154,6 +154,7 @@ class _Activation:
         result = ActivationResult(
             steps=steps, postponed=postponed, has_conditions=bool(loop.conditions), needs_cleanup=self._needs_cleanup()
         )
+        result.MergeFrom(events)
         result.variables.extend(self._variables.changed(self._cells(), shown, is_resting, is_over))
         if not is_over:
             self._shortcuts.allow(result)

@@ -6,7 +6,7 @@ import inspect
 from collections.abc import Iterable
 from typing import Any
 
-from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
+from littlehorse.connection.admin.workflow_activation_pb2 import ActivationResult, OperationOutcome
 from littlehorse.durable.activation import failures
 from littlehorse.durable.activation.borders import UNREADABLE, json_data, read_value, writer_of
 from littlehorse.durable.activation.masks import Masks
@@ -19,6 +19,9 @@ from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import touch
 from littlehorse.values.passing.contents import form_name
 
+_HANDLER = "Handler of "
+"""Precedes the id of its event in the name of a handler's task."""
+
 
 class Delivery:
     """Delivers the outcomes of one activation."""
@@ -26,6 +29,7 @@ class Delivery:
     def __init__(self, state: RunState, masks: Masks, repairs: Repairs) -> None:
         self._loop, self._program, self._masks, self._repairs = state.loop, state.program, masks, repairs
         self._timers: list[Operation] | None = None
+        self._begun_events: list[str] = []
         self.idle: set[int] = set()
         """The branches whose threads have left their nodes."""
         self.is_halted = False
@@ -46,6 +50,16 @@ class Delivery:
                 self._deliver(outcome)
                 self._resume()
         self._resume()
+
+    def event_report(self) -> ActivationResult:
+        """Returns a result that says which events the workflow has not finished with (03/E-1671)."""
+        ended = (it for it in scope.moved.values() if isinstance(it, Task) and it.done() and not it.cancelled())
+        finished = {it.name.removeprefix(_HANDLER) for it in ended if it.name and it.name.startswith(_HANDLER)}
+        return ActivationResult(
+            begun_events=[it for it in self._begun_events if it not in finished],
+            finished_events=sorted(finished.difference(self._begun_events)),
+            unread_events=[name for name, key, _ in self._loop.unread if key is None],
+        )
 
     def _resume(self) -> None:
         """Runs until every branch waits. Branches that remain after the workflow function clean up."""
@@ -100,6 +114,9 @@ class Delivery:
         if node["kind"] == kinds.HANDLE:
             if self._loop.renewal is None and (listeners := self._loop.listeners(node["target"])):
                 touch(listeners[0].detail[0])(content)
+                if outcome.event and not outcome.event.startswith("request-"):  # a request gets a reply in any case
+                    self._loop.tasks[self._loop.count].set_name(_HANDLER + outcome.event)
+                    self._begun_events.append(outcome.event)
             else:
                 self._loop.put_back(node["target"], (None,), content)
         elif operation is None:

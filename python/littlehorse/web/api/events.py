@@ -141,7 +141,7 @@ async def _post_with_start(call: Call) -> Response:
     id.wf_run_id.CopyFrom(response.wf_run_id)
     stored = ExternalEvent(id=id, claimed=response.is_event_taken) if response.HasField("is_event_taken") else None
     sent = SentEvent.to_run(stored, not response.is_repeated, response.is_event_lost)
-    if "wait" in call.query and not sent.is_lost:
+    if "wait" in call.query and not (sent.is_taken or sent.is_lost):
         sent = await follow_event(connection, stored, bool(sent), call.query["wait"])
     return _response(sent, is_lost=sent.is_lost, run=response.wf_run_id.id, is_new_run=response.is_new)
 

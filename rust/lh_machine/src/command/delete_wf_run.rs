@@ -41,7 +41,7 @@ impl CommandBehavior for pb::DeleteWfRunRequest {
         if let Some(run) = keys.first().and_then(|key| state.run(key)) {
             keys.extend(spilled_keys(run, FIRST));
         }
-        keys.extend(key_runs::record_of(state, keys.first()));
+        keys.extend(key_runs::records_of(state, keys.first()));
         keys
     }
 

@@ -33,7 +33,7 @@ impl CommandBehavior for internal::FireTimer {
         if let Some((run, from)) = run.and_then(|run| Some((run, delete_wf_run::due(run, self.due_ms)?))) {
             keys.extend(delete_wf_run::spilled_keys(run, from));
         }
-        keys.extend(key_runs::record_of(state, keys.first()));
+        keys.extend(key_runs::records_of(state, keys.first()));
         keys
     }
 

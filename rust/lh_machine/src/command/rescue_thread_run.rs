@@ -103,6 +103,19 @@ pub(crate) fn rerun_instead<'a>(run: &'a Run, related_runs: &'a RelatedRuns) -> 
         .find_map(|run| history::taken_over_by(&run.history))
 }
 
+/// Tells those of these runs that have not completed that a `successor` does their work.
+pub(crate) fn set_taken_over(state: &mut State, tenant: &str, ids: &[pb::WfRunId], successor: &pb::WfRunId) {
+    for id in ids {
+        let Some(mut run) = state.take_run(&key::run(tenant, id)) else { continue };
+        if run.wf_run.status() == LhStatus::Completed || run.is_being_deleted() {
+            state.return_run(run);
+        } else {
+            run.history.taken_over_by = Some(Box::new(successor.clone()));
+            state.put_run(run);
+        }
+    }
+}
+
 /// Returns the rejection of a rescue whose work this rerun does.
 pub(crate) fn taken_over(rerun: &pb::WfRunId) -> Rejection {
     let id = &rerun.id;

@@ -12,7 +12,7 @@ use crate::{
     extensions::WORKFLOW_FRAMES,
     internal::{CorrectedTask, FailureCause, RunHistory, ThreadState, VariableChange},
     key, pb,
-    run::{Run, encoding::record, history::taken_over_by, timestamp},
+    run::{Run, activation::unfinished_events, encoding::record, history::taken_over_by, timestamp},
     trace,
     value::{self, mask},
 };
@@ -116,6 +116,7 @@ fn public_history<'a>(
         scheduled: history.scheduled.as_deref().cloned(),
         taken_over_by: taken_over_by(history).cloned(),
         key: history.key.clone(),
+        unfinished_events: unfinished_events::all(history).cloned().collect(),
         runs_of_key: Vec::new(),
         starts_at: (history.delayed_until_ms != 0).then(|| timestamp(history.delayed_until_ms)),
     }

@@ -177,6 +177,15 @@ impl RunEvents {
         latest(&|posted| posted.key.is_empty() && posted.event.as_ref().is_some_and(|event| event.claimed))
     }
 
+    /// Returns the claimed events of a definition that have no correlation key, the latest first.
+    pub(super) fn latest_claimed(&self, definition: &str) -> Vec<&internal::PostedEvent> {
+        let from = self.external_events.range((definition.to_owned(), String::new())..);
+        let all = from.take_while(|(names, _)| names.0 == definition).map(|(_, posted)| posted);
+        let mut claimed: Vec<_> = all.filter(|it| it.key.is_empty() && it.event.iter().any(|it| it.claimed)).collect();
+        claimed.sort_unstable_by_key(|posted| std::cmp::Reverse(posted.sequence));
+        claimed
+    }
+
     /// Returns whether there is an event with the same definition, target and content.
     pub fn has_duplicate(&self, event: &pb::ExternalEvent) -> bool {
         let address = |event: &pb::ExternalEvent| (event.thread_run_number, event.node_run_position);
@@ -290,15 +299,8 @@ pub fn claim_for_interrupt(run: &mut Run, id: &pb::ExternalEventId) {
 pub(super) fn release_latest<'a>(run: &mut Run, definitions: impl Iterator<Item = &'a str>) {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     definitions.for_each(|definition| *counts.entry(definition).or_default() += 1);
-    let is_claimed = |it: &&internal::PostedEvent| it.key.is_empty() && it.event.iter().any(|event| event.claimed);
-    let mut released = Vec::new();
-    for (definition, count) in counts {
-        let from = run.events.external_events.range((definition.to_owned(), String::new())..);
-        let all = from.take_while(|(names, _)| names.0 == definition).map(|(_, posted)| posted);
-        let mut claimed: Vec<_> = all.filter(is_claimed).collect();
-        claimed.sort_unstable_by_key(|posted| std::cmp::Reverse(posted.sequence));
-        released.extend(claimed.into_iter().take(count).cloned());
-    }
+    let latest = counts.into_iter().flat_map(|(name, count)| run.events.latest_claimed(name).into_iter().take(count));
+    let released: Vec<_> = latest.cloned().collect();
     archived_parts::restore_events(run, &released);
     released.iter().for_each(|posted| run.events.release(posted));
 }

@@ -87,9 +87,9 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
         notes.append(f"Trace: {history.trace_url or history.trace_id}")
     if story.status == "ERROR" and is_current():
         notes.append(_advice(story, history.rescue))
-    if history.key:
+    if history.key and not history.HasField("origin"):
         notes.append(f"It has followed an earlier run with the key {history.key}")
-    if later := [id.id for id in history.runs_of_key if id != data.run.id]:
+    if later := [id.id for id in history.runs_of_key if id != data.run.id and id not in history.reruns]:
         notes.append(f"Later runs with this key, the latest first: {', '.join(reversed(later))}")
     traceback = failure_traceback(connection.call, story)
     source = [*listings(story, arguments.all), *([Listing.of_error(traceback)] if traceback else [])]

@@ -27,7 +27,8 @@ pub(super) fn of_reruns(state: &State, run: &Run) -> Option<String> {
     let mut seen = BTreeSet::new();
     while let Some((id, origin)) = pending.pop() {
         let found = state.run(&key::run(&run.tenant, id)).filter(|it| origin.is_none_or(|of| is_rerun_of(it, &of)));
-        match found.filter(|rerun| has_failed(rerun) && !has_worked(rerun) && rerun.history.key.is_empty()) {
+        let is_later_run = |run: &Run| !run.history.key.is_empty() && run.history.origin.is_none();
+        match found.filter(|rerun| has_failed(rerun) && !has_worked(rerun) && !is_later_run(rerun)) {
             Some(rerun) if seen.insert(&id.id) => {
                 pending.extend(rerun.history.reruns.iter().map(|later| (later, Some(id.clone()))));
             }

@@ -7,8 +7,8 @@ use super::{repeats, set_variable::accept};
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
     command::{
-        AdmissionClass, CommandBehavior, CommandProperties, empty_command, rescue_thread_run, scheduled_wf_run,
-        tree_has_moved,
+        AdmissionClass, CommandBehavior, CommandProperties, empty_command, rescue_thread_run, run_wf::key_runs,
+        scheduled_wf_run, tree_has_moved,
     },
     extensions,
     internal::{self, NodeRecord, RerunOrigin},
@@ -46,6 +46,7 @@ impl CommandBehavior for internal::RerunWfRun {
         let successor = state.run(&keys[0]).and_then(|run| run.history.taken_over_by.as_deref());
         let related = [id].into_iter().chain(successor).flat_map(|it| relatives(state, tenant, it, |_| true));
         keys.extend(related.chain(successor.cloned()).map(|id| key::run(tenant, &id)));
+        keys.extend(key_runs::records_of(state, keys.first()));
         keys
     }
 
@@ -95,6 +96,9 @@ impl CommandBehavior for internal::RerunWfRun {
         });
         if MachineVersion::from_stamp(stamp).takes_over_by_reruns() {
             take_over(state, tenant, id, &new_id);
+        }
+        if MachineVersion::from_stamp(stamp).passes_keys_to_reruns() && state.run(&old_key).is_some_and(has_failed) {
+            key_runs::on_rerun(state, &old_key, &mut run);
         }
         if let Some(mut old) = state.take_run(&old_key) {
             old.history.reruns.push(new_id);
@@ -148,17 +152,9 @@ pub(super) fn has_failed(run: &Run) -> bool {
 
 /// Tells the relatives of a failed run that a rerun does their work (03/E-1201).
 fn take_over(state: &mut State, tenant: &str, id: &pb::WfRunId, rerun: &pb::WfRunId) {
-    if !state.run(&key::run(tenant, id)).is_some_and(has_failed) {
-        return;
-    }
-    for relative in relatives(state, tenant, id, has_failed) {
-        let Some(mut run) = state.take_run(&key::run(tenant, &relative)) else { continue };
-        if run.wf_run.status() == LhStatus::Completed || run.is_being_deleted() {
-            state.return_run(run);
-        } else {
-            run.history.taken_over_by = Some(Box::new(rerun.clone()));
-            state.put_run(run);
-        }
+    if state.run(&key::run(tenant, id)).is_some_and(has_failed) {
+        let relatives = relatives(state, tenant, id, has_failed);
+        rescue_thread_run::set_taken_over(state, tenant, &relatives, rerun);
     }
 }
 

@@ -1,15 +1,18 @@
 //! Records which runs a key has had, and which requests have arrived for it (03/E-1661).
 //!
-//! The first run of a key has the key as its id; later ones have other ids of the same slot. The record is an entry
-//! among the children of the key's id. So every start has it without another read, and it outlives the first run. It is
-//! removed with the latest run, which is the only one that can be open.
+//! The first run of a key has the key as its id; later ones and reruns have other ids of the same slot. The record is an
+//! entry among the children of the key's id. So every start has it without another read, and it outlives the first
+//! run. It is removed with the latest run, which is the only one that can be open.
+
+use std::collections::BTreeSet;
 
 use crate::{
     State,
     internal::{ChildRun, KeyRequest},
     key,
     pb::WfRunId,
-    run::{Run, early_events, related_runs::Children},
+    placement,
+    run::{Run, activation::unfinished_events, control::cancellation, early_events, related_runs::Children},
 };
 
 /// Id of the entry. No run has an id with a slash.
@@ -58,18 +61,64 @@ pub(super) fn add(state: &mut State, record_key: &[u8], request: KeyRequest) {
     });
 }
 
-/// Returns the key of the further record that the deletion of the run in memory under `run_key` changes.
-pub(crate) fn record_of(state: &State, run_key: Option<&Vec<u8>>) -> Option<Vec<u8>> {
-    let run = state.run(run_key?).filter(|run| !run.history.key.is_empty())?;
-    Some(key::run(&run.tenant, &root(&run.history.key)))
+/// Returns the key that a run without a parent has, or has had.
+fn key_of(run: &Run) -> WfRunId {
+    if run.history.key.is_empty() { run.id() } else { root(&run.history.key) }
 }
 
-/// Frees the key of a run that has been deleted, unless the key has a later one.
+/// Returns the requests whose events a run has not taken and its `successor` has inherited, so that they lead there.
+pub(super) fn inherited_requests(
+    state: &State,
+    record_key: &[u8],
+    earlier_key: &[u8],
+    successor: &Run,
+) -> Vec<KeyRequest> {
+    let Some(earlier) = state.run(earlier_key) else { return Vec::new() };
+    let is_inherited = |request: &&KeyRequest| {
+        request.id.split_once('/').is_some_and(|(name, guid)| {
+            unfinished_events::is_taken(earlier, name, guid) == Some(false)
+                && successor.events.external(name, guid).is_some()
+        })
+    };
+    let ids: BTreeSet<_> = requests(state, record_key).iter().filter(is_inherited).map(|it| it.id.clone()).collect();
+    ids.into_iter().map(|id| KeyRequest { id, wf_run_id: successor.id().id, ..Default::default() }).collect()
+}
+
+/// Gives a new rerun the key of its failed origin, if it has taken over from the run that has the key (03/E-1669).
+pub(crate) fn on_rerun(state: &mut State, origin_key: &[u8], rerun: &mut Run) {
+    let Some(origin) = state.run(origin_key) else { return };
+    let (first, id) = (key_of(origin), rerun.id());
+    let record_key = key::run(&rerun.tenant, &first);
+    let holder_key = key::run(&rerun.tenant, &latest_id(state, &rerun.tenant, &first));
+    let is_taken_over = |holder: &Run| holder.history.taken_over_by.as_deref() == Some(&id);
+    let is_successor = holder_key == origin_key || state.run(&holder_key).is_some_and(is_taken_over);
+    if !is_successor || first == id || !placement::have_same_slot(&rerun.tenant, &first.id, &id.id) {
+        return;
+    }
+    rerun.history.key = first.id;
+    let start = KeyRequest { wf_run_id: id.id, is_start: true, is_rerun: true, ..Default::default() };
+    for request in inherited_requests(state, &record_key, &holder_key, rerun).into_iter().chain([start]) {
+        add(state, &record_key, request);
+    }
+}
+
+/// Returns the keys of the further records that a rerun or the deletion of the run in memory under `run_key` needs.
+pub(crate) fn records_of(state: &State, run_key: Option<&Vec<u8>>) -> Vec<Vec<u8>> {
+    let Some(run) = run_key.and_then(|run_key| state.run(run_key)) else { return Vec::new() };
+    let first = (!run.history.key.is_empty()).then(|| key::run(&run.tenant, &root(&run.history.key)));
+    let holder = latest(state, first.as_ref().unwrap_or(&run.key)).map(|id| key::run(&run.tenant, &root(id)));
+    first.into_iter().chain(holder).collect()
+}
+
+/// Frees the key of a run that has been deleted, unless the key has a later one. A rerun that has ended for good does
+/// not keep an id in use for which no start had options.
 pub(crate) fn on_deleted(state: &mut State, run: &Run) {
-    let id = run.id();
-    let record_key =
-        if run.history.key.is_empty() { run.key.clone() } else { key::run(&run.tenant, &root(&run.history.key)) };
-    if !requests(state, &record_key).is_empty() && latest(state, &record_key).unwrap_or(&id.id) == id.id {
+    let first = key_of(run);
+    let (record_key, holder) = (key::run(&run.tenant, &first), latest_id(state, &run.tenant, &first));
+    let known = requests(state, &record_key);
+    let has_ended = || state.run(&key::run(&run.tenant, &holder)).is_some_and(cancellation::has_ended_for_good);
+    let is_done = || first == run.id() && known.iter().all(|it| it.is_rerun) && has_ended();
+    if !known.is_empty() && (holder == run.id() || is_done()) {
         change(state, &record_key, |children| drop(children.remove(ENTRY)));
     }
 }

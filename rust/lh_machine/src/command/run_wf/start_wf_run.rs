@@ -1,5 +1,5 @@
 //! Executes StartWfRun: starts a run, or finds or replaces the latest one of its key, and posts an event to it
-//! (03/E-1660 to E-1667).
+//! (03/E-1660 to E-1671).
 
 use std::collections::BTreeSet;
 
@@ -10,15 +10,16 @@ use crate::{
         StartWfRunRequest, StartWfRunResponse,
         start_wf_run_request::{IfEnded, IfOpen},
     },
-    command::{AdmissionClass, AdvancedRun, CommandBehavior, CommandProperties, put_external_event},
+    command::{AdmissionClass, AdvancedRun, CommandBehavior, CommandProperties, put_external_event, rescue_thread_run},
     internal::{KeyRequest, RunWf, StartWfRun},
     key,
     limits::run_start,
-    missing_records::family_records,
+    missing_records::{descendants, family_records},
     pb::{self, LhStatus, WfRunId},
     placement,
     run::{
         Run,
+        activation::unfinished_events,
         control::cancellation::{self, REPLACED},
         failure, history,
     },
@@ -42,9 +43,10 @@ impl CommandBehavior for StartWfRun {
         let record_key = key::run(tenant, &first);
         let latest = key_runs::latest(state, &record_key).map(root);
         for id in [first].into_iter().chain(latest).flat_map(|id| with_reruns(state, tenant, id)) {
-            match request.if_open() {
-                IfOpen::Replace => keys.extend(family_records(state, tenant, Some(&id))),
-                IfOpen::ReturnOpen | IfOpen::Refuse => keys.push(key::run(tenant, &id)),
+            if request.if_open() == IfOpen::Replace || request.if_ended() != IfEnded::ReturnEnded {
+                keys.extend(family_records(state, tenant, Some(&id)));
+            } else {
+                keys.push(key::run(tenant, &id));
             }
         }
         let earlier = earlier_arrival(state, &record_key, request).map(|it| &it.wf_run_id);
@@ -71,15 +73,27 @@ impl CommandBehavior for StartWfRun {
             return Ok(Reply::Start(Box::new(response(state, tenant, request, run.id(), (false, true)))));
         }
         let is_new = current.map_or(Ok(true), |run| is_followed(run, request))?;
+        let earlier = current.filter(|run| is_new && request.event.is_some() && !is_over(run));
+        let inherited = earlier.map(|run| (run.key.clone(), unclaimed_events(run)));
         let (id, reply) = match current.map(Run::id) {
             Some(id) if !is_new => (id, Reply::Done),
             earlier => start(self, request, earlier.as_ref(), state, (stamp, tenant), effects)?,
         };
+        if let Some((earlier_key, events)) = inherited {
+            for event in &events {
+                // One that the new run's version refuses stays behind, and is lost.
+                addressed(event, &id).apply(state, stamp, tenant, effects).ok();
+            }
+            let run = state.run(&key::run(tenant, &id));
+            let requests = run.map(|run| key_runs::inherited_requests(state, &record_key, &earlier_key, run));
+            requests.into_iter().flatten().for_each(|request| key_runs::add(state, &record_key, request));
+        }
         if let Some(event) = &request.event {
             addressed(event, &id).apply(state, stamp, tenant, effects)?;
         }
         if is_new || request.event.is_some() {
-            let request = KeyRequest { id: request_id(request), wf_run_id: id.id.clone(), is_start: is_new };
+            let request =
+                KeyRequest { id: request_id(request), wf_run_id: id.id.clone(), is_start: is_new, is_rerun: false };
             key_runs::add(state, &record_key, request);
         }
         let found = response(state, tenant, request, id, (is_new, false));
@@ -136,11 +150,29 @@ fn request_id(request: &StartWfRunRequest) -> String {
 
 fn earlier_arrival<'a>(state: &'a State, record_key: &[u8], request: &StartWfRunRequest) -> Option<&'a KeyRequest> {
     let id = request_id(request);
-    key_runs::requests(state, record_key).iter().find(|earlier| !id.is_empty() && earlier.id == id)
+    key_runs::requests(state, record_key).iter().rfind(|earlier| !id.is_empty() && earlier.id == id)
 }
 
 fn posted_event<'a>(run: &'a Run, request: &StartWfRunRequest) -> Option<&'a pb::ExternalEvent> {
     request.event.as_ref().and_then(|event| run.events.external(event_name(event), event.guid()))
+}
+
+/// Returns the events that wait for any node of a run, the oldest first (03/E-1670).
+fn unclaimed_events(run: &Run) -> Vec<pb::PutExternalEventRequest> {
+    let mut posted: Vec<_> = run.events.external_events().filter(|it| it.key.is_empty()).collect();
+    posted.sort_unstable_by_key(|it| it.sequence);
+    let events = posted.into_iter().filter_map(|it| it.event.clone());
+    let unclaimed = events.filter(|it| !it.claimed && it.thread_run_number.is_none() && it.node_run_position.is_none());
+    let request = |event: pb::ExternalEvent| {
+        let pb::ExternalEventId { external_event_def_id, guid, .. } = event.id.unwrap_or_default();
+        pb::PutExternalEventRequest {
+            external_event_def_id,
+            guid: Some(guid),
+            content: event.content,
+            ..Default::default()
+        }
+    };
+    unclaimed.map(request).collect()
 }
 
 /// Returns an id, that of the run's latest rerun, of that one's, and so on, as far as this shard has them in memory.
@@ -153,7 +185,8 @@ fn with_reruns(state: &State, tenant: &str, id: WfRunId) -> Vec<WfRunId> {
     first.into_iter().chain(ids.take_while(is_further)).collect()
 }
 
-/// Returns the run that has a key: the latest one, or the rerun that does its work since it has failed (03/E-1664).
+/// Returns the run that has a key. It follows the reruns that the key could not record: those from before machine version
+/// 14, and those with an id of another slot (03/E-1669).
 fn current<'a>(state: &'a State, tenant: &str, key: &str) -> Result<Option<&'a Run>, Rejection> {
     let latest = key_runs::latest_id(state, tenant, &root(key));
     let mut found = None;
@@ -258,13 +291,19 @@ fn retire(
 ) {
     let run_key = key::run(tenant, id);
     if state.run(&run_key).is_some_and(|run| !run.is_terminal()) {
-        let failure = failure::technical(REPLACED, format!("WfRun {} has taken the place of this one.", successor.id));
+        let failure =
+            failure::technical(REPLACED, format!("A newer run has taken the place of this one: {}.", successor.id));
         cancellation::cancel_tree(state, stamp, (tenant, id), (failure, true), effects);
     }
-    if let Some(mut run) = state.run(&run_key).is_some_and(has_failed).then(|| state.take_run(&run_key)).flatten() {
-        run.history.taken_over_by = Some(Box::new(successor.clone()));
-        state.put_run(run);
+    if state.run(&run_key).is_some_and(has_failed) {
+        let family = [vec![id.clone()], descendants(state, tenant, id)].concat();
+        rescue_thread_run::set_taken_over(state, tenant, &family, successor);
     }
+}
+
+/// Returns whether a run has ended so that no rescue can continue it.
+fn is_over(run: &Run) -> bool {
+    cancellation::has_ended_for_good(run) || run.is_terminal() && history::taken_over_by(&run.history).is_some()
 }
 
 fn response(
@@ -275,10 +314,9 @@ fn response(
     (is_new, is_repeated): (bool, bool),
 ) -> StartWfRunResponse {
     let run = state.run(&key::run(tenant, &id));
-    let is_event_taken = run.and_then(|run| posted_event(run, request)).map(|event| event.claimed);
-    let is_over = |run: &Run| {
-        cancellation::has_ended_for_good(run) || run.is_terminal() && history::taken_over_by(&run.history).is_some()
-    };
+    let is_event_taken = run
+        .zip(request.event.as_ref())
+        .and_then(|(run, event)| unfinished_events::is_taken(run, event_name(event), event.guid()));
     let is_event_lost = is_event_taken.map(|is_taken| !is_taken && run.is_some_and(is_over));
     StartWfRunResponse { wf_run_id: Some(id), is_new, is_repeated, is_event_taken, is_event_lost, wf_run: None }
 }

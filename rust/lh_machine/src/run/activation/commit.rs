@@ -4,7 +4,7 @@ use prost::Message;
 
 use super::{
     MAIN_BRANCH, SPARE_BRANCH, activations_mut, arguments, has_timed_out, migration, outcomes, position_of, request,
-    rerun, rescue, retries, steps,
+    rerun, rescue, retries, steps, unfinished_events,
 };
 use crate::{
     MachineVersion,
@@ -43,6 +43,9 @@ pub fn accept(
     check(run, node_ref, &result).map_err(|reason| format!("The result of the activation is invalid: {reason}."))?;
     if let Some(failure) = &mut result.failure {
         failure.has_rivals &= version.rescues_spare_other_work(); // an older replica would not store it
+    }
+    if !version.releases_unread_events() {
+        (result.begun_events, result.finished_events, result.unread_events) = (Vec::new(), Vec::new(), Vec::new());
     }
     let rows = result.change.as_mut().map(|change| std::mem::take(&mut change.rows));
     if let Some(record) = run.nodes.get_mut(&node_ref).and_then(|record| record.activation.as_deref_mut()) {
@@ -175,6 +178,7 @@ fn apply(
         return false;
     }
     rescue::consume(run, activation.outcomes as usize, variables, &result);
+    unfinished_events::on_committed(run, &result);
     store(run, node_ref, activation, &result);
     write_variables(run, node_ref, result.variables, context);
     retries::forget_moved(run, &result.steps);

@@ -29,6 +29,7 @@ mod retries;
 pub(super) mod shortcuts;
 pub mod staging;
 mod steps;
+pub(crate) mod unfinished_events;
 
 use super::{NodeRunRef, Run, TaskRunRef, advance, is_terminal};
 use crate::{

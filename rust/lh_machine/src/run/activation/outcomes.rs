@@ -3,6 +3,7 @@
 use super::{
     activations_mut, arguments, branch, branch_mut, has_mark, is_awaited, node_type, operation_mut, order,
     shortcuts::{self, Shortcut},
+    unfinished_events,
 };
 use crate::{
     admin::{ActivationFailure, BranchStep, OperationOutcome, operation_outcome::Kind},
@@ -42,7 +43,10 @@ pub(in crate::run) fn on_finished(
             return;
         }
     }
-    let pending = finished(run, node_ref, output, context.definitions);
+    let mut pending = finished(run, node_ref, output, context.definitions);
+    if let Some(outcome) = pending.outcome.as_mut().filter(|_| context.machine_version.releases_unread_events()) {
+        outcome.event = unfinished_events::of_node(run, node_ref).unwrap_or_default();
+    }
     add(run, node_ref, pending);
     if has_mark(run, node_ref, REPEATED) {
         advance::activate(run, node_ref.thread, &node_name, context);

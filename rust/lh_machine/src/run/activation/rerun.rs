@@ -39,7 +39,11 @@ pub(super) fn record_decision(run: &mut Run, node_ref: NodeRunRef, mut decision:
         let outcomes = list.iter().filter(|_| !decision.is_partial).filter_map(|pending| pending.outcome.as_ref());
         let bare = |it: &OperationOutcome| {
             let (node_name, key) = (it.node_name.clone(), it.key.clone());
-            PendingOutcome { outcome: Some(OperationOutcome { value: None, node_name, key, ..*it }), retry: None }
+            let event = it.event.clone();
+            PendingOutcome {
+                outcome: Some(OperationOutcome { value: None, node_name, key, event, ..*it }),
+                retry: None,
+            }
         };
         outcomes.map(bare).collect()
     };

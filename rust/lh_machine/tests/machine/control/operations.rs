@@ -217,12 +217,8 @@ impl Scenario<'_> {
         if self.model.runs.len() >= RUNS_MAX || old.parent.is_some() || !old.former_customers.is_empty() {
             return Ok(());
         }
-        let shard = self.shards.shard_of(&self.model.runs[at].id.id);
-        let mut id = self.fresh_id();
-        while self.shards.shard_of(&id.id) != shard {
-            id = self.fresh_id();
-        }
-        let amount = self.fresh_number();
+        let origin_id = old.id.clone();
+        let (id, amount) = (self.fresh_id_beside(&origin_id), self.fresh_number());
         let old = &self.model.runs[at];
         let command = internal::RerunWfRun {
             id: id.id.clone(),
@@ -242,8 +238,10 @@ impl Scenario<'_> {
                 results,
                 is_promised,
                 is_rerun,
+                origin: Some(at),
                 ..Default::default()
             });
+            self.pass_key(at);
         }
         self.observe()
     }

@@ -50,7 +50,10 @@ impl Scenario<'_> {
         }
         let is_first = |at: &usize| {
             let run = &self.model.runs[*at];
-            run.parent.is_none() && !run.is_rerun && run.first_of_key.is_none() && self.holder(*at).is_some()
+            // The model does not keep whether the rerun had ended at the deletion, which frees the key.
+            let is_unknown = run.is_deleted && run.latest_of_key.is_some_and(|it| self.model.runs[it].is_rerun);
+            let is_root = run.parent.is_none() && !run.is_rerun && run.first_of_key.is_none();
+            is_root && !is_unknown && self.holder(*at).is_some()
         };
         let firsts: Vec<usize> = (0..self.model.runs.len()).filter(is_first).collect();
         let first = (!firsts.is_empty() && !self.random.one_in(5)).then(|| self.random.pick(&firsts));
@@ -63,6 +66,39 @@ impl Scenario<'_> {
         let latest = runs[first].latest_of_key.filter(|at| !runs[*at].is_deleted).unwrap_or(first);
         let rerun = |at: &usize| runs[*at].rerun.filter(|rerun| has_failed(&runs[*at]) && !runs[*rerun].is_deleted);
         std::iter::successors(Some(latest), rerun).last().filter(|at| runs[*at].status().is_some())
+    }
+
+    /// Gives the newest run, a rerun, the key of its origin if it has taken over from the latest run of the key.
+    pub fn pass_key(&mut self, origin: usize) {
+        let runs = &self.model.runs;
+        let (first, rerun) = (runs[origin].first_of_key.unwrap_or(origin), runs.len() - 1);
+        let latest = runs[first].latest_of_key.filter(|at| !runs[*at].is_deleted).unwrap_or(first);
+        let origins = std::iter::successors(Some(latest), |at| runs[*at].origin);
+        if origins.take_while(|at| has_failed(&runs[*at]) && !runs[*at].is_deleted).any(|at| at == origin) {
+            self.model.runs[first].latest_of_key = Some(rerun);
+            self.model.runs[rerun].first_of_key = Some(first);
+            self.pass_events(latest, rerun);
+        }
+    }
+
+    /// Lets the requests whose events a run has inherited lead to it.
+    fn pass_events(&mut self, earlier: usize, heir: usize) {
+        for index in 0..self.keyed_starts.len() {
+            let start = &self.keyed_starts[index];
+            let Some(sent) = start.request.event.as_ref().filter(|_| start.run == earlier) else { continue };
+            let claimed = |at: usize| self.client().external_event(&self.model.runs[at].id, sent).map(|it| it.claimed);
+            if claimed(earlier) == Some(false) && claimed(heir).is_some() {
+                self.keyed_starts[index].run = heir;
+                self.keyed_starts[index].is_new = false;
+            }
+        }
+    }
+
+    /// Returns a new id of the same slot.
+    pub fn fresh_id_beside(&mut self, id: &pb::WfRunId) -> pb::WfRunId {
+        let number = self.fresh_number();
+        let mut ids = (0..u32::MAX).map(|suffix| format!("later-{number}-{suffix}"));
+        root(ids.find(|later| have_same_slot(TENANT, &id.id, later)).unwrap())
     }
 
     fn start_for_key(&mut self, first: Option<usize>) -> Checked {
@@ -103,6 +139,7 @@ impl Scenario<'_> {
             self.model.runs[first.unwrap_or(run)].latest_of_key = Some(run);
             if let Some(at) = holder {
                 self.model.runs[at].is_followed = true;
+                self.pass_events(at, run);
             }
             if let Some(at) = holder.filter(|_| is_open) {
                 self.model.on_cancelled(at);
@@ -124,9 +161,8 @@ impl Scenario<'_> {
         operation: &'static str,
         request: &StartWfRunRequest,
     ) -> (pb::WfRunId, Result<Reply, RejectionCode>) {
-        let (key, number) = (root(request.run.as_ref().unwrap().id().to_owned()), self.fresh_number());
-        let mut ids = (0..u32::MAX).map(|suffix| format!("later-{number}-{suffix}"));
-        let later_id = ids.find(|id| have_same_slot(TENANT, &key.id, id)).unwrap();
+        let key = root(request.run.as_ref().unwrap().id().to_owned());
+        let later_id = self.fresh_id_beside(&key).id;
         let command = StartWfRun { request: Some(request.clone()), later_id: later_id.clone(), ..Default::default() };
         let reply = self.command(operation, &key, Kind::StartWfRun(Box::new(command)));
         (root(later_id), reply.map_err(|rejection| rejection.code))

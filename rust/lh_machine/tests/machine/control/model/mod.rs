@@ -66,6 +66,8 @@ pub struct RunModel<'a> {
     /// Whether a caller has learned that it exists.
     pub is_promised: bool,
     pub is_rerun: bool,
+    /// Index of the run of which it is a rerun.
+    pub origin: Option<usize>,
     /// Indexes of its latest rerun; of the first run of its key if it is a later one; of the latest if it is the first.
     pub rerun: Option<usize>,
     pub first_of_key: Option<usize>,

@@ -1,0 +1,56 @@
+//! Records the events that nodes have claimed and a Python workflow has not taken yet (03/E-1671).
+//!
+//! Such an event is in the inbox, was put aside by the workflow's code, or has a handler that has not finished. It is
+//! lost if the run ends like this.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::{
+    admin::ActivationResult,
+    internal::RunHistory,
+    pb::{self, node_run::NodeType},
+    run::{NodeRunRef, Run, events},
+};
+
+fn label(id: &pb::ExternalEventId) -> String {
+    let (name, guid) = events::names(id);
+    format!("{name}/{guid}")
+}
+
+/// Returns NAME/GUID of the event that a NodeRun has claimed, unless it has waited for a correlation key.
+pub(super) fn of_node(run: &Run, node_ref: NodeRunRef) -> Option<String> {
+    let NodeType::ExternalEvent(waiting) = run.node_run(node_ref)?.node_type.as_ref()? else { return None };
+    waiting.external_event_id.as_ref().filter(|_| waiting.correlation_key.is_none()).map(label)
+}
+
+fn in_inbox(history: &RunHistory) -> impl Iterator<Item = &String> {
+    let inbox = history.activations.iter().flat_map(|activations| &activations.inbox);
+    inbox.filter_map(|pending| pending.outcome.as_ref()).map(|it| &it.event).filter(|event| !event.is_empty())
+}
+
+/// Returns NAME/GUID of all of these events.
+pub(crate) fn all(history: &RunHistory) -> impl Iterator<Item = &String> {
+    history.events_in_handlers.iter().chain(&history.unread_events).chain(in_inbox(history))
+}
+
+/// Returns whether a run has taken an event for good; `None` if it has no such event.
+pub(crate) fn is_taken(run: &Run, name: &str, guid: &str) -> Option<bool> {
+    let (event, label) = (run.events.external(name, guid)?, format!("{name}/{guid}"));
+    Some(event.claimed && !all(&run.history).any(|it| *it == label))
+}
+
+/// Applies the result of an activation, whose outcomes have left the inbox. Unread events are the latest of their names.
+pub(super) fn on_committed(run: &mut Run, result: &ActivationResult) {
+    let changed: BTreeSet<_> = result.begun_events.iter().chain(&result.finished_events).collect();
+    run.history.events_in_handlers.retain(|it| !changed.contains(it)); // a rescue may begin one again
+    run.history.events_in_handlers.extend_from_slice(&result.begun_events);
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    result.unread_events.iter().for_each(|name| *counts.entry(name).or_default() += 1);
+    let undelivered: BTreeSet<_> = in_inbox(&run.history).collect();
+    let unread = counts.into_iter().flat_map(|(name, count)| {
+        let claimed = run.events.latest_claimed(name).into_iter();
+        let labels = claimed.filter_map(|posted| posted.event.as_ref()?.id.as_ref().map(label));
+        labels.filter(|it| !undelivered.contains(it)).take(count)
+    });
+    run.history.unread_events = unread.collect();
+}
