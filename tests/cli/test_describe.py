@@ -91,6 +91,7 @@ def test_the_newest_archived_threads_are_shown(described: CannedServer, lh: Lh) 
     described.replies["ListNodeRuns"].results.extend(
         node(number, 0, "0-entrypoint", entrypoint=EntrypointRun()) for number in range(1, 104)
     )
+    described.replies["GetWfRun"].greatest_threadrun_number = 103
 
     def archived(request: InactiveThreadRunId) -> InactiveThreadRun:
         thread = ThreadRun(number=request.thread_run_number, thread_spec_name="child", start_time=START)
