@@ -11,7 +11,7 @@ import pytest
 
 from littlehorse.server.cluster.transfer.file_chunks import read_chunk
 from littlehorse.server.errors import RpcError
-from littlehorse.shard.store import Store, StoreMemory
+from littlehorse.shard.store import Store, StoreMemory, TableBatch
 from littlehorse.shard.store_errors import StoreDamaged
 from littlehorse.shard.table_check import verify_table
 from tests.faults.data_dirs import flip
@@ -47,6 +47,26 @@ def test_a_damaged_table_is_not_sent(store: Store, tmp_path: Path) -> None:
         with pytest.raises(RpcError, match="FAILED_PRECONDITION: This server has damaged data"):
             read_chunk(file, 0, store)
     assert f"the store in {store.path} is damaged (Corruption: block checksum mismatch" in str(store.damage)
+
+
+@pytest.mark.parametrize("has_values", [True, False])
+def test_the_table_of_a_large_batch_is_sound_until_a_bit_flips(tmp_path: Path, has_values: bool) -> None:
+    """03/E-1490: it is written outside of RocksDB, and has no name of a column family."""
+    with contextlib.closing(Store(tmp_path / "store", StoreMemory.share(0, 1))) as store:
+        batch = store.new_batch(1 << 30)
+        assert isinstance(batch, TableBatch)
+        for key in sorted(os.urandom(50) for _ in range(2000)):
+            batch.put(key, os.urandom(100)) if has_values else batch.delete(key)
+        store.write(batch)
+        (table,) = store.path.glob("*.sst")
+        sound = table.read_bytes()
+        verify_table(table)
+        assert table.read_bytes() == sound
+    for tenth in range(10):
+        table.write_bytes(sound)
+        flip(table, len(sound) * tenth // 10)
+        with pytest.raises(StoreDamaged):
+            verify_table(table)
 
 
 def test_a_search_records_the_damage_that_it_meets(store: Store) -> None:

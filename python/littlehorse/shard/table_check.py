@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
+import shutil
+from contextlib import closing
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from rocksdict import Options, Rdict
+from rocksdict import IngestExternalFileOptions, Options, Rdict
 
 from littlehorse.shard.store_errors import raise_store_error
 
 # What precedes the reason in RocksDB's text log.
 REJECTED = ": ignoring "
+# Why a repair rejects every table of a `TableBatch`, before it reads any entry: its writer knows no column family.
+INGESTED = "inconsistent column family name"
 
 
 def verify_table(path: Path) -> None:
-    """Reads all entries of a table, about 1 GB a second and without the GIL. Other files of a store are ignored.
+    """Reads all entries of a table, most kinds at 1 GB a second without the GIL. Other files of a store are ignored.
 
     Raises StoreDamaged, or another OSError if the check is impossible.
     """
@@ -30,6 +34,26 @@ def verify_table(path: Path) -> None:
             raise OSError(f"{path} cannot be checked: {error}") from error
         lines = Path(folder, "LOG").read_text(errors="replace").splitlines()
         reasons = [line.partition(REJECTED)[2] for line in lines if REJECTED in line]
-        if reasons or not link.is_symlink():
-            reason = next(iter(reasons), f"{path.name} is unreadable")
+        reason = next(iter(reasons), "" if link.is_symlink() else f"{path.name} is unreadable")
+        if INGESTED in reason:
+            reason = _read_ingested(Path(shutil.copyfile(path, Path(folder, "ingested"))))
+        if reason:
             raise_store_error(path.parent, Exception(reason.replace(f"{folder}/", "")))
+
+
+def _read_ingested(copy: Path) -> str:
+    """Reads the copy of a table in an empty store beside it. Returns RocksDB's error, or an empty string."""
+    options = IngestExternalFileOptions()
+    options.set_move_files(True)
+    try:
+        with closing(Rdict(str(copy.with_name("store")), Options(raw_mode=True))) as rocks:
+            rocks.ingest_external_file([str(copy)], options)
+            cursor = rocks.iter()
+            cursor.seek_to_first()
+            while cursor.valid():
+                cursor.next()
+            cursor.status()
+            del cursor  # it would keep the store open
+    except Exception as error:
+        return str(error)
+    return ""
