@@ -38,7 +38,7 @@ def _groups(controller: str, membership: Path, cgroups: Path) -> Iterator[Path]:
 
     In a container its own group may be mounted as the root, so that the other folders do not exist.
     """
-    for line in membership.read_text().splitlines() if os.access(membership, os.R_OK) else ():
+    for line in membership.read_text("utf-8", "replace").splitlines() if os.access(membership, os.R_OK) else ():
         _, controllers, path = line.split(":", 2)
         if not controllers or controller in controllers.split(","):
             root, group = cgroups / controller if controllers else cgroups, PurePosixPath(path.lstrip("/"))
@@ -47,4 +47,4 @@ def _groups(controller: str, membership: Path, cgroups: Path) -> Iterator[Path]:
 
 def _words(file: Path) -> list[str]:
     """Returns the content of a file; nothing if it is missing, or hidden from this process by a sandbox."""
-    return file.read_text().split() if os.access(file, os.R_OK) else []
+    return file.read_text("utf-8", "replace").split() if os.access(file, os.R_OK) else []

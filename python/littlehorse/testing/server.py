@@ -102,7 +102,7 @@ class Server:
 
     def log(self) -> str:
         """Returns the log of the server."""
-        return self._log.read_text(errors="replace")
+        return self._log.read_text("utf-8", "replace")
 
     def workers(self, *definitions: AnyDefinition | object, lifespan: Lifespan | None = None) -> Workers:
         """Deploys decorated workflows and tasks, and returns their workers for an `async with` block.
