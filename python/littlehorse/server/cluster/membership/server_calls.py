@@ -12,6 +12,8 @@ from littlehorse.server.errors import Code, RpcError
 Response = TypeVar("Response", bound=Message)
 
 TIMEOUT_MS = 60_000
+_ENGINE_STOPPED = "the engine is not running"
+"""Text of the RuntimeError that all methods of a stopped engine raise."""
 
 
 class CallingEngine(Protocol):
@@ -47,6 +49,10 @@ class ServerCalls:
             return handler(kind.FromString(request)).SerializeToString()
         except DecodeError as error:
             raise RpcError(Code.INVALID_ARGUMENT, f"This is not a valid request for {rpc}.") from error
+        except RuntimeError as error:
+            if str(error) != _ENGINE_STOPPED:
+                raise
+            raise RpcError(Code.UNAVAILABLE, "The server is stopping.") from error
 
 
 def call(
