@@ -168,8 +168,9 @@ def test_a_wrong_value_is_no_repetition(api: httpx.Client) -> None:
     """03/E-1760: the key of a run does not spare a value its check."""
     key, body = {"Idempotency-Key": "checked-again"}, {"method": {"kind": "card", "number": "4"}}
     assert [api.post("/workflows/pay/runs", json=body, headers=key).status_code for _ in range(2)] == [201, 200]
-    refused = api.post("/workflows/pay/runs", json=body | {"reference": False}, headers=key)
-    assert "reference must be a whole number, or text" in problem(refused, 422)
+    for query in ("", "?key=checked-again&if_open=return&if_ended=return"):
+        refused = api.post(f"/workflows/pay/runs{query}", json=body | {"reference": False}, headers=key)
+        assert "reference must be a whole number, or text" in problem(refused, 422)
 
 
 def test_a_search_finds_a_name_in_any_spelling(api: httpx.Client) -> None:
@@ -228,7 +229,7 @@ def test_a_start_has_options_for_its_key_and_may_carry_an_event(api: httpx.Clien
     second = ok(api.post(f"{start}&if_open=replace", headers={"Idempotency-Key": "a"}), 201)["run"]
     assert ok(api.post(f"{start}&if_open=replace", headers={"Idempotency-Key": "a"}))["run"] == second != first["run"]
     assert ok(api.post("/workflows/parcel/runs", headers={"Idempotency-Key": "parcel 7"}))["run"] == second
-    assert "if_open needs a key" in problem(api.post("/workflows/parcel/runs?if_open=replace"), 400)
+    assert "if_open needs a key" in problem(api.post("/workflows/parcel/runs?if_open=replace"), 422)
     event = {"key": "parcel 7", "content": "Ada"}
     sent = ok(api.post(f"{send}?wait=50", json=event, headers={"Idempotency-Key": "b"}), 201)
     assert (sent["run"], sent["is_new_run"], sent["is_taken"]) == (second, False, True)

@@ -251,5 +251,5 @@ def test_http(server: Server) -> None:
         assert "no time zone" in problem(api.patch("/schedules/naps", json={"time_zone": "Mars"}), 422)
         assert "inputs.minutes" in problem(api.put("/schedules/naps", json=body | {"inputs": {"minutes": "x"}}), 422)
         assert "needs cron" in problem(api.put("/schedules/naps", json={"workflow": "nap"}), 422)
-        assert api.delete("/schedules/naps").status_code == 204
+        assert [api.delete("/schedules/naps").status_code for _ in range(2)] == [204, 404]
         problem(api.get("/schedules/naps"), 404)

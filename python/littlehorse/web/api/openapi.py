@@ -53,6 +53,7 @@ _RESULT_TEXTS: dict[str, Schema] = {
 """A result may be a time without a zone, or NaN."""
 _SPECIAL, _ESCAPED = re.compile(r"[][\\^$.*+?(){}|]"), r"\\\g<0>"  # `re.escape` also escapes what JavaScript must not
 _NAME_IN_PATH = {**schemas.NAME, "pattern": "^[A-Za-z0-9-]+$"}
+_KEY_IN_PATH = {**schemas.NAME, "pattern": "^[A-Za-z0-9_-]+$"}
 _HEADERS = {
     TENANT_HEADER: {"type": "string", "pattern": f"^{TENANT_PATTERN}$"},
     KEY_HEADER: {
@@ -189,9 +190,8 @@ def _with_own_keywords(schema: Schema) -> Schema:
 
 def parameters_of(operation: Operation, path: str) -> list[dict[str, Any]]:
     """Returns the parameters of an operation at a path, as OpenAPI describes them."""
-    in_path = {
-        name: text_schema("run-id") if name == "run" else _NAME_IN_PATH for name in re.findall(r"\{(\w{1,20})\}", path)
-    }
+    special = {"run": text_schema("run-id"), "schedule": _KEY_IN_PATH}
+    in_path = {name: special.get(name, _NAME_IN_PATH) for name in re.findall(r"\{(\w{1,20})\}", path)}
     headers = [] if operation.is_signed else [TENANT_HEADER]
     headers += [KEY_HEADER] * operation.has_key + ["traceparent"] * (operation.name == "start")
     places = {"path": in_path, "query": operation.query, "header": {name: _HEADERS[name] for name in headers}}

@@ -137,8 +137,9 @@ async def _run_now(call: Call) -> Response:
 
 
 async def _delete(call: Call) -> Response:
-    request = DeleteScheduledWfRunRequest(id=ScheduledWfRunId(id=await _id(call)))
-    await call.connection.call(call.connection.rpcs.DeleteScheduledWfRun, request)
+    id, rpcs = ScheduledWfRunId(id=await _id(call)), call.connection.rpcs
+    await call.connection.call(rpcs.GetScheduledWfRun, id)  # a mistyped key must not look like a deletion
+    await call.connection.call(rpcs.DeleteScheduledWfRun, DeleteScheduledWfRunRequest(id=id))
     return Response(status_code=204)
 
 
@@ -168,7 +169,7 @@ OPERATIONS = [
         body=_body({"workflow": schemas.NAME, "inputs": {"type": "object"}, **_CHANGES}, "workflow"),
     ),
     Operation("PATCH", _PATH, "update_schedule", "Change times or policies", _patch, _ONE, body=_body(_CHANGES)),
-    Operation("DELETE", _PATH, "delete_schedule", "Delete a schedule", _delete, {204: ("It does not exist now", None)}),
+    Operation("DELETE", _PATH, "delete_schedule", "Delete a schedule", _delete, {204: ("It was deleted", None)}),
     Operation("POST", f"{_PATH}/pause", "pause_schedule", "Pause a schedule", _pausing(True), _ONE),
     Operation("POST", f"{_PATH}/resume", "resume_schedule", "Resume a schedule", _pausing(False), _ONE),
     Operation(

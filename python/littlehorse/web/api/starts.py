@@ -42,7 +42,7 @@ def options_in(call: Call, key: str | None) -> StartOptions:
     try:
         return check_options({name: call.query[name] for name in START_QUERY if name in call.query}, key)
     except ValueError as error:
-        raise Problem(400, f"The parameter {error}") from error
+        raise Problem(422, f"The parameter {error}") from error  # each one is valid, but not their combination
 
 
 async def start_with_options(call: Call, request: StartWfRunRequest) -> StartWfRunResponse:

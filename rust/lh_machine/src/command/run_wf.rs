@@ -125,6 +125,21 @@ fn accept(
     Ok(AcceptedStart { spec, id, values })
 }
 
+/// Checks the inputs of a start that finds a run of its version. Another version may have taken them (03/E-1760).
+fn check_repeated(
+    state: &State,
+    run: &Run,
+    request: &pb::RunWfRequest,
+    version: MachineVersion,
+) -> Result<(), Rejection> {
+    let spec =
+        state.definitions.find_wf_spec(&run.tenant, &request.wf_spec_name, request.major_version, request.revision);
+    if spec.is_some_and(|spec| spec.id == run.spec.id) && run.wf_run.old_wf_spec_versions.is_empty() {
+        entrances::inputs(&run.spec, request.variables.clone(), &state.definitions, &run.tenant, version)?;
+    }
+    Ok(())
+}
+
 /// Deletes a run that a limit has refused, as if it had not been requested, and informs its schedule.
 pub(super) fn delete_refused(state: &mut State, stamp: &Stamp, run: Box<Run>, pool: &str, effects: &mut Effects) {
     let limits = run.threads.get(&0).and_then(|thread| thread.limits.clone()).unwrap_or_default();
@@ -191,10 +206,8 @@ fn check(
         return Err(Rejection::new(RejectionCode::AlreadyExists, text).because("KEY_IN_USE", &[("run", later)]));
     }
     if state.has_run(&run_key) && !mutants::is_on(Mutant::StartTwice) {
-        // Inputs that the run's own version refuses repeat no start. Another version may have taken them (03/E-1760).
-        let is_own_version = |run: &Run| run.spec.id == spec.id && run.wf_run.old_wf_spec_versions.is_empty();
-        if version.checks_repeated_values() && state.run(&run_key).is_some_and(is_own_version) {
-            entrances::inputs(&spec, request.variables.clone(), &state.definitions, tenant, version)?;
+        if let Some(run) = state.run(&run_key).filter(|_| version.checks_repeated_values()) {
+            check_repeated(state, run, request, version)?;
         }
         return Err(Rejection::new(
             RejectionCode::AlreadyExists,

@@ -64,7 +64,10 @@ impl CommandBehavior for StartWfRun {
         let request = check(self, tenant, MachineVersion::from_stamp(stamp))?;
         let record_key = key::run(tenant, &root(key_of(request)));
         let current = current(state, tenant, key_of(request))?;
-        current.map_or(Ok(()), |run| require_same_workflow(run, request))?;
+        if let Some((run, start)) = current.zip(request.run.as_ref()) {
+            require_same_workflow(run, request)?;
+            super::check_repeated(state, run, start, MachineVersion::from_stamp(stamp))?;
+        }
         if let Some(earlier) = earlier_arrival(state, &record_key, request) {
             let found = response(state, tenant, request, root(&earlier.wf_run_id), (earlier.is_start, true));
             return Ok(Reply::Start(Box::new(found)));
