@@ -148,13 +148,15 @@ def test_lists_for_tasks_of_other_programs(client: Client, monkeypatch: pytest.M
     async def join(words: list[str], counts: dict[str, int], rest: list[Any]) -> str:
         return f"{words} {counts} {rest}"
 
-    name = client.work("join", join)
+    name = client.register("join", join)
     monkeypatch.setattr(task_definition, "_known_tasks", {})
 
     def body(thread: WorkflowThread) -> None:
         thread.declare_str("said").assign(thread.execute(name, ["a"], {"b": 1}, [2]))
 
-    assert client.variable(client.run(client.deploy("joins", body)), "said").str == "['a'] {'b': 1} [2]"
+    workflow = client.deploy("joins", body)
+    client.serve(name, join)  # not earlier: a worker that starts makes its task known
+    assert client.variable(client.run(workflow), "said").str == "['a'] {'b': 1} [2]"
     with pytest.raises(grpc.RpcError, match="takes 3 input variables, but 1 were given"):
         client.deploy("wrong", lambda thread: thread.execute(name, ["a"]) and None)
     with pytest.raises(grpc.RpcError, match="Refers to nonexistent TaskDef nobody"):
