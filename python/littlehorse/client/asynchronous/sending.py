@@ -8,13 +8,14 @@ from typing import Any
 import grpc
 
 from littlehorse.client.connection import AsyncConnection
-from littlehorse.client.errors import ClientError, Conflict, TimedOut, Unreachable
+from littlehorse.client.errors import ClientError, Conflict
 from littlehorse.client.events import SentEvent
 from littlehorse.client.keys import Key, id_of_key
 from littlehorse.client.other_versions import Receiver
 from littlehorse.client.values import to_request_value
 from littlehorse.client.waiting import ENDS, deadline, poll_delay
 from littlehorse.connection.admin.admin_pb2 import WfRunHistory
+from littlehorse.connection.reads import ABSENT_CODES
 from littlehorse.logs import Log
 from littlehorse.model import (
     ERROR,
@@ -126,10 +127,10 @@ async def adapt_to_waiters(
     rpcs: Any = connection.rpcs
     try:
         waiters = (await connection.call(rpcs.ListKeyWaiters, key)).results
-    except (Unreachable, TimedOut):
+    except ClientError as error:
+        if isinstance(error.__cause__, grpc.RpcError) and error.__cause__.code() in ABSENT_CODES:
+            return  # sending needs neither this right nor a server that has the RPC
         raise
-    except ClientError:  # sending needs neither this right nor a server that has the RPC
-        return
     name = key.external_event_def_id.name
     for id in waiters:
         if receiver := await _receiver(connection, id, name, record):
