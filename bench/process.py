@@ -3,21 +3,40 @@
 import contextlib
 import os
 import time
+from collections.abc import Iterable
 from pathlib import Path
 
 IDLE_SHARE = 0.05
 """Share of one core below which a process counts as idle."""
+PARENT, OWN_TIMES, ENDED_CHILDREN_TIMES = 1, slice(11, 13), slice(13, 15)
+"""Places among the fields of `_stat`."""
 
 
 def cpu_seconds(process_id: int) -> float | None:
     """Returns the user and system time of a process so far; `None` without /proc."""
+    fields = _stat(process_id)
+    return _seconds(fields[OWN_TIMES]) if fields else None
+
+
+def family_cpu_seconds(process_ids: Iterable[int]) -> float:
+    """Returns the time of processes and their children so far, ended ones included; 0 without /proc."""
+    parents = set(process_ids)
+    stats = {int(path.name): _stat(int(path.name)) for path in Path("/proc").glob("[0-9]*")}
+    family = [fields for it, fields in stats.items() if fields and parents & {it, int(fields[PARENT])}]
+    return sum(_seconds(fields[OWN_TIMES] + fields[ENDED_CHILDREN_TIMES]) for fields in family)
+
+
+def _stat(process_id: int) -> list[str]:
+    """Returns the fields after the command name, which may contain blanks; none if the process has ended."""
     try:
         stat = Path(f"/proc/{process_id}/stat").read_text(encoding="ascii", errors="replace")
     except OSError:
-        return None
-    # utime and stime are the 14th and 15th field, counted after the command name, which may contain blanks.
-    fields = stat.rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / float(os.sysconf("SC_CLK_TCK"))
+        return []
+    return stat.rpartition(")")[2].split()
+
+
+def _seconds(ticks: list[str]) -> float:
+    return sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
 
 
 def wait_until_idle(process_id: int, timeout_s: float = 10.0, interval_s: float = 0.5) -> bool:

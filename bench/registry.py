@@ -66,6 +66,7 @@ DELAY = (Figure("p50_ms", "ms"), Figure("p99_ms", "ms"))
 LIFE = (Figure("server_cpu_us_per_run", "µs"), *DELAY)
 WORKER = (Figure("tasks_per_s", "tasks/s", True), Figure("worker_cpu_us_per_task", "µs"))
 CLIENT = (Figure("jobs_per_s", "jobs/s", True), Figure("client_cpu_us_per_job", "µs"))
+RUNS = (Figure("runs_per_s", "runs/s", True), Figure("worker_cpu_ms", "ms"), Figure("server_cpu_ms", "ms"))
 UNKNOWN = Durability(fsync=False, shards=0, replication_factor=0)
 """Durability of a case that could not be run."""
 NODES = ("task", "nop", "assign", "sleep", "condition", "threads")
@@ -152,6 +153,7 @@ CASES: dict[str, Case] = {
     ),
     "peers": Case(native.peers, SPEED, is_quick=False),
     "python_steps": Case(python.steps, (Figure("steps_ratio", "", True), Figure("steps_per_s", "steps/s", True))),
+    "order_alone": Case(partial(python.alone, "order"), RUNS, is_quick=False),
     "python_checks": Case(python.checks, (Figure("steps_ratio", "", True),), is_quick=False),
     "python_jobs": Case(python.jobs, (Figure("submitted_ratio", "", True), Figure("done_ratio", "", True))),
     "growth": Case(growth.growth, (Figure("step_cost_ratio", ""), Figure("stored_cost_ratio", "")), is_quick=False),

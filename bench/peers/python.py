@@ -23,6 +23,7 @@ class Application:
     python: Path
     server: str
     worker_server: str
+    server_process_ids: tuple[int, ...] = ()
 
     def measure(self, load: str, setting: Setting) -> dict[str, float]:
         """Runs a load beside a new worker, and returns its figures. The load checks the results."""
@@ -31,7 +32,9 @@ class Application:
         log = setting.out / f"{self.name}-worker.log"
         with running([*program, "work", f"--server={self.worker_server}"], log) as worker:
             await_line(worker, log, "^ready$")
-            return dict(json.loads(run([*program, load, f"--server={self.server}", *seconds])))
+            processes = json.dumps({"worker": [worker.pid], "server": self.server_process_ids})
+            client = [*program, load, f"--server={self.server}", f"--processes={processes}", *seconds]
+            return dict(json.loads(run(client)))
 
 
 def steps(setting: Setting) -> Summary:
@@ -57,6 +60,14 @@ def checks(setting: Setting) -> Summary:
         )
 
 
+def alone(load: str, setting: Setting) -> Summary:
+    """Measures a load on this server only."""
+    with own_application(setting) as own:
+        rounds = [own.measure(load, setting) for _ in range(setting.effort.rounds)]
+    summary: Summary = {key: round(statistics.median(it[key] for it in rounds), 2) for key in rounds[0]}
+    return summary | single_server(setting.shards).as_keys() | {"errors": 0, "problems": []}
+
+
 def _own_python(setting: Setting) -> Path:
     return setting.lh.with_name("python") if setting.lh else Path(sys.executable)
 
@@ -65,7 +76,7 @@ def _own_python(setting: Setting) -> Path:
 def own_application(setting: Setting) -> Iterator[Application]:
     """Starts this server. The SDK is that of the same build."""
     with running_server(setting.out / "peers-data", setting.shards, setting.out / "peers.log", setting.lh) as server:
-        yield Application("own", _own_python(setting), server.address, server.address)
+        yield Application("own", _own_python(setting), server.address, server.address, (server.process_id,))
 
 
 def _compare(load: str, peer: Application, setting: Setting) -> Summary:
@@ -78,7 +89,7 @@ def _compare(load: str, peer: Application, setting: Setting) -> Summary:
             rates = [f"{it.name} {rate:,.0f}" for it in (own, peer) for rate in found[it].values()]
             progress(f"round {number + 1}/{setting.effort.rounds}  {load} per second: {', '.join(rates)}")
     summary: Summary = {}
-    for key in pairs[0][0]:
+    for key in (it for it in pairs[0][0] if it.endswith("per_s")):
         summary[key] = round(statistics.median(ours[key] for ours, _ in pairs))
         summary[f"{peer.name}_{key}"] = round(statistics.median(theirs[key] for _, theirs in pairs))
         ratio = statistics.median(ours[key] / theirs[key] for ours, theirs in pairs)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.peers.programs.load import measure_jobs, measure_steps
+from bench.peers.programs.load import measure_jobs, measure_runs
 from bench.peers.python import own_application
 from bench.setting import QUICK, Setting
 
@@ -23,9 +23,9 @@ def test_both_loads_run_on_this_server(tmp_path: Path) -> None:
 
 def test_a_wrong_result_ends_a_load() -> None:
     """Also that of a job before the last one."""
-    arguments = Namespace(warmup=0, seconds=0.01)
+    arguments = Namespace(role="steps", processes={}, warmup=0, seconds=0.01)
     with pytest.raises(ValueError, match="a result is 0 instead of 10"):
-        asyncio.run(measure_steps(lambda number: asyncio.sleep(0, number), arguments))
+        asyncio.run(measure_runs(lambda number: asyncio.sleep(0, number), arguments))
     results = iter([1])
     with pytest.raises(ValueError, match="a result is None instead of"):
         measure_jobs(lambda number: number, lambda job: job + 1 if job else next(results, None), arguments)

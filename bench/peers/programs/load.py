@@ -1,15 +1,25 @@
-"""Measures the two loads in the same way for every system. It imports only the standard library."""
+"""Measures the loads in the same way for every system. It imports none of them."""
 
 import argparse
 import asyncio
+import itertools
 import json
+import logging
+import os
 import time
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+from bench.peers.programs.business import AGENT_TURNS, BATCH_RECORDS, new_order
+from bench.percentile import percentile
+from bench.process import family_cpu_seconds
 
 LENGTH = 10
-"""Steps of a run. Each adds 1 to the result of the previous one."""
+"""Steps of a chain. Each adds 1 to the result of the previous one."""
 IN_FLIGHT = 64
+PAUSE_SECONDS = 0.02
+"""The system is idle for this long before each single run."""
 RESULT_SECONDS_MAX = 120
 CHECKED_JOBS = 100
 """The results of this many jobs are read back after the measurement."""
@@ -17,30 +27,71 @@ CHECKED_JOBS = 100
 Job = TypeVar("Job")
 
 
+@dataclass(frozen=True)
+class Load:
+    """The input and the correct result of a workflow's runs, by their number."""
+
+    input: Callable[[int], Any]
+    result: Callable[[int], object]
+    in_flight: int = IN_FLIGHT
+
+
+LOADS = {
+    "steps": Load(lambda it: it, lambda it: it + LENGTH),
+    "order": Load(new_order, lambda it: f"order {it}: 90.00 EUR, parcel-{it}, entry-{it}"),
+    "agent": Load(lambda it: f"task {it}", lambda it: f"task {it}: answered after {2 * AGENT_TURNS + 1} messages"),
+    "batch": Load(lambda it: it * BATCH_RECORDS, lambda _: 100 * BATCH_RECORDS, in_flight=2),
+}
+
+
 def parse_arguments(*roles: str) -> argparse.Namespace:
-    """Parses the command line of a program."""
+    """Parses the command line of a program, and lets the workflows' log lines through."""
     parser = argparse.ArgumentParser()
     parser.add_argument("role", choices=roles)
     parser.add_argument("--server", required=True, metavar="HOST:PORT")
     parser.add_argument("--warmup", type=float, default=1.0)
     parser.add_argument("--seconds", type=float, default=5.0)
+    parser.add_argument("--single-seconds", type=float, default=0.0, help="time for single runs afterwards")
+    parser.add_argument("--processes", type=json.loads, default={}, help='whose time to report: {"worker": [PID]}')
+    logging.basicConfig()
+    logging.getLogger("shop").setLevel(logging.INFO)
     return parser.parse_args()
 
 
-async def measure_steps(run: Callable[[int], Awaitable[int]], arguments: argparse.Namespace) -> None:
-    """Keeps `IN_FLIGHT` runs going, and prints the steps per second. `run` starts one and returns its result."""
+async def measure_runs(run: Callable[[Any], Awaitable[object]], arguments: argparse.Namespace) -> None:
+    """Keeps runs of a load in flight, and prints the figures. `run` starts one with an input and returns its result.
 
-    async def repeat(end: float) -> int:
-        runs = 0
-        while not runs or time.perf_counter() < end:
-            _check(await run(runs), runs + LENGTH)
-            runs += 1
-        return runs
+    * `runs_per_s`, and for the chain `steps_per_s` instead: up to the end of the last run that began in the window.
+    * `client_cpu_ms`, and the same for each name in `--processes`: processor time per run, child processes included.
+    * `p50_ms`, `p99_ms`: from the start of a single run on the idle system to its result; `single_runs`: their number.
+    """
+    load, numbers = LOADS[arguments.role], itertools.count()
+    processes = {"client": [os.getpid()], **arguments.processes}
+
+    async def repeat(end: float, pause: float = 0) -> list[float]:
+        durations: list[float] = []
+        while not durations or time.perf_counter() < end:
+            if pause:
+                await asyncio.sleep(pause)
+            number, began = next(numbers), time.perf_counter()
+            _check(await run(load.input(number)), load.result(number))
+            durations.append((time.perf_counter() - began) * 1e3)
+        return durations
 
     for seconds in (arguments.warmup, arguments.seconds):
+        before = {name: family_cpu_seconds(ids) for name, ids in processes.items()}
         start = time.perf_counter()
-        runs = sum(await asyncio.gather(*(repeat(start + seconds) for _ in range(IN_FLIGHT))))
-    print(json.dumps({"steps_per_s": runs * LENGTH / (time.perf_counter() - start)}))
+        runs = sum(map(len, await asyncio.gather(*(repeat(start + seconds) for _ in range(load.in_flight)))))
+    rate = runs / (time.perf_counter() - start)
+    figures: dict[str, float | None] = (
+        {"steps_per_s": rate * LENGTH} if arguments.role == "steps" else {"runs_per_s": rate}
+    )
+    for name, ids in processes.items():
+        figures[f"{name}_cpu_ms"] = (family_cpu_seconds(ids) - before[name]) / runs * 1e3
+    if arguments.single_seconds:
+        single = await repeat(time.perf_counter() + arguments.single_seconds, PAUSE_SECONDS)
+        figures |= {"p50_ms": percentile(single, 50), "p99_ms": percentile(single, 99), "single_runs": len(single)}
+    print(json.dumps(figures))
 
 
 def measure_jobs(submit: Callable[[int], Job], result: Callable[[Job], int], arguments: argparse.Namespace) -> None:
@@ -58,6 +109,6 @@ def measure_jobs(submit: Callable[[int], Job], result: Callable[[Job], int], arg
     print(json.dumps({"submitted_per_s": len(jobs) / (submitted - start), "done_per_s": len(jobs) / (done - start)}))
 
 
-def _check(found: int, expected: int) -> None:
+def _check(found: object, expected: object) -> None:
     if found != expected:
-        raise ValueError(f"a result is {found!r} instead of {expected}")
+        raise ValueError(f"a result is {found!r} instead of {expected!r}")

@@ -3,8 +3,10 @@
 import argparse
 import asyncio
 import os
+from typing import Any
 
-from bench.peers.programs.load import LENGTH, RESULT_SECONDS_MAX, measure_jobs, measure_steps, parse_arguments
+from bench.peers.programs.load import LENGTH, RESULT_SECONDS_MAX, measure_jobs, measure_runs, parse_arguments
+from bench.peers.programs.own_workflows import agent, batch, checkout
 from littlehorse.client import AsyncClient, Client
 from littlehorse.durable import deploy, task, workflow
 from littlehorse.worker import Workers
@@ -24,33 +26,37 @@ async def chain(number: int) -> int:
     return number
 
 
+WORKFLOWS: dict[str, Any] = {"steps": chain, "order": checkout, "agent": agent, "batch": batch}
+
+
 async def work() -> None:
     """Executes tasks until the process is ended."""
-    async with Workers([chain]) as workers:
+    async with Workers(list(WORKFLOWS.values())) as workers:
         await workers.ready()
         print("ready", flush=True)
         await asyncio.Event().wait()
 
 
-async def steps(arguments: argparse.Namespace) -> None:
+async def start_runs(arguments: argparse.Namespace) -> None:
     """Starts runs and waits for their results."""
+    definition = WORKFLOWS[arguments.role]
     async with AsyncClient() as client:
 
-        async def run(number: int) -> int:
-            return await (await client.start(chain, number)).result(timeout=RESULT_SECONDS_MAX)
+        async def run(value: object) -> object:
+            return await (await client.start(definition, value)).result(timeout=RESULT_SECONDS_MAX)
 
-        await measure_steps(run, arguments)
+        await measure_runs(run, arguments)
 
 
 def main() -> None:
     """Takes the role that the command line names."""
-    arguments = parse_arguments("work", "steps", "jobs")
+    arguments = parse_arguments("work", "jobs", *WORKFLOWS)
     os.environ["LHC_API_HOST"], _, os.environ["LHC_API_PORT"] = arguments.server.rpartition(":")
     if arguments.role == "work":
-        deploy(chain)
+        deploy(*WORKFLOWS.values())
         asyncio.run(work())
-    elif arguments.role == "steps":
-        asyncio.run(steps(arguments))
+    elif arguments.role in WORKFLOWS:
+        asyncio.run(start_runs(arguments))
     else:
         with Client() as client:
             measure_jobs(

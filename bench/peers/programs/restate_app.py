@@ -7,7 +7,7 @@ import socket
 import httpx2
 import restate
 
-from bench.peers.programs.load import LENGTH, measure_steps, parse_arguments
+from bench.peers.programs.load import LENGTH, measure_runs, parse_arguments
 
 service = restate.Service("Chain")
 
@@ -40,7 +40,7 @@ async def work(admin: str) -> None:
 async def steps(arguments: argparse.Namespace) -> None:
     """Calls the handler."""
     async with restate.create_client(f"http://{arguments.server}") as client:
-        await measure_steps(lambda number: client.service_call(chain, arg=number), arguments)
+        await measure_runs(lambda number: client.service_call(chain, arg=number), arguments)
 
 
 if __name__ == "__main__":

@@ -1,0 +1,103 @@
+"""Defines the types and the steps of the realistic workflows, so that every system executes the same functions."""
+
+from decimal import Decimal
+
+from pydantic import BaseModel
+
+AGENT_TURNS = 10
+"""An agent calls this many tools, and its model once more."""
+BATCH_RECORDS = 1_000
+BATCH_AT_ONCE = 50
+
+
+class Line(BaseModel):
+    """A line of an order."""
+
+    sku: str
+    quantity: int
+    price: Decimal
+
+
+class Order(BaseModel):
+    """The input of the real order."""
+
+    number: int
+    customer: str
+    lines: list[Line]
+    discount: Decimal
+
+
+class Message(BaseModel):
+    """A message of an agent's conversation. One of the model may ask for a tool."""
+
+    role: str
+    text: str
+    tool: str | None = None
+
+
+class Record(BaseModel):
+    """A record of a batch."""
+
+    number: int
+    email: str
+    cents: int
+
+
+def new_order(number: int) -> Order:
+    """Returns an order of three lines, whose total is 100.00 before its discount."""
+    lines = [
+        Line(sku="keyboard", quantity=1, price=Decimal("59.90")),
+        Line(sku="cable", quantity=3, price=Decimal("4.50")),
+        Line(sku="mouse", quantity=2, price=Decimal("13.30")),
+    ]
+    return Order(number=number, customer=f"customer-{number}@example.com", lines=lines, discount=Decimal("0.10"))
+
+
+async def reserve(order: Order) -> str:
+    """Reserves the goods."""
+    return f"reservation-{order.number}"
+
+
+async def release(reservation: str) -> None:
+    """Compensates `reserve`."""
+
+
+async def charge(customer: str, amount: Decimal) -> str:
+    """Takes the payment."""
+    return f"receipt of {amount:.2f} for {customer}"
+
+
+async def ship(order: Order, reservation: str) -> str:
+    """Returns a tracking number."""
+    return f"parcel-{order.number}"
+
+
+async def send_mail(customer: str, receipt: str) -> None:
+    """Sends the receipt."""
+
+
+async def book(number: int, amount: Decimal) -> str:
+    """Enters the sale in the ledger."""
+    return f"entry-{number}"
+
+
+async def ask_model(messages: list[Message]) -> Message:
+    """Asks for `AGENT_TURNS` tools, one at a time, and then answers."""
+    if len(messages) > 2 * AGENT_TURNS:
+        return Message(role="assistant", text=f"{messages[0].text}: answered after {len(messages)} messages")
+    return Message(role="assistant", text=f"look up part {len(messages)}", tool="search")
+
+
+async def call_tool(tool: str, query: str) -> str:
+    """Returns some 300 bytes."""
+    return f"{tool} found this for '{query}'. " * 8
+
+
+async def read_records(first: int) -> list[Record]:
+    """Returns the records of a batch."""
+    return [Record(number=it, email=f"user-{it}@example.com", cents=100) for it in range(first, first + BATCH_RECORDS)]
+
+
+async def import_record(record: Record) -> int:
+    """Returns the imported amount."""
+    return record.cents

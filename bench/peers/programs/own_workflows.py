@@ -1,0 +1,56 @@
+"""Defines the realistic workflows for this server."""
+
+import asyncio
+import logging
+from decimal import Decimal
+
+from bench.peers.programs import business
+from bench.peers.programs.business import BATCH_AT_ONCE, Message, Order
+from littlehorse.durable import each, task, workflow
+
+log = logging.getLogger("shop")
+
+reserve = task(business.reserve)
+release = task(business.release)
+charge = task(business.charge)
+ship = task(business.ship)
+send_mail = task(business.send_mail)
+book = task(business.book)
+ask_model = task(business.ask_model)
+call_tool = task(business.call_tool)
+read_records = task(business.read_records)
+import_record = task(business.import_record)
+
+
+@workflow
+async def checkout(order: Order) -> str:
+    """Is the real order: five tasks, two of them at once."""
+    total = sum((line.price * line.quantity for line in order.lines), Decimal(0)) * (1 - order.discount)
+    reservation = await reserve(order)
+    try:
+        receipt = await charge(order.customer, total)
+    except Exception:
+        await release(reservation)
+        raise
+    log.info("order %s is paid: %s", order.number, receipt)
+    parcel, _ = await asyncio.gather(ship(order, reservation), send_mail(order.customer, receipt))
+    entry = await book(order.number, total)
+    return f"order {order.number}: {total:.2f} EUR, {parcel}, {entry}"
+
+
+@workflow
+async def agent(question: str) -> str:
+    """Gives a model the whole conversation, until it asks for no more tools."""
+    messages = [Message(role="user", text=question)]
+    while True:
+        reply = await ask_model(messages)
+        if reply.tool is None:
+            return reply.text
+        messages += [reply, Message(role="tool", text=await call_tool(reply.tool, reply.text))]
+
+
+@workflow
+async def batch(first: int) -> int:
+    """Executes a task for each record."""
+    records = await read_records(first)
+    return sum(await each((import_record(record) for record in records), at_once=BATCH_AT_ONCE))
