@@ -415,11 +415,12 @@ def examine(data_dir: str, stores: list[Store | None], whole_log: str | None, /)
 
 @final
 class TaskWorkerClient:
-    """A worker's connection to one server without TLS. Polls and reports run outside the interpreter; no call blocks.
+    """A worker's connection to one server. Polls and reports run outside the interpreter; no call blocks.
 
     Parameters: `server` is HOST:PORT; `poll` the serialized PollTaskRequest of every poll; `tenant` is sent with every
     call (None = the server's default); `waits_when_exhausted`: a report that an overloaded server rejects is sent again
-    after the delay that the server requests (09/PY-14). ValueError: server or tenant cannot be encoded in a request.
+    after the delay that the server requests (09/PY-14); `tls` has the trusted roots, and the client's key and
+    certificate, in PEM form (None = plain text). ValueError: server or tenant cannot be encoded in a request.
     """
 
     def __new__(
@@ -431,12 +432,15 @@ class TaskWorkerClient:
         keepalive_ms: int,
         keepalive_timeout_ms: int,
         waits_when_exhausted: bool,
+        tls: tuple[bytes, tuple[bytes, bytes] | None] | None = None,
     ) -> TaskWorkerClient: ...
     def fileno(self, /) -> int:
         """Returns a descriptor that is readable while `take` has something to return."""
     def open_stream(self, /) -> None:
         """Opens a PollTask stream in place of the previous one, if any; connects if necessary."""
-    def open_session(self, /, heartbeat_interval_ms: int, now_seconds: float) -> None:
+    def open_session(
+        self, /, heartbeat_interval_ms: int, now_seconds: float, metadata: Sequence[tuple[str, str]] = ...
+    ) -> None:
         """Opens a WorkerSession instead, with heartbeats on the clock of `now_seconds`, which is `time.monotonic()`."""
     def send_message(self, /, message: bytes) -> None:
         """Sends a serialized request in the session."""
@@ -455,7 +459,7 @@ class TaskWorkerClient:
 
 @final
 class UnaryClient:
-    """A client's connection to one server without TLS. The parameters are those of `TaskWorkerClient`.
+    """A client's connection to one server. The parameters are those of `TaskWorkerClient`.
 
     The result of a call is its serialized response, or the code, message and details of its status and whether a server
     may have accepted it. Each attempt may take `timeout_s`. ValueError: path, metadata or timeout is invalid.
@@ -469,6 +473,7 @@ class UnaryClient:
         keepalive_ms: int,
         keepalive_timeout_ms: int,
         waits_when_exhausted: bool,
+        tls: tuple[bytes, tuple[bytes, bytes] | None] | None = None,
     ) -> UnaryClient: ...
     def call_all(
         self, path: str, messages: list[bytes], metadata: Sequence[tuple[str, str]], timeout_s: float, /

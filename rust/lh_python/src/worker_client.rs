@@ -5,13 +5,18 @@ use std::{io, time::Duration};
 use bytes::Bytes;
 use pyo3::{exceptions::PyValueError, prelude::*, types::PyBytes};
 
-use lh_core::worker_client::{self, CallError, ConnectionSettings, OutgoingReport, UnaryCall, WorkerClient};
+use lh_core::worker_client::{
+    self, CallError, CallHeaders, ClientCertificates, ConnectionSettings, OutgoingReport, UnaryCall, WorkerClient,
+};
 
 /// Interval at which a thread that waits for calls lets Python handle signals, such as Ctrl-C.
 const SIGNAL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Names and values of headers.
 type Metadata = Vec<(String, String)>;
+
+/// Root certificates, and the client's key and certificate, in PEM form.
+type TlsTuple<'py> = (Bound<'py, PyBytes>, Option<(Bound<'py, PyBytes>, Bound<'py, PyBytes>)>);
 
 /// Number, path, serialized request, metadata and timeout in seconds.
 type CallTuple<'py> = (u64, String, Bound<'py, PyBytes>, Metadata, f64);
@@ -35,7 +40,7 @@ pub struct TaskWorkerClient {
 #[pymethods]
 impl TaskWorkerClient {
     #[new]
-    #[pyo3(signature = (server, poll, *, tenant, keepalive_ms, keepalive_timeout_ms, waits_when_exhausted))]
+    #[pyo3(signature = (server, poll, *, tenant, keepalive_ms, keepalive_timeout_ms, waits_when_exhausted, tls=None))]
     fn new(
         server: String,
         poll: &[u8],
@@ -43,8 +48,9 @@ impl TaskWorkerClient {
         keepalive_ms: u64,
         keepalive_timeout_ms: u64,
         waits_when_exhausted: bool,
+        tls: Option<TlsTuple<'_>>,
     ) -> PyResult<Self> {
-        let settings = to_settings(server, tenant, [keepalive_ms, keepalive_timeout_ms], waits_when_exhausted);
+        let settings = to_settings(server, tenant, [keepalive_ms, keepalive_timeout_ms], waits_when_exhausted, tls);
         let client = WorkerClient::new(settings, Bytes::copy_from_slice(poll));
         Ok(Self { client: client.map_err(to_python_error)? })
     }
@@ -57,8 +63,10 @@ impl TaskWorkerClient {
         Ok(self.client.open_stream()?)
     }
 
-    fn open_session(&self, heartbeat_interval_ms: u64, now_seconds: f64) -> PyResult<()> {
-        Ok(self.client.open_session(Duration::from_millis(heartbeat_interval_ms), now_seconds)?)
+    #[pyo3(signature = (heartbeat_interval_ms, now_seconds, metadata=Vec::new()))]
+    fn open_session(&self, heartbeat_interval_ms: u64, now_seconds: f64, metadata: Metadata) -> PyResult<()> {
+        let interval = Duration::from_millis(heartbeat_interval_ms);
+        Ok(self.client.open_session(interval, now_seconds, to_headers(&metadata)?)?)
     }
 
     fn send_message(&self, message: &[u8]) {
@@ -102,15 +110,16 @@ pub struct UnaryClient {
 #[pymethods]
 impl UnaryClient {
     #[new]
-    #[pyo3(signature = (server, *, tenant, keepalive_ms, keepalive_timeout_ms, waits_when_exhausted))]
+    #[pyo3(signature = (server, *, tenant, keepalive_ms, keepalive_timeout_ms, waits_when_exhausted, tls=None))]
     fn new(
         server: String,
         tenant: Option<String>,
         keepalive_ms: u64,
         keepalive_timeout_ms: u64,
         waits_when_exhausted: bool,
+        tls: Option<TlsTuple<'_>>,
     ) -> PyResult<Self> {
-        let settings = to_settings(server, tenant, [keepalive_ms, keepalive_timeout_ms], waits_when_exhausted);
+        let settings = to_settings(server, tenant, [keepalive_ms, keepalive_timeout_ms], waits_when_exhausted, tls);
         Ok(Self { client: worker_client::UnaryClient::new(settings).map_err(to_python_error)? })
     }
 
@@ -155,17 +164,31 @@ impl UnaryClient {
     }
 }
 
-fn to_settings(server: String, tenant: Option<String>, pings_ms: [u64; 2], retries: bool) -> ConnectionSettings {
+fn to_settings(
+    server: String,
+    tenant: Option<String>,
+    pings_ms: [u64; 2],
+    retries: bool,
+    tls: Option<TlsTuple<'_>>,
+) -> ConnectionSettings {
     let [keepalive, keepalive_timeout] = pings_ms.map(Duration::from_millis);
-    ConnectionSettings { server, tenant, keepalive, keepalive_timeout, retries_when_exhausted: retries }
+    let tls = tls.map(|(roots, identity)| ClientCertificates {
+        roots: roots.as_bytes().to_vec(),
+        identity: identity.map(|(key, chain)| (key.as_bytes().to_vec(), chain.as_bytes().to_vec())),
+    });
+    ConnectionSettings { server, tls, tenant, keepalive, keepalive_timeout, retries_when_exhausted: retries }
+}
+
+fn to_headers(metadata: &Metadata) -> PyResult<CallHeaders> {
+    let header = |(key, value): &(String, String)| Ok((key.parse().map_err(invalid)?, value.parse().map_err(invalid)?));
+    metadata.iter().map(header).collect()
 }
 
 fn to_call(path: &str, message: &[u8], metadata: &Metadata, timeout_s: f64) -> PyResult<UnaryCall> {
-    let header = |(key, value): &(String, String)| Ok((key.parse().map_err(invalid)?, value.parse().map_err(invalid)?));
     Ok(UnaryCall {
         path: path.parse().map_err(invalid)?,
         message: Bytes::copy_from_slice(message),
-        metadata: metadata.iter().map(header).collect::<PyResult<_>>()?,
+        metadata: to_headers(metadata)?,
         timeout: Duration::try_from_secs_f64(timeout_s).map_err(invalid)?,
     })
 }

@@ -1,9 +1,15 @@
-//! Connects to a server without TLS, on a thread that needs no interpreter, and makes unary calls.
+//! Connects to a server, on a thread that needs no interpreter, and makes unary calls.
 
-use std::{error::Error, fmt, io, sync::Mutex, time::Duration};
+use std::{
+    error::Error,
+    fmt, io,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use http::uri::PathAndQuery;
+use hyper_util::client::legacy::connect::HttpConnector;
 use tokio::{runtime::Handle, time::Instant};
 use tonic::{
     Code, ConnectError, Request, Status,
@@ -13,7 +19,11 @@ use tonic::{
 };
 use tonic_types::StatusExt;
 
-use super::{codec::RawCodec, lock};
+use super::{
+    codec::RawCodec,
+    lock,
+    tls::{ClientCertificates, is_certificate_alert},
+};
 
 const TENANT_HEADER: &str = "tenantid";
 
@@ -25,8 +35,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Settings of a connection.
 pub struct ConnectionSettings {
-    /// `HOST:PORT`, which is called without TLS.
+    /// `HOST:PORT`.
     pub server: String,
+    /// `None` = without TLS.
+    pub tls: Option<ClientCertificates>,
     /// Tenant of every call; `None` = the server's default tenant.
     pub tenant: Option<String>,
     /// Interval between pings on an idle connection.
@@ -37,6 +49,9 @@ pub struct ConnectionSettings {
     pub retries_when_exhausted: bool,
 }
 
+/// Names and values of headers.
+pub type CallHeaders = Vec<(MetadataKey<Ascii>, MetadataValue<Ascii>)>;
+
 /// A unary call that has to be sent.
 pub struct UnaryCall {
     /// `/SERVICE/METHOD`.
@@ -44,7 +59,7 @@ pub struct UnaryCall {
     /// The serialized request.
     pub message: Bytes,
     /// Headers besides the tenant.
-    pub metadata: Vec<(MetadataKey<Ascii>, MetadataValue<Ascii>)>,
+    pub metadata: CallHeaders,
     /// Deadline of each attempt.
     pub timeout: Duration,
 }
@@ -114,7 +129,8 @@ impl RpcCaller {
     /// create a thread.
     pub fn new(settings: ConnectionSettings) -> io::Result<Self> {
         let invalid = |what: &str| io::Error::new(io::ErrorKind::InvalidInput, format!("not a {what}"));
-        let endpoint = Endpoint::from_shared(format!("http://{}", settings.server))
+        let scheme = if settings.tls.is_some() { "https" } else { "http" };
+        let endpoint = Endpoint::from_shared(format!("{scheme}://{}", settings.server))
             .map_err(|_| invalid("HOST:PORT"))?
             .http2_keep_alive_interval(settings.keepalive)
             .keep_alive_timeout(settings.keepalive_timeout)
@@ -125,16 +141,29 @@ impl RpcCaller {
         let runtime = runtime()?;
         let channel = {
             let _inside = runtime.enter();
-            endpoint.connect_lazy()
+            match settings.tls.map(Arc::new) {
+                None => endpoint.connect_lazy(),
+                Some(tls) => {
+                    let mut tcp = HttpConnector::new();
+                    tcp.enforce_http(false);
+                    tcp.set_nodelay(true);
+                    tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+                    let connect = move |uri| Arc::clone(&tls).connect(tcp.clone(), uri);
+                    endpoint.connect_with_connector_lazy(tower::service_fn(connect))
+                }
+            }
         };
         Ok(Self { channel, tenant, waits_when_exhausted: settings.retries_when_exhausted })
     }
 
-    /// Returns a request with the tenant.
-    pub fn request<T>(&self, message: T) -> Request<T> {
+    /// Returns a request with the tenant and further headers.
+    pub fn request<T>(&self, message: T, headers: &CallHeaders) -> Request<T> {
         let mut request = Request::new(message);
         if let Some(tenant) = &self.tenant {
             request.metadata_mut().insert(TENANT_HEADER, tenant.clone());
+        }
+        for (key, value) in headers {
+            request.metadata_mut().insert(key.clone(), value.clone());
         }
         request
     }
@@ -167,10 +196,7 @@ impl RpcCaller {
     async fn call_once(&self, call: &UnaryCall) -> Result<Bytes, Status> {
         let start = Instant::now();
         let attempt = async {
-            let mut request = self.request(call.message.clone());
-            for (key, value) in &call.metadata {
-                request.metadata_mut().insert(key.clone(), value.clone());
-            }
+            let mut request = self.request(call.message.clone(), &call.metadata);
             request.set_timeout(call.timeout);
             self.ready().await?.unary(request, call.path.clone(), RawCodec).await
         };
@@ -190,6 +216,7 @@ fn prevents_sending(error: &(dyn Error + 'static)) -> bool {
             || (error.is_go_away() && error.is_remote() && error.reason() == Some(h2::Reason::NO_ERROR))
     };
     error.is::<ConnectError>()
+        || is_certificate_alert(error)
         || error.downcast_ref().is_some_and(hyper::Error::is_canceled)
         || error.downcast_ref().is_some_and(is_refused)
 }

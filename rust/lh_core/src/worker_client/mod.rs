@@ -1,14 +1,15 @@
 //! Implements the connections of Python workers and clients: HTTP/2 without the interpreter.
 //!
 //! This file polls and reports for a worker · `unary` starts and awaits runs for a client · `caller` has the connection
-//! of both · `inbox` buffers what was received, in batches · `codec` passes serialized messages through, because Python
-//! decodes them
+//! of both · `tls` encrypts it · `inbox` buffers what was received, in batches · `codec` passes serialized messages
+//! through, because Python decodes them
 //!
 //! No call needs the interpreter: received items go into the inbox, whose socket wakes the event loop.
 
 mod caller;
 mod codec;
 mod inbox;
+mod tls;
 mod unary;
 
 use std::{
@@ -24,13 +25,14 @@ use lh_proto::admin::WorkerSessionRequest;
 use prost::Message;
 use tokio::{sync::mpsc, task::AbortHandle};
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::Status;
+use tonic::{Request, Status};
 
-pub use caller::{CallError, ConnectionSettings, UnaryCall};
+pub use caller::{CallError, CallHeaders, ConnectionSettings, UnaryCall};
 use caller::{RpcCaller, runtime};
 use codec::RawCodec;
 use inbox::ReceiveBuffer;
 pub use inbox::{CallOutcome, ReceivedItems};
+pub use tls::ClientCertificates;
 pub use unary::{AwaitedCalls, UnaryClient};
 
 const POLL_TASK: &str = "/littlehorse.LittleHorse/PollTask";
@@ -93,14 +95,14 @@ impl WorkerClient {
 
     /// Opens a PollTask stream, which replaces the previous one.
     pub fn open_stream(&self) -> io::Result<()> {
-        self.open(POLL_TASK)
+        self.open(POLL_TASK, CallHeaders::new())
     }
 
     /// Opens a WorkerSession as the stream, and sends a heartbeat in it at this interval, however busy the interpreter
     /// is. `now_seconds` is the time on the caller's monotonic clock, in which heartbeats are stamped.
-    pub fn open_session(&self, heartbeat_interval: Duration, now_seconds: f64) -> io::Result<()> {
+    pub fn open_session(&self, heartbeat_interval: Duration, now_seconds: f64, headers: CallHeaders) -> io::Result<()> {
         let opened = Instant::now();
-        self.open(WORKER_SESSION)?;
+        self.open(WORKER_SESSION, headers)?;
         let requests = lock(&self.stream).as_ref().and_then(|stream| Some(stream.polls.as_ref()?.downgrade()));
         runtime()?.spawn(async move {
             loop {
@@ -123,7 +125,7 @@ impl WorkerClient {
         }
     }
 
-    fn open(&self, path: &'static str) -> io::Result<()> {
+    fn open(&self, path: &'static str, headers: CallHeaders) -> io::Result<()> {
         let mut stream = lock(&self.stream);
         if let Some(previous) = stream.take() {
             previous.task.abort();
@@ -132,7 +134,8 @@ impl WorkerClient {
         let (polls, requests) = mpsc::unbounded_channel();
         let (caller, inbox) = (self.caller.clone(), Arc::clone(&self.inbox));
         let task = runtime()?.spawn(async move {
-            let status = read_stream(caller, path, &inbox, number, requests).await;
+            let request = caller.request(UnboundedReceiverStream::new(requests), &headers);
+            let status = read_stream(caller, path, &inbox, number, request).await;
             inbox.push_stream_end(number, status.err().map(|status| describe_status(&status)).unwrap_or_default());
         });
         *stream = Some(TaskStream { polls: Some(polls), task: task.abort_handle() });
@@ -211,9 +214,8 @@ async fn read_stream(
     path: &'static str,
     inbox: &ReceiveBuffer,
     number: u64,
-    requests: mpsc::UnboundedReceiver<Bytes>,
+    request: Request<UnboundedReceiverStream<Bytes>>,
 ) -> Result<(), Status> {
-    let request = caller.request(UnboundedReceiverStream::new(requests));
     let path = PathAndQuery::from_static(path);
     let mut responses = caller.ready().await?.streaming(request, path, RawCodec).await?.into_inner();
     while let Some(response) = responses.message().await? {
