@@ -19,8 +19,8 @@ from google.protobuf.json_format import MessageToDict
 
 from littlehorse.model.object_id_pb2 import WfRunId
 
-_SUSPICIOUS = re.compile(r"\\ud|\d{19}|NaN|Infinity")
-"""Finds JSON text that may contain a value that the server rejects or rounds; most texts have none."""
+_DIGITS_AS_ZEROS = bytes.maketrans(b"123456789", b"0" * 9)
+_LONG_NUMBER = b"0" * 19
 
 _INTS = range(-(2**63), 2**63)
 """Whole numbers that the server stores exactly inside JSON. It rounds others to a DOUBLE (01/VAL-2)."""
@@ -37,7 +37,8 @@ class UnsupportedJson(ValueError):
 
 def require_supported(text: str) -> None:
     """Raises UnsupportedJson if the JSON text contains NaN, an infinity, a lone surrogate or an int beyond 64 bits."""
-    if _SUSPICIOUS.search(text):
+    has_long_number = _LONG_NUMBER in text.encode(errors="replace").translate(_DIGITS_AS_ZEROS)
+    if has_long_number or "\\ud" in text or "NaN" in text or "Infinity" in text:  # most texts have none of them
         for path, what in _unsupported_parts(json.loads(text), ()):
             raise UnsupportedJson(f"{'.'.join(path) or 'the value'} is {what}")
 

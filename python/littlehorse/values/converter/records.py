@@ -121,10 +121,17 @@ class PydanticCodec(ObjectCodec):
         elif schema.get("type", "object") != "object":
             raise UnsupportedAnnotation(f"Type {kind} not supported: it is neither an object nor a list")
 
+    def read(self, value: VariableValue) -> Any:
+        text = value.json_obj
+        return self._from_text(text) if text.startswith("{") else super().read(value)
+
     def from_json(self, data: Any) -> Any:
+        return self._from_text(None, data)
+
+    def _from_text(self, text: str | None, data: Any = None) -> Any:
         try:
             # Parsed as JSON, because strict models accept text as dates in JSON only.
-            return self._read(json.dumps(data), by_alias=True, by_name=True)
+            return self._read(text or json.dumps(data), by_alias=True, by_name=True)
         except (TypeError, ValueError) as error:
             raise ValueMismatch(f"not a valid {self.kind.__qualname__}: {_invalid_fields(error)}") from error
 

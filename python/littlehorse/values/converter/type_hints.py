@@ -18,6 +18,7 @@ from littlehorse.model.type_definition_pb2 import Array, Map, TypeDefinition, Va
 from littlehorse.utils import extract_value, to_variable_type, to_variable_value, unwrap_annotation
 from littlehorse.values.converter import UnsupportedAnnotation, ValueMismatch, codec_for, json_text
 from littlehorse.values.converter.json_values import TEXT_WRITERS, UnsupportedJson
+from littlehorse.values.converter.records import PydanticCodec, RecordCodec
 from littlehorse.values.converter.unions import WRAPPER, UnionCodec
 
 _QUOTE_LENGTH_MAX = 200
@@ -25,6 +26,8 @@ _QUOTE_LENGTH_MAX = 200
 
 _FIELDS_OF_PLAIN_TYPES = {str: "str", int: "int", float: "double", bool: "bool"}
 _CONTAINERS = (list, tuple, set, frozenset)
+_NO_RECORDS = (Enum, str, int, float, bytes, dict, *_CONTAINERS, *TEXT_WRITERS)
+"""Base classes that decide how a value is written, even if its class has fields."""
 
 
 def type_definition(annotation: Any) -> TypeDefinition:
@@ -134,7 +137,10 @@ def value_writer(annotation: Any, definition: TypeDefinition) -> Callable[[Any],
         return partial(to_typed_value, definition=definition)
     if isinstance(codec, UnionCodec) and not codec.stands_alone:
         return lambda value: VariableValue() if value is None else _to_json({WRAPPER: value})
-    return partial(to_typed_value, definition=definition)
+    write = partial(to_typed_value, definition=definition)
+    if type(codec) in (RecordCodec, PydanticCodec) and not issubclass(kind := codec.kind, _NO_RECORDS):  # type: ignore[attr-defined]
+        return lambda value: _to_json(value) if type(value) is kind else write(value)
+    return write
 
 
 def from_typed_value(value: VariableValue, annotation: Any) -> Any:

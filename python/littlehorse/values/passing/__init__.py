@@ -5,6 +5,7 @@ Workflows, tasks, jobs and direct calls all use it.
 | File | Contents |
 |---|---|
 | `passage.py` | writes a value, and checks that it arrives unchanged |
+| `exactness.py` | recognises the values that need no such check |
 | `differences.py` | compares a value strictly with the copy that was read back |
 | `losses.py` | tells losses from conversions, and explains them |
 | `conditions.py` | checks bounds and validators outside a model |

@@ -22,6 +22,7 @@ from littlehorse.values.converter.type_hints import has_type, value_writer
 from littlehorse.values.passing.annotations import classes_in, known_fields, type_of
 from littlehorse.values.passing.arguments import Floats, received
 from littlehorse.values.passing.differences import differences
+from littlehorse.values.passing.exactness import exactness_test
 from littlehorse.values.passing.losses import Unstorable, require_no_loss
 from littlehorse.values.passing.types import ANY, Type
 from littlehorse.values.passing.unions import has_validators
@@ -58,6 +59,7 @@ class Passage:
         self._is_any = self._plain is Any or self._plain is object
         self._definition = TypeDefinition() if self._is_any else self._codec.definition
         self._write = value_writer(annotation, self._definition)
+        self._is_exact = exactness_test(annotation)
 
     @functools.cached_property
     def _validated(self) -> set[Any]:
@@ -68,13 +70,15 @@ class Passage:
         if self._is_any:
             self.check_json(value)
             return self._write(value)
-        with contextlib.suppress(*_CONVERSION_ERRORS):  # the second attempt reports them
+        try:
             written = self._write(value)
-            if value is None or (type(value) is self._plain and self._plain in _SCALARS):
+            if value is None or (type(value) is self._plain and self._plain in _SCALARS) or self._is_exact(value):
                 return written
             if not (any(_misfits(value, written, self._definition)) or differences(value, self._codec.read(written))):
                 require_stored_fields(value, self._validated, self._what)
                 return written
+        except _CONVERSION_ERRORS:  # the second attempt reports them
+            pass
         return self._send_converted(value)
 
     def _send_converted(self, value: Any) -> VariableValue:
@@ -98,7 +102,10 @@ class Passage:
         if value is None or (type(value) is float and self._codec.matches(value)):
             return
         with self._converting("cannot be stored"):
-            data = json.loads(json_text(value))
+            text = json_text(value)
+            if self._is_exact(value):
+                return
+            data = json.loads(text)
         with self._converting("could not be read by its receiver"):
             arrived = self._codec.from_json(data)
         require_no_loss(value, arrived, self._annotation, self._what)
