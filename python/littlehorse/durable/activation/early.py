@@ -166,6 +166,7 @@ class Preview:
         state.set_clock(request.now_ms)
         request.outcomes[0].value.CopyFrom(report.output)
         running = activations.start(call, state, request)
+        await asyncio.sleep(0)
         if not running.done():
             await asyncio.wait([running], timeout=settings.EARLY_WAIT_SECONDS)
         if not running.done() or running.exception() is not None or running.result().ByteSize() > _BYTES_MAX:
@@ -178,6 +179,6 @@ class Preview:
             task_def_name=call.task.task_def_id.name,
             request=_assumptions(request),
             result=result.SerializeToString(),
-            next_nodes=[step.node_name for step in result.steps],
+            next_nodes=[step.node_name for step in result.steps[:]],
         )
         add_early_activation(report, early.SerializeToString())

@@ -6,8 +6,8 @@ import asyncio
 import contextlib
 import threading
 import time
-from collections.abc import Callable
-from functools import partial
+from collections import deque
+from collections.abc import Callable, Iterator
 from queue import SimpleQueue
 from typing import Any, TypeVar
 
@@ -19,74 +19,112 @@ _WAIT_SECONDS = 0.01
 _PAUSE_SECONDS = 0.1
 """Time for which it waits for none after one has taken longer, so that slow calls cannot block it."""
 
+_Call = tuple[Callable[[], Any], "asyncio.Future[Any]"]
 
-class _Job:
-    """A call. Whichever thread takes `_handover` second completes the future."""
 
-    __slots__ = ("_call", "_ended", "_handover", "_outcome", "future")
-
-    def __init__(self, call: Callable[[], Any]) -> None:
-        self.future = asyncio.get_running_loop().create_future()
-        self._call, self._ended, self._handover = call, threading.Lock(), threading.Lock()
-        self._ended.acquire()
-        self._outcome: Callable[[], None] | None = None
-
-    def execute(self) -> None:
+def _taken(items: deque[T]) -> Iterator[T]:
+    """Removes and yields the items that no other thread takes first."""
+    while items:
         try:
-            self._outcome = partial(self.future.set_result, self._call())
-        except BaseException as error:  # the caller gets it
-            self._outcome = partial(self.future.set_exception, error)
+            item = items.popleft()
+        except IndexError:
+            return
+        yield item
 
-    def on_executed(self) -> None:
-        if self._handover.acquire(blocking=False):
-            self._ended.release()
-        else:
+
+class _Batch:
+    """Calls that one thread executes in their order. The event loop completes their futures."""
+
+    __slots__ = ("_ended", "_is_awaited", "_outcomes", "calls")
+
+    def __init__(self, calls: deque[_Call], is_awaited: bool) -> None:
+        self.calls, self._is_awaited, self._ended = calls, is_awaited, threading.Lock()
+        self._outcomes: deque[tuple[asyncio.Future[Any], Callable[[Any], None], Any]] = deque()
+        self._ended.acquire()
+
+    def execute(self, on_executed: Callable[[], None]) -> None:
+        future = None
+        for call, future in _taken(self.calls):
+            try:
+                self._outcomes.append((future, future.set_result, call()))
+            except BaseException as error:  # the caller gets it
+                self._outcomes.append((future, future.set_exception, error))
+            if not self._is_awaited:
+                break
+        on_executed()
+        self._ended.release()
+        if future is not None and not self._is_awaited:
             with contextlib.suppress(RuntimeError):  # the loop was closed
-                self.future.get_loop().call_soon_threadsafe(self._complete)
+                future.get_loop().call_soon_threadsafe(self._complete)
 
-    def wait(self, seconds: float) -> None:
-        if self._ended.acquire(timeout=seconds) or not self._handover.acquire(blocking=False):
-            self._complete()
+    def wait(self) -> bool:
+        """Blocks for as long as calls keep ending. Returns False if one takes too long."""
+        count = 0
+        while not (has_ended := self._ended.acquire(timeout=_WAIT_SECONDS)) and count < len(self._outcomes):
+            count = len(self._outcomes)
+        self._is_awaited = False
+        self._complete()
+        return has_ended
 
     def _complete(self) -> None:
-        outcome, self._outcome = self._outcome, None
-        if outcome and not self.future.cancelled():
-            outcome()
+        for future, complete, outcome in _taken(self._outcomes):
+            if not future.cancelled():
+                complete(outcome)
 
 
 class ActivationThreads:
-    """As many threads as there are calls at a time. Slots limit those, but code that never ends keeps its thread."""
+    """Gives the calls of one turn of the event loop to one thread, because waking it costs as much as a short call.
+
+    Those behind a slow call get a thread each. Slots limit their number, but code that never ends keeps its thread.
+    """
 
     def __init__(self) -> None:
-        self._idle: list[SimpleQueue[_Job | None]] = []
-        self._all: list[SimpleQueue[_Job | None]] = []
+        self._calls: deque[_Call] = deque()
+        self._idle: list[SimpleQueue[_Batch | None]] = []
+        self._all: list[SimpleQueue[_Batch | None]] = []
         self._waits_from = 0.0
 
     def start(self, call: Callable[[], T]) -> asyncio.Future[T]:
-        """Calls a function in a thread. The future of a short call is done at once."""
-        job = _Job(call)
-        (self._idle.pop() if self._idle else self._new_thread()).put(job)
-        waits = time.monotonic() >= self._waits_from
-        job.wait(_WAIT_SECONDS * waits)
-        if waits and not job.future.done():
+        """Calls a function in a thread. The future of a short call is done after `await asyncio.sleep(0)`."""
+        loop = asyncio.get_running_loop()
+        if not self._calls:
+            loop.call_soon(self._execute)
+        self._calls.append((call, future := loop.create_future()))
+        return future
+
+    def _execute(self) -> None:
+        calls, self._calls = self._calls, deque()
+        if calls and time.monotonic() >= self._waits_from and not self._begin(calls, is_awaited=True).wait():
             self._waits_from = time.monotonic() + _PAUSE_SECONDS
-        return job.future
+        for call in _taken(calls):
+            self._begin(deque([call]), is_awaited=False)
 
-    def _new_thread(self) -> SimpleQueue[_Job | None]:
-        jobs: SimpleQueue[_Job | None] = SimpleQueue()
-        self._all.append(jobs)
-        threading.Thread(target=self._serve, args=(jobs,), name=f"lh-activation_{len(self._all)}", daemon=True).start()
-        return jobs
+    def _begin(self, calls: deque[_Call], is_awaited: bool) -> _Batch:
+        batch = _Batch(calls, is_awaited)
+        try:
+            (self._idle.pop() if self._idle else self._new_thread()).put(batch)
+        except RuntimeError as error:  # the process cannot have a further thread
+            for _, future in _taken(calls):
+                if not future.cancelled():
+                    future.set_exception(error)
+        return batch
 
-    def _serve(self, jobs: SimpleQueue[_Job | None]) -> None:
-        while (job := jobs.get()) is not None:
-            job.execute()
-            self._idle.append(jobs)
-            job.on_executed()
-            del job  # it has the state of a run, which may be erased
+    def _new_thread(self) -> SimpleQueue[_Batch | None]:
+        batches: SimpleQueue[_Batch | None] = SimpleQueue()
+        name = f"lh-activation_{len(self._all) + 1}"
+        threading.Thread(target=self._serve, args=(batches,), name=name, daemon=True).start()
+        self._all.append(batches)
+        return batches
+
+    def _serve(self, batches: SimpleQueue[_Batch | None]) -> None:
+        while (batch := batches.get()) is not None:
+            batch.execute(lambda: self._idle.append(batches))
+            del batch  # it has the states of runs, which may be erased
 
     def close(self) -> None:
-        """Ends each thread after its call."""
-        for jobs in self._all:
-            jobs.put(None)
+        """Ends each thread after its call, and cancels the calls that have none yet."""
+        for _, future in _taken(self._calls):
+            future.cancel()
+        for batches in self._all:
+            batches.put(None)
         self._all, self._idle = [], []

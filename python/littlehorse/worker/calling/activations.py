@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextvars
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import nullcontext
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Protocol, TypeVar
@@ -62,7 +61,7 @@ async def call_admin(
         raise CallFailed(f"{name} has failed with {error.code().name}: {error.details()}") from error
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class ActivationCall:
     """One attempt of an activation, with the means to reach its servers and a thread."""
 
@@ -91,7 +90,9 @@ class ActivationCall:
 
     def _call_in_hooks(self, call: Callable[[], Any]) -> Any:
         current_task.set(self.task)
-        with continue_trace(headers) if (headers := task_headers(self.task)) else nullcontext():
+        if not (headers := task_headers(self.task)) and not self.host.hooks:
+            return call()
+        with continue_trace(headers):
             return call_with_hooks(self.host.hooks, task_info(self.task, {}), call) if self.host.hooks else call()
 
 
