@@ -47,7 +47,7 @@ from littlehorse.model.wf_spec_pb2 import Node
 from littlehorse.runs.fallback.messages import event_read_as
 from littlehorse.text.keys import id_of_key
 from littlehorse.text.run_ids import run_id_of
-from littlehorse.utils import extract_value
+from littlehorse.utils import extract_value, to_variable_value
 from littlehorse.values.converter import ValueMismatch, codec_for, json_text
 from littlehorse.values.converter.codec import keeps_integers
 from littlehorse.values.converter.json_values import to_json_value
@@ -112,7 +112,7 @@ def json_value(data: Any) -> VariableValue:
         if text[0] in "[{":
             return VariableValue(json_arr=text) if text[0] == "[" else VariableValue(json_obj=text)
         data = json.loads(text)
-    return to_typed_value(data, TypeDefinition())
+    return to_variable_value(data)
 
 
 def read_value(value: VariableValue, annotation: Any, what: str, is_masked: bool = False) -> Any:
@@ -162,6 +162,12 @@ def signature_of(definition: Definition) -> inspect.Signature:
         for name, kind, _, _, *default in definition.parameters
     )
     return inspect.Signature(list(parameters))
+
+
+@functools.lru_cache(maxsize=4096)
+def _task_node(definition: Definition) -> bytes:
+    """Returns the serialized node with the options of a task."""
+    return Node(task={"retries": -1, **dict(definition.options)}).SerializeToString()
 
 
 def _text(value: Any, what: str) -> VariableValue:
@@ -238,9 +244,8 @@ class Borders:
         name = target.name if isinstance(target, Definition) else form_name(target) if call.kind == ASK else target
         node = self.node_of(call.kind, name, call.place)
         if call.kind == TASK:
-            arguments = Node(
-                task={"variables": self._inputs(call, node).values(), "retries": -1, **dict(target.options)}
-            )
+            arguments = Node.FromString(_task_node(target))
+            arguments.task.variables.extend(self._inputs(call, node).values())
         elif call.kind in (CHILD, START, RENEW):
             key = dict(target.options).get("key")
             arguments = Node(
@@ -291,14 +296,15 @@ class Borders:
             values = bound.arguments.values()
         inputs, is_external = {}, definition.kind == TASK and definition.name in self._program.facts["external"]
         for (name, _, stored, annotation, *_), value in zip(definition.parameters, values, strict=True):
-            what, is_masked = (
-                f"the parameter {name} of {definition.__name__}",
-                self.masks.hides_argument(node, name, value),
-            )
-            with _Converting(f"{what} cannot be stored", is_masked):
+            what = f"the parameter {name} of {definition.__name__}"
+            is_masked = self.masks.hides_argument(node, name, value)
+            try:
                 # Another program may read the contract's values in any way, so nothing counts as a loss.
                 write = writer_of(annotation) if is_external else _passage(annotation, what).send
                 inputs[stored] = argument(write(value), is_masked)
+            except Exception:
+                with _Converting(f"{what} cannot be stored", is_masked):
+                    raise
         return inputs
 
     def _user_task(self, node: str, user: Any, group: Any, notes: Any, delay: Any, successor: Any) -> Node:

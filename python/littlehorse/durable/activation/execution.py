@@ -39,7 +39,7 @@ from littlehorse.durable.machine.statements import leave_contexts
 from littlehorse.durable.state import tracebacks
 from littlehorse.durable.values.assignments import argument
 from littlehorse.model import VariableValue
-from littlehorse.model.wf_spec_pb2 import Node
+from littlehorse.model.wf_spec_pb2 import ExitNode, Node
 from littlehorse.worker.calling.activations import CannotExecute
 
 _INSPECTED_MAX = 64
@@ -102,7 +102,8 @@ class _Activation:
     def _attempt(self, validated: Sequence[Parameter]) -> ActivationResult:
         try:
             require_present(self._state)
-            validate_inputs(self._request.variables, validated)
+            if validated:
+                validate_inputs(self._request.variables, validated)
             self._bind_variables()
             self._repairs.restart_timeouts()
             self._delivery.deliver_all(self._shortcuts.outcomes(self._delivery.start))
@@ -119,8 +120,10 @@ class _Activation:
         return self._loop.frame.cells() if self._loop.frame is not None else {}
 
     def _bind_variables(self) -> None:
+        if not (variables := self._request.variables):
+            return
         loop, cells = self._loop, self._cells()
-        for variable in (each for each in self._request.variables if not each.name.startswith(HIDDEN)):
+        for variable in (each for each in variables if not each.name.startswith(HIDDEN)):
             name = self._program.facts["variables"][variable.name]
             value = self._variables.read(variable, cells.get(name))
             if loop.inputs is not None:
@@ -136,7 +139,8 @@ class _Activation:
         loop, main, error = self._loop, self._loop.main, self._delivery.error
         if error is not None and self._delivery.is_halted:
             return self._failed(error)
-        is_over, events = main is not None and main.done() and not loop.tasks, self._delivery.event_report()
+        is_over, result = main is not None and main.done() and not loop.tasks, ActivationResult()
+        self._delivery.report_events(result)
         steps = self._steps.build(self._delivery.idle | {self._request.branch} - {0}) if main else []
         if main is not None and is_over:
             steps = [each for each in steps if each.branch != MAIN_BRANCH] + [self._last_step(main, error)]
@@ -151,13 +155,13 @@ class _Activation:
             each.kind != TASK for each in loop.operations.values()
         )
         shown = None if self._request.is_rescued else rows
-        result = ActivationResult(
-            steps=steps, postponed=postponed, has_conditions=bool(loop.conditions), needs_cleanup=self._needs_cleanup()
-        )
-        result.MergeFrom(events)
+        result.steps.extend(steps)
+        if postponed:
+            result.postponed.extend(postponed)
+        result.has_conditions, result.needs_cleanup = bool(loop.conditions), self._needs_cleanup()
         result.variables.extend(self._variables.changed(self._cells(), shown, is_resting, is_over))
         if not is_over:
-            self._shortcuts.allow(result)
+            self._shortcuts.allow(result, steps)
             result.change.CopyFrom(self._state.change(rows))
         if result.ByteSize() > RESULT_BYTES_MAX:
             raise Fault(
@@ -195,7 +199,7 @@ class _Activation:
         value = main.result()
         content = result_argument(value, self._program.signature, self._masks.hides_result(value))
         has_result = value is not None or self._program.signature.result not in (None, NoneType)
-        node = Node(exit={"return_content": content} if has_result else {})
+        node = Node(exit=ExitNode(return_content=content if has_result else None))
         unread = [UnreadEvent(name=event, key=key) for event, key, _ in self._loop.unread]
         return BranchStep(branch=MAIN_BRANCH, node_name=RETURN_NODE, arguments=node.SerializeToString(), unread=unread)
 

@@ -204,7 +204,7 @@ class LiveVariables:
             return str(value.name)
         if issubclass(cls, type):
             return self._entry_of(value)
-        if hasattr(sys.modules.get(cls.__module__), FROZEN_MODULE) or self._is_data(cls):
+        if cls in self._data or hasattr(sys.modules.get(cls.__module__), FROZEN_MODULE) or self._is_data(cls):
             return None
         if (entry := self._entry_of(value)) is not None:
             return PLACE + json.dumps([cls.__name__, None, entry])

@@ -19,6 +19,9 @@ from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import touch
 from littlehorse.values.passing.contents import form_name
 
+_FINISHED, _FAILED = OperationOutcome.FINISHED, OperationOutcome.FAILED  # each lookup in a message's class is slow
+_CANCELLED, _RUN_CANCELLED = OperationOutcome.CANCELLED, OperationOutcome.RUN_CANCELLED
+
 _HANDLER = "Handler of "
 """Precedes the id of its event in the name of a handler's task."""
 
@@ -51,15 +54,16 @@ class Delivery:
                 self._resume()
         self._resume()
 
-    def event_report(self) -> ActivationResult:
-        """Returns a result that says which events the workflow has not finished with (03/E-1671)."""
-        ended = (it for it in scope.moved.values() if isinstance(it, Task) and it.done() and not it.cancelled())
-        finished = {it.name.removeprefix(_HANDLER) for it in ended if it.name and it.name.startswith(_HANDLER)}
-        return ActivationResult(
-            begun_events=[it for it in self._begun_events if it not in finished],
-            finished_events=sorted(finished.difference(self._begun_events)),
-            unread_events=[name for name, key, _ in self._loop.unread if key is None],
-        )
+    def report_events(self, result: ActivationResult) -> None:
+        """Adds to a result which events the workflow has not finished with (03/E-1671)."""
+        finished = set()
+        for it in scope.moved.values():
+            if isinstance(it, Task) and it.name and it.name.startswith(_HANDLER) and it.done() and not it.cancelled():
+                finished.add(it.name.removeprefix(_HANDLER))
+        if finished or self._begun_events or self._loop.unread:
+            result.begun_events.extend(it for it in self._begun_events if it not in finished)
+            result.finished_events.extend(sorted(finished.difference(self._begun_events)))
+            result.unread_events.extend(name for name, key, _ in self._loop.unread if key is None)
 
     def _resume(self) -> None:
         """Runs until every branch waits. Branches that remain after the workflow function clean up."""
@@ -95,7 +99,7 @@ class Delivery:
             if node.get("kind"):
                 raise Fault(f"The run has no state from which it could continue after {outcome.node_name}")
             self.start()
-        if outcome.kind == OperationOutcome.RUN_CANCELLED:
+        if outcome.kind == _RUN_CANCELLED:
             for task in [loop.main] if loop.main and not loop.main.done() else list(loop.tasks.values()):
                 task.cancel()
             return
@@ -103,7 +107,7 @@ class Delivery:
         if node.get("kind") != kinds.HANDLE and (operation is not None or not outcome.operation):
             self.idle.add(outcome.branch)
         self._masks.on_outcome(outcome)
-        if node.get("kind") in (kinds.RECEIVE, kinds.HANDLE) and outcome.kind == OperationOutcome.FINISHED:
+        if node.get("kind") in (kinds.RECEIVE, kinds.HANDLE) and outcome.kind == _FINISHED:
             self._deliver_event(node, operation, outcome)
         elif operation is not None:
             self._settle(operation, outcome)
@@ -127,14 +131,14 @@ class Delivery:
             scope.host.received.append((outcome.operation, content))
 
     def _settle(self, operation: Operation, outcome: OperationOutcome) -> None:
-        if outcome.kind == OperationOutcome.CANCELLED:
+        if (kind := outcome.kind) == _CANCELLED:
             operation.end_cancelled()
-        elif outcome.kind == OperationOutcome.FAILED and self._repairs.postpones(operation):
+        elif kind == _FAILED and self._repairs.postpones(operation):
             return
-        elif outcome.kind == OperationOutcome.FAILED:
+        elif kind == _FAILED:
             form = form_name(operation.target) if operation.kind == kinds.ASK else None
             operation.set_exception(failures.exception_of(outcome, form, self._program))
-        elif outcome.kind != OperationOutcome.FINISHED:
+        elif kind != _FINISHED:
             self._repairs.redirect(operation, outcome)
         elif operation.kind in (kinds.TASK, kinds.CHILD):
             operation.set_result(self._result(operation, outcome))

@@ -16,6 +16,8 @@ from littlehorse.durable.machine.tracking import Tracked
 
 __all__ = ["OwnCode", "Program"]
 
+_NEVER_LIVE = (*ATOMS, Tracked)
+
 
 def _strings(data: Any) -> Iterator[str]:
     pending = [data]
@@ -32,10 +34,10 @@ class Program(Entries):
     def own_name(self, value: Any) -> str | None:
         """Returns the name of an entry of the version's table."""
         name = self._names.get(id(value))
-        is_frozen = type(value) is FunctionType and self.code_number(value.__code__) is not None
-        if name is not None or is_frozen or issubclass(type(value), (*ATOMS, Tracked)):
+        if name is not None or issubclass(type(value), _NEVER_LIVE):
             return name
-        return self._live.name_of(value)
+        is_frozen = type(value) is FunctionType and self.code_number(value.__code__) is not None
+        return None if is_frozen else self._live.name_of(value)
 
     def original_of(self, value: Any) -> str | None:
         """Returns the place of an instance that belongs to the worker's program. Raises NotStorable."""
@@ -77,7 +79,7 @@ class Program(Entries):
 
     def changed_constant(self) -> str | None:
         """Returns the name of an object that all runs share, if a run has changed one."""
-        if _are_same(now := self._shared_parts(), self._unchanged):
+        if not (self._constants or self._class_attributes) or _are_same(now := self._shared_parts(), self._unchanged):
             return None
         for (entry, before), value in zip(self._originals, self._constants, strict=True):
             if not _are_same(gc.get_referents(value), before):

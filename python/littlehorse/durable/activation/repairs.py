@@ -21,6 +21,8 @@ from littlehorse.durable.machine.operations import CHILD, DEADLINE, HANDLE, RECE
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import touch
 
+_FAILED = OperationOutcome.FAILED
+
 _CLOCK_STEP = 0.001
 """Resolution of the server's clock, in seconds."""
 
@@ -80,14 +82,11 @@ class Repairs:
         that error and with what may catch it above the branch."""
         if renewed := [it for it in self._notes.pop("renewed", ()) if it in self._loop.operations]:
             self._notes["renewed"] = renewed
-        if (numbers := [it.operation for it in request.outcomes if it.kind == it.FAILED]) and self._has_rivals():
-            self._notes["rivalled"] = max(self._notes.get("rivalled", 0), *numbers)
-        for it in request.outcomes:
-            if (
-                it.kind == it.FAILED
-                and it.branch != MAIN_BRANCH
-                and (failed := self._loop.operations.get(it.operation))
-            ):
+        failures = [it for it in request.outcomes[:] if it.kind == _FAILED]
+        if failures and self._has_rivals():
+            self._notes["rivalled"] = max(self._notes.get("rivalled", 0), *(it.operation for it in failures))
+        for it in failures:
+            if it.branch != MAIN_BRANCH and (failed := self._loop.operations.get(it.operation)):
                 failure = json.loads(it.value.json_obj)
                 if is_rescuable(failure) and not any(frame.blocks for frame in self._own_frames(failed)):
                     self._unhandled[failed.number] = failure.get("classes"), self._catchers(failed)
@@ -205,7 +204,7 @@ class Repairs:
     def complete(self, result: ActivationResult, error: BaseException | None = None) -> ActivationResult:
         """Adds what the server must know for a rescue or a rerun, and returns the result."""
         waiter: Any = self._loop.main and self._loop.main.waiter
-        if error is not None or not isinstance(waiter, Operation):
+        if scope.assignments and (error is not None or not isinstance(waiter, Operation)):
             result.assignments.update(scope.assignments)
         if error is None:
             result.has_timed_out = self._has_timed_out or scope.host.has_unreadable_event  # both need a savepoint
@@ -225,6 +224,8 @@ class Repairs:
 
     def still_postponed(self) -> list[int]:
         """Returns the failures that the workflow must not get yet, and records them with the state."""
+        if not self._postponed:
+            return []
         operations = filter(None, map(self._loop.operations.get, list(self._postponed)))
         numbers = [each.number for each in operations if self.postpones(each)]
         self._notes |= {"postponed": numbers} if numbers else {}

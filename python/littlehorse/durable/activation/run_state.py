@@ -46,6 +46,15 @@ _log = logging.getLogger("littlehorse.workflow")
 _encode = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
 
 
+def _stored(text: bytes) -> bytes:
+    """Returns the stored form of rows. With its default sizes, zlib would clear 256 KiB for each small state."""
+    if len(text) <= _PLAIN_BYTES_MAX:
+        return _PLAIN + text
+    bits = min(len(text).bit_length(), zlib.MAX_WBITS)
+    compressor = zlib.compressobj(1, wbits=bits, memLevel=bits - 7)
+    return _COMPRESSED + compressor.compress(text) + compressor.flush()
+
+
 def _decoded(change: StateChange) -> tuple[dict[str, Any], Rows, int]:
     """Returns the header, the rows and the size of a change. Raises DamagedRows."""
     try:
@@ -133,8 +142,7 @@ class RunState:
         else:
             self.whole_bytes, self.chain_bytes, self.must_write_whole = len(text), 0, False
         self.id = (_ids.getrandbits(96) ^ os.getpid()).to_bytes(12)  # a fork in C does not seed it again
-        stored = _PLAIN + text if len(text) <= _PLAIN_BYTES_MAX else _COMPRESSED + zlib.compress(text, 1)
-        return StateChange(id=self.id, base=base, rows=stored)
+        return StateChange(id=self.id, base=base, rows=_stored(text))
 
     def _text(self, rows: Rows) -> bytes:
         return _encode([{"machine": runtime.VERSION, "count": self.heap.count, "notes": self.notes}, rows]).encode()

@@ -16,6 +16,7 @@ from littlehorse.connection.admin.workflow_activation_pb2 import (
     ActivationRequest,
     ActivationResult,
     ActivationVariable,
+    BranchStep,
     OperationOutcome,
 )
 from littlehorse.definitions.spec_extensions import ACTION_VARIABLE, CANCELLING, ERROR_VARIABLE, OPERAND_VARIABLE
@@ -57,6 +58,7 @@ _BYTES_PER_ACTIVATION = 8 << 10
 _EARLIER_OPERATION = 2**64 - 1
 """Stands for an operation whose failure shortcuts have caught, so that no rescue can retry it."""
 
+_CANCELLATION = OperationOutcome(kind=OperationOutcome.RUN_CANCELLED, branch=MAIN_BRANCH)
 _SCALARS = (NoneType, bool, int, float, str)
 
 
@@ -83,16 +85,19 @@ class Shortcuts:
         A request may lack the outcome that says where the function is. What depends on that is kept until then.
         """
         request, notes = self._request, self._notes
-        hidden = [each for each in request.variables if each.name.startswith(HIDDEN)]
-        hidden += [ActivationVariable.FromString(base64.b64decode(each)) for each in notes.pop("hidden", ())]
-        cancellation = OperationOutcome(kind=OperationOutcome.RUN_CANCELLED, branch=MAIN_BRANCH)
-        is_due = any(it.name == CANCELLING and it.value == VariableValue(int=0) for it in request.variables)
-        outcomes = [cancellation] * (notes.pop("is_cancelled", False) or is_due) + list(request.outcomes)
-        own = next((it for it in outcomes if it.branch == MAIN_BRANCH and it.kind != it.RUN_CANCELLED), None)
+        hidden, is_due, own = [], False, None
+        for each in request.variables[:]:
+            hidden += [each] * each.name.startswith(HIDDEN)
+            is_due |= each.name == CANCELLING and each.value == VariableValue(int=0)
+        if "hidden" in notes:
+            hidden += [ActivationVariable.FromString(base64.b64decode(each)) for each in notes.pop("hidden")]
+        outcomes = [_CANCELLATION] * (notes.pop("is_cancelled", False) or is_due) + request.outcomes[:]
+        for outcome in reversed(outcomes):
+            own = outcome if outcome.branch == MAIN_BRANCH and outcome.kind != _CANCELLATION.kind else own
         if own is None and request.branch == MAIN_BRANCH and (notes.get("is_behind") or self._loop.main is None):
             notes |= {"hidden": [base64.b64encode(it.SerializeToString()).decode() for it in hidden]} if hidden else {}
-            notes |= {"is_cancelled": True} if cancellation in outcomes else {}
-            return [each for each in outcomes if each != cancellation]
+            notes |= {"is_cancelled": True} if _CANCELLATION in outcomes else {}
+            return [each for each in outcomes if each != _CANCELLATION]
         if own is not None:
             notes.pop("is_behind", None)
         if own is not None and own.follows_shortcuts:
@@ -228,18 +233,17 @@ class Shortcuts:
         if target and target not in corrected and index:
             self._bind(target, end[index - 1])
 
-    def allow(self, result: ActivationResult) -> None:
+    def allow(self, result: ActivationResult, steps: list[BranchStep]) -> None:
         """Allows shortcuts if they are exact, and adds the variables that they read and the server lacks."""
         points, notes = self._facts.get("points", {}), self._notes
         if not points:
             return
         digests = {} if self._request.is_rescued else notes.pop("digests", {})
-        needed = _needed(self._program)
-        digests |= {
-            it.name: _digest(it.value) for it in (*self._request.variables, *result.variables) if it.name in needed
-        }
+        if needed := _needed(self._program):
+            known = self._request.variables[:] + result.variables[:]
+            digests |= {it.name: _digest(it.value) for it in known if it.name in needed}
         notes["digests"] = digests
-        point = points.get(self._awaited_node(result))
+        point = points.get(self._awaited_node(steps))
         if point is None or point["needs"] is None or notes.get("withheld"):
             return
         if point["needs"] and (pause := notes.pop("pause", 0)):
@@ -256,7 +260,7 @@ class Shortcuts:
             result.variables.extend([*others, each])
         result.allows_shortcuts = notes["is_behind"] = True
 
-    def _awaited_node(self, result: ActivationResult) -> str | None:
+    def _awaited_node(self, steps: list[BranchStep]) -> str | None:
         """Returns the node that the workflow function has just entered, if nothing else can happen while it waits."""
         loop, main = self._loop, self._loop.main
         if main is None or len(loop.tasks) != 1 or len(loop.operations) != 1 or loop.conditions or loop.unread:
@@ -271,7 +275,7 @@ class Shortcuts:
         ):
             return None
         point = self._facts["points"].get(main.waiter.node, {})
-        is_new = any(it.operation == main.waiter.number and it.action == it.ENTER for it in result.steps)
+        is_new = any(it.operation == main.waiter.number and it.action == BranchStep.ENTER for it in steps)
         return main.waiter.node if is_new and loop.frame is not None and loop.frame.pc == point.get("pc") else None
 
     def _exact(self, point: dict[str, Any]) -> list[ActivationVariable]:

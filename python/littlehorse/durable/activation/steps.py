@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import math
 from asyncio import CancelledError
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterator
 from typing import Any
 
@@ -53,7 +53,8 @@ def frames_of(task: Task) -> list[Frame]:
     """Returns the calls in which a task waits, outermost first."""
     frames, at = [], task.coroutine
     while isinstance(at, (Frame, Awaiting, Advance)):
-        frames += [at] if isinstance(at, Frame) else []
+        if isinstance(at, Frame):
+            frames.append(at)
         at = at.generator if isinstance(at, Advance) else at.inner
     return frames
 
@@ -93,8 +94,8 @@ class Steps:
 
     def call_path(self, task: Task | None) -> list[int]:
         """Returns the places of the awaits of a task in the user's code."""
-        places = (self._program.site(frame).get("place") for frame in (frames_of(task) if task else ()))
-        return [place for place in places if place is not None]
+        frames = frames_of(task) if task else ()
+        return [place for frame in frames if (place := self._program.site(frame).get("place")) is not None]
 
     def build(self, idle: set[int]) -> list[BranchStep]:
         """Returns the steps. The threads of the `idle` branches have left their nodes."""
@@ -158,7 +159,9 @@ class Steps:
         loop = self._loop
         if len(loop.operations) > OPERATIONS_MAX:
             raise Fault(f"A run can wait for {OPERATIONS_MAX:,} operations at a time: use each(), or child workflows")
-        begun = Counter(each.kind for each in loop.operations.values() if each.arguments is None)
+        begun: dict[str, int] = defaultdict(int)
+        for each in loop.operations.values():
+            begun[each.kind] += each.arguments is None
         limits, queued, size = {TASK: OPEN_TASKS_MAX, CHILD: OPEN_CHILDREN_MAX}, [], 0
         for operation in dict.fromkeys((*loop.queued, *new)):
             if operation.done() or operation.arguments is None:
@@ -170,7 +173,7 @@ class Steps:
             begun[operation.kind] += 1
             size += len(operation.arguments) if operation.kind in limits else 0  # their end starts the next ones
             self._enter(operation)
-        if begun.total() - begun[TASK] - begun[CHILD] > WAITS_MAX:
+        if sum(begun.values()) - begun[TASK] - begun[CHILD] > WAITS_MAX:
             raise Fault(f"A run can wait for {WAITS_MAX:,} timers and events at a time: use each()")
         for operation in filter(set(queued).__contains__, new):
             self._leave(operation.branch, loop.tasks.get(operation.branch), operation.branch in idle)
@@ -179,8 +182,6 @@ class Steps:
 
     def _linked(self, operation: Operation) -> list[int]:
         """Returns the timers that cancel a user task, or the user tasks that a timer cancels (03/E-1226)."""
-        if operation.kind not in (ASK, DEADLINE):
-            return []
         if self._links is None:
             self._links, timers = defaultdict(list), defaultdict(list)
             for each in self._loop.operations.values():
@@ -201,7 +202,8 @@ class Steps:
             arguments=operation.arguments,
             call_path=self.call_path(task),
         )
-        step.linked_operations.extend(self._linked(operation))
+        if operation.kind in (ASK, DEADLINE):
+            step.linked_operations.extend(self._linked(operation))
         self._steps.append(step)
         touch(operation).arguments = None
         if task is not None:

@@ -187,10 +187,11 @@ class Variables:
         shown too many of them: each is a copy in its history.
         """
         notes, found, total = self._state.notes, [], 0
+        by_id, is_first = self._state.heap.by_id, not self._state.id
         withheld: set[str] = set(notes.pop("withheld", ()))
         debt = max(notes.pop("debt", 0) - _CREDIT, 0)
         for stored, name in self._facts["variables"].items():
-            entry = self._state.heap.by_id.get(id(cells.get(name)))
+            entry = by_id.get(id(cells.get(name)))
             if entry is None or (name not in withheld and rows is not None and not self._is_changed(name, entry, rows)):
                 continue
             is_searchable = name in self._facts["searchable"]
@@ -207,13 +208,15 @@ class Variables:
                 shown = self.value_of(name, value)
                 withheld.discard(name)
                 debt += 0 if is_free or size <= SMALL_PARTS_MAX else size
-            if shown.ByteSize() > min(_VALUE_BYTES_MAX, _BYTES_MAX - total * (not is_searchable)):
-                shown = _described(value, "too large to show")
-            total += shown.ByteSize()
+            if (length := shown.ByteSize()) > min(_VALUE_BYTES_MAX, _BYTES_MAX - total * (not is_searchable)):
+                length = (shown := _described(value, "too large to show")).ByteSize()
+            total += length
             is_masked = self._masks.hides_variable(name, value)
-            if is_masked or rows is None or shown != self._received.get(name):
+            is_still_null = is_first and not length and name not in self._bound
+            if is_masked or rows is None or not (is_still_null or shown == self._received.get(name)):
                 found.append(ActivationVariable(name=stored, value=shown, is_masked=is_masked))
-        notes |= {key: each for key, each in (("withheld", sorted(withheld)), ("debt", debt)) if each}
+        if withheld or debt:
+            notes |= {key: each for key, each in (("withheld", sorted(withheld)), ("debt", debt)) if each}
         return found
 
     def _is_changed(self, name: str, entry: Any, rows: Rows) -> bool:
@@ -223,6 +226,9 @@ class Variables:
 
     def _measure(self, name: str, entry: Any, limit: int | None) -> int | None:
         """Records the rows of a variable, and returns the number of its parts; None if they are more than `limit`."""
+        if not entry.parts or id(entry.parts[0]) not in self._state.heap.by_id:  # the cell's row has the whole value
+            self._state.reach[name] = {entry.number}
+            return len(entry.parts)
         size, numbers = 0, set()
         for each in self._state.heap.reached(
             [id(entry.value)], lambda it: [] if callable(it.value) or isinstance(it.value, Tracked) else it.parts
@@ -251,7 +257,7 @@ class Variables:
                 return writer_of(annotation)(value)
         fault = scope.fault
         try:
-            data = _Rendering().data(value)
+            data = value if value is None or type(value) is str else _Rendering().data(value)
             if type(data) is dict:
                 return VariableValue(json_obj=_encode(data))
             return VariableValue(json_arr=_encode(data)) if type(data) is list else json_value(data)

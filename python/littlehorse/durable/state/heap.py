@@ -22,7 +22,8 @@ from littlehorse.durable.machine.loop import Loop
 from littlehorse.durable.machine.operations import Operation
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import Tracked, reports_receiver
-from littlehorse.durable.state.shapes import LEAVES, NotStorable, Shape
+from littlehorse.durable.state.instances import INSTANCE, instance_reader
+from littlehorse.durable.state.shapes import BY_CLASS, LEAVES, NotStorable, Shape
 from littlehorse.durable.state.table import RUNTIME_NAMES, Table
 
 Rows = dict[int, list[Any]]
@@ -39,8 +40,10 @@ _ATOMS = _SCALARS | {int, str}
 
 _CONSTANT_PARTS = {id(()): ["tuple"]} | {key: ["@", name] for key, name in RUNTIME_NAMES.items()}
 """The parts for the empty tuple and the objects of the machine, by their ids."""
-_NAMELESS = frozenset((CellType, Loop, Task, Operation, Coroutine))
-"""Classes of which every run has instances, and a table has none."""
+_NAMELESS = {CellType: BY_CLASS[CellType]} | {
+    cls: INSTANCE._replace(parts=instance_reader(cls)) for cls in (Loop, Task, Operation, Coroutine)
+}
+"""Classes of which every run has instances, and a table has none, with their forms."""
 
 
 class Lost:
@@ -90,14 +93,12 @@ def _is_inline(value: Any, depth: int = 3) -> bool:
     if cls is str or cls is bytes:
         return len(value) <= _INLINE_TEXT_MAX
     if cls is tuple:
-        return len(value) <= _INLINE_ITEMS_MAX and depth > 0 and all(_is_inline(it, depth - 1) for it in value)
+        return (
+            len(value) <= _INLINE_ITEMS_MAX and depth > 0 and all(map(_is_inline, value, itertools.repeat(depth - 1)))
+        )
     if cls is dt.datetime or cls is dt.time:
         return value.tzinfo is None or _is_inline(value.tzinfo) or type(value.tzinfo).__name__ == "TzInfo"
     return cls in _ATOMS or cls in LEAVES or isinstance(value, enum.Enum)
-
-
-def _common_length(old: Iterable[Any], new: Iterable[Any], limit: int) -> int:
-    return min(next(itertools.compress(itertools.count(), map(operator.is_not, old, new)), limit), limit)
 
 
 def _is_same(old: Any, new: Any) -> bool:
@@ -179,13 +180,16 @@ class Heap:
 
     def _changed_row(self, entry: Entry) -> list[Any] | None:
         old, new = entry.parts, entry.shape.parts(entry.value)
-        if len(old) == len(new) and all(map(operator.is_, old, new)):
+        differs = bytes(map(operator.is_not, old, new))
+        start = differs.find(1)
+        if len(old) != len(new):
+            start = len(differs) if start < 0 else start
+            end = bytes(map(operator.is_not, reversed(old[start:]), reversed(new[start:]))).find(1)
+            end = len(differs) - start if end < 0 else end
+        elif start < 0 or all(map(_is_same, old[start:], new[start:])):
             return None
-        shorter = min(len(old), len(new))
-        start = _common_length(old, new, shorter)
-        if len(old) == len(new) and all(map(_is_same, old[start:], new[start:])):
-            return None
-        end = _common_length(reversed(old), reversed(new), shorter - start)
+        else:
+            end = len(differs) - 1 - differs.rfind(1)
         entry.parts = new
         return self._row([PATCH, start, len(old) - end], new[start : len(new) - end])
 
@@ -214,8 +218,11 @@ class Heap:
 
     def _row(self, start: list[Any], parts: list[Any]) -> list[Any]:
         for it in parts:
-            is_plain = len(it) <= _INLINE_TEXT_MAX if type(it) is str else type(it) in _SCALARS
-            start.append(it if is_plain else self.encode(it))
+            cls = type(it)
+            if (cls is str and len(it) <= _INLINE_TEXT_MAX) or cls in _SCALARS:
+                start.append(it)
+            else:
+                start.append(self.encode(it))
         return start
 
     def _write_new(self, rows: Rows) -> Rows:
@@ -230,6 +237,9 @@ class Heap:
 
     def _new_row(self, entry: Entry) -> list[Any]:
         value = entry.value
+        if (shape := _NAMELESS.get(type(value))) is not None:
+            entry.shape, entry.parts = shape, shape.parts(value)
+            return self._row([shape.tag], entry.parts)
         if type(value) is str:
             return ["str", value]
         if type(value) is Lost:
@@ -238,7 +248,7 @@ class Heap:
             self.table.name_of(value)  # raises for a class that rows cannot name
         entry.shape = shape = self.table.shape_for(value)
         entry.parts = shape.parts(value)
-        if entry.parts and entry.parts[0] is type(value) and type(value) not in _NAMELESS:
+        if entry.parts and entry.parts[0] is type(value):
             self.table.name_of(type(value))
         return self._row([shape.tag], entry.parts)
 
@@ -251,11 +261,10 @@ class Heap:
     def encode(self, value: Any) -> Any:
         """Returns the part that stands for a value."""
         cls = type(value)
-        if (
-            (cls is int and value.bit_length() < 64)
-            or cls in _SCALARS
-            or (cls is str and len(value) <= _INLINE_TEXT_MAX)
-        ):
+        if cls is int:
+            if value.bit_length() < 64:
+                return value
+        elif cls in _SCALARS or (cls is str and len(value) <= _INLINE_TEXT_MAX):
             return value
         if (entry := self.by_id.get(id(value))) is not None:
             return [entry.number]

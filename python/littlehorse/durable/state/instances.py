@@ -75,22 +75,34 @@ def _slots(cls: type) -> dict[str, Any]:
 
 
 def _attributes(value: Any) -> list[Any]:
-    cls = type(value)
-    parts = flat(object.__getattribute__(value, "__dict__")) if cls.__dictoffset__ else []
-    for name, slot in _slots(cls).items():
-        try:
-            parts += name, slot.__get__(value)
-        except AttributeError:  # it has no value
-            continue
-    return parts
+    return _attribute_reader(type(value))(value)[1:]
 
 
 @_by_class
-def _instance_reader(cls: type) -> Callable[[Any], list[Any]]:
+def _attribute_reader(cls: type) -> Callable[[Any], list[Any]]:
+    """Returns a function for the class of an instance, followed by the names and values of its attributes."""
+    has_dict, slots = bool(cls.__dictoffset__), [(name, slot.__get__) for name, slot in _slots(cls).items()]
+
+    def read(value: Any) -> list[Any]:
+        parts: list[Any] = [type(value)]
+        for item in object.__getattribute__(value, "__dict__").items() if has_dict else ():
+            parts += item
+        for name, get in slots:
+            try:
+                parts += name, get(value)
+            except AttributeError:  # it has no value
+                continue
+        return parts
+
+    return read
+
+
+@_by_class
+def instance_reader(cls: type) -> Callable[[Any], list[Any]]:
     """Returns the function for the parts of instances. The machine's own have a quick one."""
-    names = list(_slots(cls))
+    names, read_any = list(_slots(cls)), _attribute_reader(cls)
     if not issubclass(cls, Tracked) or cls.__dictoffset__ or len(names) < 2:
-        return lambda value: [cls, *_attributes(value)]
+        return read_any
     template, values = [cls, *flat(dict.fromkeys(names))], operator.attrgetter(*names)
 
     def read(value: Any) -> list[Any]:
@@ -98,7 +110,7 @@ def _instance_reader(cls: type) -> Callable[[Any], list[Any]]:
         try:
             parts[2::2] = values(value)
         except AttributeError:  # a slot has no value
-            return [cls, *_attributes(value)]
+            return read_any(value)
         return parts
 
     return read
@@ -250,7 +262,7 @@ def _message(name: str, serialized: bytes) -> Any:
 
 
 INSTANCE = Shape(
-    "instance", lambda it: _instance_reader(type(it))(it), _blank, lambda it, parts: _set_attributes(it, parts, 1), 1
+    "instance", lambda it: instance_reader(type(it))(it), _blank, lambda it, parts: _set_attributes(it, parts, 1), 1
 )
 CONTAINER = Shape("container", _container_parts, _native_new, _fill_container, 1, True)
 IMMUTABLE = Shape("immutable", _immutable_parts, _native_new, lambda it, parts: _set_attributes(it, parts, 2), 2)

@@ -10,7 +10,6 @@ import fractions
 import functools
 import gc
 import io
-import itertools
 import logging
 import pathlib
 import random
@@ -120,7 +119,10 @@ def _fill_deque(value: Any, parts: list[Any]) -> None:
 
 
 def _dict_parts(value: Any) -> list[Any]:
-    return list(itertools.chain.from_iterable(dict.items(value)))
+    parts: list[Any] = []
+    for item in dict.items(value):
+        parts += item
+    return parts
 
 
 def _fill_cell(cell: types.CellType, parts: list[Any]) -> None:
@@ -158,7 +160,7 @@ def _mutable(cls: Any, tag: str, parts: Any, fill: Any, is_hashing: bool = False
 
 
 _mutable(list, "list", list.copy, _fill_list)
-_mutable(set, "set", lambda value: list(set.__iter__(value)), _fill_set, True)
+_mutable(set, "set", lambda value: [*set.__iter__(value)], _fill_set, True)
 _mutable(dict, "dict", _dict_parts, _fill_dict, True)
 _mutable(collections.Counter, "counter", _dict_parts, _fill_dict, True)
 _mutable(collections.OrderedDict, "ordered-dict", flat, _fill_ordered, True)
