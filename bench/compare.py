@@ -1,4 +1,8 @@
-"""Runs `make bench COMPARE=REV`: builds another revision and measures both alternately, with paired ratios."""
+"""Runs `make bench COMPARE=REV`: builds another revision and measures both alternately, with paired ratios.
+
+Each case then also has `compared`. For each figure, it holds `ratio` (the median of this ÷ other), `ratios`, the
+medians `this` and `other`, and `better_is` (more or less).
+"""
 
 import os
 import statistics

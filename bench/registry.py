@@ -33,7 +33,7 @@ from bench.cases import (
 )
 from bench.compiled import cases as compiled
 from bench.compiled.versions import deploy_check
-from bench.peers import native, python
+from bench.peers import native, production, python
 from bench.server import BenchError
 from bench.setting import Setting
 from bench.summary import Durability, Summary
@@ -58,7 +58,7 @@ class Case:
     figures: tuple[Figure, ...]
     """Figures for comparisons, the most important one first."""
     is_quick: bool = True
-    """Whether it is part of a plain `make bench`, which takes about five minutes."""
+    """Whether it is part of a plain `make bench`."""
 
 
 SPEED = (Figure("tasks_per_s", "tasks/s", True), Figure("server_cpu_us_per_task", "µs"), Figure("p50_ms", "ms"))
@@ -67,6 +67,8 @@ LIFE = (Figure("server_cpu_us_per_run", "µs"), *DELAY)
 WORKER = (Figure("tasks_per_s", "tasks/s", True), Figure("worker_cpu_us_per_task", "µs"))
 CLIENT = (Figure("jobs_per_s", "jobs/s", True), Figure("client_cpu_us_per_job", "µs"))
 RUNS = (Figure("runs_per_s", "runs/s", True), Figure("worker_cpu_ms", "ms"), Figure("server_cpu_ms", "ms"))
+AGAINST_PEERS = (Figure("runs_ratio_to_restate", "", True), Figure("runs_ratio_to_dbos", "", True), *RUNS, *DELAY)
+AGAINST_PLAIN = (Figure("runs_ratio_to_plain", "", True), *RUNS)
 UNKNOWN = Durability(fsync=False, shards=0, replication_factor=0)
 """Durability of a case that could not be run."""
 NODES = ("task", "nop", "assign", "sleep", "condition", "threads")
@@ -152,10 +154,19 @@ CASES: dict[str, Case] = {
         is_quick=False,
     ),
     "peers": Case(native.peers, SPEED, is_quick=False),
-    "python_steps": Case(python.steps, (Figure("steps_ratio", "", True), Figure("steps_per_s", "steps/s", True))),
+    "order": Case(partial(python.workflow, "order"), AGAINST_PEERS),
+    "agent": Case(partial(python.workflow, "agent"), AGAINST_PEERS),
+    "batch": Case(partial(python.workflow, "batch"), AGAINST_PEERS),
+    "order_secured": Case(production.secured, AGAINST_PLAIN),
+    "order_cluster": Case(production.cluster, AGAINST_PLAIN),
     "order_alone": Case(partial(python.alone, "order"), RUNS, is_quick=False),
-    "python_checks": Case(python.checks, (Figure("steps_ratio", "", True),), is_quick=False),
-    "python_jobs": Case(python.jobs, (Figure("submitted_ratio", "", True), Figure("done_ratio", "", True))),
+    "python_steps": Case(
+        python.steps, (Figure("steps_ratio_to_restate", "", True), Figure("steps_per_s", "steps/s", True))
+    ),
+    "python_checks": Case(python.checks, (Figure("steps_ratio_to_unchecked", "", True),), is_quick=False),
+    "python_jobs": Case(
+        python.jobs, (Figure("submitted_ratio_to_celery", "", True), Figure("done_ratio_to_celery", "", True))
+    ),
     "growth": Case(growth.growth, (Figure("step_cost_ratio", ""), Figure("stored_cost_ratio", "")), is_quick=False),
     "unit_costs": Case(unit_costs.unit_costs, (Figure("worst_growth", ""),), is_quick=False),
 }  # fmt: skip

@@ -1,4 +1,9 @@
-"""Runs `make bench`: runs cases, prints tables, writes bench/out/latest.json."""
+"""Runs `make bench`: runs cases, prints tables, writes bench/out/latest.json.
+
+The file has one object per case, under its name. `summary.py` lists the common keys, and the module of each case its
+own. `about` has the circumstances: `changed_files` counts uncommitted ones, and a `load_average_before` well above 0
+means that something else was running.
+"""
 
 import argparse
 import datetime

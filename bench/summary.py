@@ -1,4 +1,22 @@
-"""Summarizes drives into cases: medians over rounds, and ratios of values that were measured alternately."""
+"""Summarizes drives into cases: medians over rounds, and ratios of values that were measured alternately.
+
+Every case has these keys. Unless stated otherwise, a ratio is the median of the ratios within each round or pair.
+
+* `fsync`: true if every response followed the fsync of its data; false for `transport`, which has no disk.
+* `shards`, `replication_factor`: the server's settings; 0 for `transport`.
+* `errors`: calls that failed, over all rounds, apart from temporary refusals.
+* `problems`: sentences that explain why the figures are invalid; empty if they are valid.
+
+Cases of the load driver also have these:
+
+* `tasks_per_s`, `wf_per_s`: reports acknowledged, and runs finished, within the window; `rounds_tasks_per_s`: each
+  round.
+* `server_cpu_us_per_task`, `driver_cpu_us_per_task`: user and system time in the window per report; null without /proc.
+* `p50_ms`, `p95_ms`, `p99_ms`: by nearest rank. With runs in flight, the round trip of ReportTask, including the next
+  task; at a fixed rate, from RunWf sent to task received.
+* `length`, `in_flight`, `rate_per_s`, `payload_bytes`, `connections`, `polls`: the load; null where it does not apply.
+* `refused`: calls refused temporarily (RESOURCE_EXHAUSTED with RetryInfo), over all rounds. The driver retries them.
+"""
 
 import statistics
 from collections.abc import Sequence
@@ -51,7 +69,7 @@ def summarize(rounds: Sequence[Drive], durability: Durability) -> Summary:
         durability: that of the measured server.
 
     Returns:
-        The keys that README.md lists. A figure that no round has is `None`.
+        The keys listed above. A figure that no round has is `None`.
     """
     summary: Summary = {key: _median([round_[key] for round_ in rounds]) for key in MEDIANS}
     summary |= {key: rounds[0][key] for key in SAME_IN_ALL_ROUNDS}

@@ -1,7 +1,8 @@
 """Writes a profile of the server under load, by which the compiler optimises another build of it.
 
 `make release-pgo` and `make wheel` run it: `python -m tools.pgo PROFILE`. It builds the extension with counters, runs a
-server with it in a copy of the package, and merges what the counters have written. The package itself is not changed.
+server, a Python worker and a client with it in a copy of the package, and merges what the counters have written. The
+package itself is not changed.
 `python -m tools.pgo PROFILE LIBRARY` checks that the profile belongs to a build.
 """
 
@@ -13,11 +14,14 @@ import shutil
 import subprocess
 import sys
 import sysconfig
+from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from bench.driver import drive
+from bench.peers.python import application_on
 from bench.server import BenchError, running_server
+from bench.setting import FULL, Setting
 
 ROOT = Path(__file__).resolve().parents[1]
 PROFDATA = Path(sysconfig.get_path("purelib"), "llvm", "bin", "llvm-profdata")
@@ -89,24 +93,28 @@ def _build(counters: Path, host: str, target: Path) -> Path:
 
 
 def _install(library: Path, site: Path) -> Path:
-    """Copies the package with another extension; returns the path of its `lh`."""
+    """Copies the package with another extension; returns the path of its `lh`, which has a `python` beside it."""
     shutil.copytree(ROOT / "python", site, ignore=shutil.ignore_patterns("_core.*.so", "__pycache__"))
     shutil.copy(library, site / "littlehorse" / "_core.abi3.so")
-    program = site / "lh"
+    program, python = site / "lh", site / "python"
     run = "from littlehorse.cli.main import main; raise SystemExit(main())"
-    program.write_text(f'#!/bin/sh\nPYTHONPATH="{site}" exec "{sys.executable}" -c "{run}" "$@"\n', "utf-8")
+    python.write_text(f'#!/bin/sh\nPYTHONPATH="{site}" exec "{sys.executable}" "$@"\n', "utf-8")
+    program.write_text(f'#!/bin/sh\nexec "{python}" -c "{run}" "$@"\n', "utf-8")
+    python.chmod(0o755)
     program.chmod(0o755)
     return program
 
 
 def _run_load(folder: Path, program: Path) -> None:
-    """Runs tasks on a server, most of them in a steady load and some in runs that start one by one."""
+    """Runs the native driver's tasks and the real order on a server, each in a steady load and then one by one."""
     try:
         with running_server(folder / "data", 1, folder / "server.log", program) as server:
             for subcommand, seconds in (("chain", LOAD_SECONDS), ("latency", LOAD_SECONDS // 4)):
                 done = drive(subcommand, {"server": server.address, "seconds": seconds})
                 if not done["sound"]:
                     raise PgoError(f"the load failed: {done}")
+            setting = Setting(replace(FULL, window_s=LOAD_SECONDS), folder, program)
+            application_on([server], setting).measure("order", setting, with_single_runs=True)
     except BenchError as error:
         raise PgoError(str(error)) from error
 

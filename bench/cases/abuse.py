@@ -3,6 +3,13 @@
 Real attackers have machines of their own. Here they get only the processor time that no other process uses (Linux
 only), but they still share the disk and the caches. So each attack runs twice: against the client's server, and against
 another server on the same machine, which shows how much of the slowdown comes from the machine.
+
+Each attack has these keys. `worst_p99_ratio` and `worst_p99_ratio_to_elsewhere` are over all attacks.
+
+* `calm_p99_ms`, `p99_ms`, `p99_ratio`: the client's ReportTask without and with the attack, and their ratio.
+* `elsewhere_p99_ms`: the same while the attack targets another server; `p99_ratio_to_elsewhere`: `p99_ms` ÷ that.
+* `calm_memory_bytes`, `peak_memory_bytes`: resident memory before the attack, and at its peak.
+* `refused`: the client's temporarily refused calls; `attacker`: the outcome of the attacker's calls.
 """
 
 import contextlib

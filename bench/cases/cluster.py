@@ -1,8 +1,11 @@
-"""Runs the case `cluster`: `chain10` on three servers that hold the same data, and on a single server."""
+"""Runs the case `cluster`: `chain10` on three servers that hold the same data, and on a single server.
+
+`three_to_one` is the tasks per second of three servers ÷ `one_tasks_per_s`. The processor time is the leader's only.
+"""
 
 import contextlib
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -15,6 +18,7 @@ from bench.contract import TIMEOUT_S
 from bench.server import BenchError, Server, running_server
 from bench.setting import Setting
 from bench.summary import Durability, Summary, ratio, summarize
+from littlehorse.config import LHConfig
 
 SERVERS = 3
 SHARDS = 1
@@ -25,8 +29,8 @@ CHECK_INTERVAL_S = 0.1
 def cluster(setting: Setting) -> Summary:
     """Drives both alternately; each side starts every other round."""
     data, log = setting.out / "cluster-alone-data", setting.out / "cluster-alone.log"
-    with running_server(data, SHARDS, log, setting.lh) as alone, _three_servers(setting) as leader:
-        servers = {"one": alone, "three": leader}
+    with running_server(data, SHARDS, log, setting.lh) as alone, three_servers(setting) as three:
+        servers = {"one": alone, "three": three[0]}
         drives = alternate({side: partial(drive_case, "chain10", setting, it) for side, it in servers.items()}, setting)
     summary = summarize(drives["three"], Durability(fsync=True, shards=SHARDS, replication_factor=SERVERS))
     one = summarize(drives["one"], Durability(fsync=True, shards=SHARDS, replication_factor=1))
@@ -38,24 +42,27 @@ def cluster(setting: Setting) -> Summary:
 
 
 @contextlib.contextmanager
-def _three_servers(setting: Setting) -> Iterator[Server]:
-    """Starts three servers of one cluster. Yields the one that leads the shard."""
+def three_servers(
+    setting: Setting, flags: Sequence[str] = (), client_settings: Mapping[str, str] = {}
+) -> Iterator[list[Server]]:
+    """Starts three servers of one cluster. The first one leads the shard."""
+    config = LHConfig()
+    config.load(dict(client_settings))
     with contextlib.ExitStack() as running:
-        first = None
+        servers: list[Server] = []
         for number in range(1, SERVERS + 1):
             data, log = setting.out / f"cluster-{number}-data", setting.out / f"cluster-{number}.log"
-            flags = () if first is None else ("--join", first.address)
-            server = running.enter_context(running_server(data, SHARDS, log, setting.lh, flags=flags))
-            first = first or server
-        assert first is not None
-        with grpc.insecure_channel(first.address) as channel:
+            options = [*flags, "--join", servers[0].address] if servers else flags
+            server = running_server(data, SHARDS, log, setting.lh, flags=options, environment=client_settings)
+            servers.append(running.enter_context(server))
+        with config.establish_channel(servers[0].address) as channel:
             wait_until(lambda: _is_replicated(channel), f"{SERVERS} servers vote")
             # Earlier releases transfer one of the two groups after a minute, during a drive.
             _call_admin(channel, "TransferShard", shard="metadata")
             wait_until(
                 lambda: _leaders(channel)["metadata"] != _leaders(channel)["0"], "another server leads the metadata"
             )
-        yield first
+        yield servers
 
 
 def _is_replicated(channel: grpc.Channel) -> bool:

@@ -1,4 +1,8 @@
-"""Runs the case `dashboard`: response times of its pages with many runs, and the cost of twenty open tabs."""
+"""Runs the case `dashboard`: response times of its pages with many runs, and the cost of twenty open tabs.
+
+* `now_ms`, `runs_ms` and others: the median of 9 responses that are not shared with other tabs.
+* `ratio_to_none`: tasks per second with the tabs ÷ `none_tasks_per_s`, without them.
+"""
 
 import json
 import re

@@ -1,6 +1,14 @@
 """Runs the cases `dormant` and `stored`: what many sleeping runs, and many finished ones, cost at rest.
 
 They measure memory and disk space, the start-up time of a server with these runs, and the delay of others that wake up.
+
+* `starts_per_s`: responses to RunWf, with 256 in flight.
+* `memory_bytes_per_run`: growth of resident memory, which with few runs reflects only the server itself; `restarted_`:
+  after the restart.
+* `disk_bytes_per_run`: the store's files after a clean stop, without the log.
+* `start_up_s`: from starting the process until `ready`.
+* `wake_late_p50_ms`, `wake_late_max_ms`: from when a SLEEP node is due until the next one starts, by the server's
+  clock.
 """
 
 import time

@@ -1,4 +1,8 @@
-"""Runs the case `event`: the delay from an event to a waiting run and caller, and the cost of many callers."""
+"""Runs the case `event`: the delay from an event to a waiting run and caller, and the cost of many callers.
+
+`callers`, `answered`, `threads_per_caller`, `memory_bytes_per_caller` and `all_answered_ms` describe the callers that
+wait at once. The last includes the Python client's own work.
+"""
 
 import asyncio
 import os

@@ -1,4 +1,8 @@
-"""Runs the case `following`: the delay from a task's report to a browser, and the cost of many followers."""
+"""Runs the case `following`: the delay from a task's report to a browser, and the cost of many followers.
+
+* `report_p50_ms`, `report_p99_ms`, `report_max_ms`: the age of a report when it reaches the reader.
+* `ratio_to_none`: tasks per second with followers ÷ `none_tasks_per_s`, without them.
+"""
 
 import asyncio
 import json

@@ -1,4 +1,8 @@
-"""Runs the case `growth`: the cost of a step in long runs, and the cost of a task with many stored runs."""
+"""Runs the case `growth`: the cost of a step in long runs, and the cost of a task with many stored runs.
+
+`by_steps` and `by_stored_runs` have the figures by size. `step_cost_ratio` and `stored_cost_ratio` are the processor
+time at the last size ÷ at the first.
+"""
 
 import contextlib
 from dataclasses import dataclass

@@ -1,4 +1,7 @@
-"""Runs the cases `fork_join` and `user_task`: complete runs, one after the other."""
+"""Runs the cases `fork_join` and `user_task`: complete runs, one after the other.
+
+`server_cpu_us_per_run` is the server's processor time for one of them.
+"""
 
 import time
 from collections.abc import Callable

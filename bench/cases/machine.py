@@ -1,4 +1,11 @@
-"""Runs the cases `machine_apply` and `flush`: parts of the engine in a process of their own, without a server."""
+"""Runs the cases `machine_apply` and `flush`: parts of the engine in a process of their own, without a server.
+
+* `<kind>_ns_per_node`: one node of this kind, with all its commands.
+* `ns_per_command`: by kind of node and command; `run_wf` includes the nodes that it passes through.
+* `flush_us_per_task`: the sum of `encode_`, `put_` (filling the batch) and `write_us_per_task`. Add
+  `persist_us_per_task`, which is paid once per 64 MiB of log.
+* `puts_per_task`, `bytes_per_task`, `puts_per_flush`: what the flush sets contain.
+"""
 
 import json
 import shutil

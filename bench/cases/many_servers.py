@@ -1,4 +1,8 @@
-"""Runs the case `many_servers`: what an idle server of a large cluster costs, and how long a search takes."""
+"""Runs the case `many_servers`: what an idle server of a large cluster costs, and how long a search takes.
+
+* `idle_percent`, `idle_max_percent`: processor time of the median and of the busiest idle server.
+* `search_ratio`: the worst ratio of search times to those of one server.
+"""
 
 import contextlib
 import itertools

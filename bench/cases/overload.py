@@ -1,4 +1,10 @@
-"""Runs the case `overload`: offers runs at twice the rate that the server can finish, beside its best rate."""
+"""Runs the case `overload`: offers runs at twice the rate that the server can finish, beside its best rate.
+
+* `kept`: tasks per second at twice the load ÷ the mean of the best rates before and after; `rounds_kept`: each round.
+* `best_tasks_per_s`, `offered_runs_per_s`: the best rate and the offered rate.
+* `refused_share`: the share of RunWf calls that got RESOURCE_EXHAUSTED with a RetryInfo. Without one, it is an error.
+* `p50_ms`, `p99_ms`: from RunWf sent to task received, for accepted runs; `report_p99_ms`: the ReportTask round trip.
+"""
 
 import statistics
 

@@ -1,4 +1,8 @@
-"""Runs the case `recovery`: the time that a killed server needs to replay its log."""
+"""Runs the case `recovery`: the time that a killed server needs to replay its log.
+
+`s_per_gb` and `s_per_million_commands` are the start-up time minus that of an empty directory, ÷ the replayed
+`log_bytes` or `commands` (starts, claims and reports).
+"""
 
 from pathlib import Path
 

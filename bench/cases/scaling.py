@@ -1,4 +1,12 @@
-"""Runs the cases `split`, `move` and `six_servers`: what it costs to add shards, and to add servers."""
+"""Runs the cases `split`, `move` and `six_servers`: what it costs to add shards, and to add servers.
+
+* `ratio_to_created`: tasks per second after a split ÷ those of a directory that started with two shards.
+* `split_s`, `move_s`: the split; from starting the fifth server until the old replica is deleted.
+* `longest_call_ms`, `join_longest_call_ms`, `usual_longest_call_ms`: the longest RunWf during the split or move, while
+  the fourth server joins, and before.
+* `moved_bytes`: the size of the new replica; `data_shares`: each of six servers' share of the data.
+* `cpu_ratio_to_three`: processor time per task of six servers ÷ that of three.
+"""
 
 import contextlib
 import filecmp

@@ -1,4 +1,8 @@
-"""Runs the case `search`: SearchWfRun with many stored runs, one call after the other."""
+"""Runs the case `search`: SearchWfRun with many stored runs, one call after the other.
+
+`p50_ms`, `p99_ms`, `max_ms` and `searches` have a prefix: `by_variable_` (also without it) finds one run, `by_status_`
+the newest 100, and `next_page_` the next 100.
+"""
 
 import random
 import time

@@ -1,4 +1,7 @@
-"""Runs the cases `tls` and `acl`: the cost of encryption and permissions, compared with a server without them."""
+"""Runs the cases `tls` and `acl`: the cost of encryption and permissions, compared with a server without them.
+
+`ratio_to_plain` and `ratio_to_open` divide the tasks per second by `plain_tasks_per_s` and `open_tasks_per_s`.
+"""
 
 import statistics
 from collections.abc import Callable, Sequence

@@ -1,4 +1,8 @@
-"""Runs the cases `threads` and `many_threads`: compares several engine threads with a single one."""
+"""Runs the cases `threads` and `many_threads`: compares several engine threads with a single one.
+
+* `two_to_one`: tasks per second with two engine threads ÷ `one_tasks_per_s`; `nops`: NOP nodes between two tasks.
+* `cpu_ratio_to_one`, `nops_cpu_ratio`: processor time per task with 16 threads ÷ with one, under each load.
+"""
 
 import contextlib
 from collections.abc import Callable

@@ -1,4 +1,8 @@
-"""Runs the cases of the load driver in alternating rounds: transport, chain10*, schedule_latency*."""
+"""Runs the cases of the load driver in alternating rounds: transport, chain10*, schedule_latency*.
+
+* `ratio_to_transport`: the tasks per second of `chain10` or `chain10_session` ÷ those of `transport`.
+* `floor_p50_ms`, `floor_p99_ms`: the latency of a server that only syncs, right afterwards. A real one can beat it.
+"""
 
 import sys
 from collections.abc import Callable, Mapping, Sequence
@@ -69,15 +73,17 @@ def progress(text: str) -> None:
     print(text, file=sys.stderr, flush=True)
 
 
-def alternate(sides: Mapping[str, Callable[[], Drive]], setting: Setting) -> dict[str, list[Drive]]:
-    """Drives each side once in each round; the order is reversed from round to round."""
+def alternate(
+    sides: Mapping[str, Callable[[], Drive]], setting: Setting, unit: str = "tasks"
+) -> dict[str, list[Drive]]:
+    """Drives each side once in each round, and prints its `<unit>_per_s`. The order is reversed from round to round."""
     drives: dict[str, list[Drive]] = {side: [] for side in sides}
     order = list(sides)
     for number in range(1, setting.effort.rounds + 1):
         for side in order:
             drives[side].append(sides[side]())
-            speed = drives[side][-1]["tasks_per_s"]
-            progress(f"round {number}/{setting.effort.rounds}  {side:<12} {speed:>10,.0f} tasks/s")
+            speed = drives[side][-1][f"{unit}_per_s"]
+            progress(f"round {number}/{setting.effort.rounds}  {side:<12} {speed:>10,.1f} {unit}/s")
         order.reverse()
     return drives
 

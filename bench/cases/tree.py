@@ -1,4 +1,8 @@
-"""Runs the case `tree`: the cost of a step in a tree with many live children."""
+"""Runs the case `tree`: the cost of a step in a tree with many live children.
+
+* `start_us_per_child`, `end_us_per_child`: for each fifth of the children.
+* `start_cost_ratio`, `end_cost_ratio`: the last fifth ÷ the first.
+"""
 
 from bench.cases.throughput import progress
 from bench.contract import Contract

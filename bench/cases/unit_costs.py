@@ -1,4 +1,7 @@
-"""Runs the case `unit_costs`: the server's processor time per unit of work at two sizes, n and 10 n."""
+"""Runs the case `unit_costs`: the server's processor time per unit of work at two sizes, n and 10 n.
+
+`growth` is the time at the larger size ÷ at the smaller, for each row; `worst_growth` is the largest.
+"""
 
 import collections
 import json

@@ -1,4 +1,7 @@
-"""Runs the cases of one Python process: a worker with a full queue, or a client that submits jobs."""
+"""Runs the cases of one Python process: a worker with a full queue, or a client that submits jobs.
+
+`worker_cpu_us_per_task` and `client_cpu_us_per_job` are the processor time of that process.
+"""
 
 import json
 import subprocess

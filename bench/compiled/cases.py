@@ -1,4 +1,9 @@
-"""Runs the cases of compiled workflows: `compiled_chain`, `compiled_growth` and `compile_time`."""
+"""Runs the cases of compiled workflows: `compiled_chain`, `compiled_growth` and `compile_time`.
+
+* `ratio_to_builder`, `cpu_ratio_to_builder`: tasks per second, and processor time per task, ÷ those of the builder.
+* `growth`, `worst_growth`: processor time at the larger size ÷ at the smaller, for each row and over all.
+* `compile_s`: the median duration; `lines`, `nodes`: the size of the function and of its WfSpec.
+"""
 
 import asyncio
 import runpy

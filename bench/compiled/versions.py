@@ -1,4 +1,7 @@
-"""Runs the case `deploy_check`: the time that `lh deploy` takes to compare a program with many versions in use."""
+"""Runs the case `deploy_check`: the time that `lh deploy` takes to compare a program with many versions in use.
+
+`check_s` is the median duration of the check, without compiling.
+"""
 
 import runpy
 import statistics

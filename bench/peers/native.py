@@ -1,4 +1,10 @@
-"""Runs the case `peers`: a chain of ten durable steps and ten starts per second, on this server and on Restate."""
+"""Runs the case `peers`: a chain of ten durable steps and ten starts per second, on this server and on Restate.
+
+`restate` has these keys:
+
+* `steps_ratio`: steps per second here ÷ there; `contract_steps_ratio`: the same with the RPCs of the contract.
+* `cpu_ratio`, `p50_ratio`: processor time per step, and time from a start to its first step, there ÷ here.
+"""
 
 import json
 import statistics

@@ -1,97 +1,128 @@
-"""Runs the cases `python_steps` and `python_jobs`: one client process and one worker process, here and on a peer."""
+"""Runs the cases with one Python client process and one worker process, here and on other systems.
+
+Each has the medians of the figures that `programs/load.py` prints. A side that it is compared with adds the same under
+its name, such as `restate_runs_per_s`, and for rates and latencies the median of ours ÷ theirs within each round, such
+as `runs_ratio_to_restate` and `p99_ratio_to_dbos`.
+"""
 
 import contextlib
 import json
+import re
 import statistics
 import sys
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 
-from bench.cases.throughput import progress
-from bench.peers.servers import await_line, peers_python, run, running, running_redis, running_restate
-from bench.server import running_server
+from bench.cases.throughput import alternate
+from bench.peers.servers import await_line, peers_python, run, running, running_postgres, running_redis, running_restate
+from bench.process import wait_until_idle
+from bench.server import Server, running_server
 from bench.setting import Setting
 from bench.summary import Summary, single_server
 
 
 @dataclass(frozen=True)
 class Application:
-    """A program of `programs/`, with the addresses that its client and its worker connect to."""
+    """A program of `programs/`, with the addresses that its client and its worker, if it has one, connect to."""
 
-    name: str
+    program: str
     python: Path
     server: str
-    worker_server: str
+    worker_server: str | None
     server_process_ids: tuple[int, ...] = ()
+    environment: Mapping[str, str] = field(default_factory=dict)
 
-    def measure(self, load: str, setting: Setting) -> dict[str, float]:
-        """Runs a load beside a new worker, and returns its figures. The load checks the results."""
-        program = [str(self.python), "-m", f"bench.peers.programs.{self.name}_app"]
-        seconds = [f"--warmup={setting.effort.warmup_s}", f"--seconds={setting.effort.window_s}"]
-        log = setting.out / f"{self.name}-worker.log"
-        with running([*program, "work", f"--server={self.worker_server}"], log) as worker:
-            await_line(worker, log, "^ready$")
-            processes = json.dumps({"worker": [worker.pid], "server": self.server_process_ids})
-            client = [*program, load, f"--server={self.server}", f"--processes={processes}", *seconds]
-            return dict(json.loads(run(client)))
+    def measure(self, load: str, setting: Setting, *, with_single_runs: bool = False) -> dict[str, float]:
+        """Runs a load beside a new worker, and returns its figures once the server is idle. The load checks results."""
+        program = [str(self.python), "-m", f"bench.peers.programs.{self.program}_app"]
+        options = [f"--server={self.server}", f"--warmup={setting.effort.warmup_s}"]
+        options += [f"--seconds={setting.effort.window_s}", *(["--single-runs"] if with_single_runs else [])]
+        processes = {"server": self.server_process_ids}
+        with contextlib.ExitStack() as stack:
+            if self.worker_server:
+                command = [*program, "work", f"--server={self.worker_server}"]
+                log = setting.out / f"{self.program}-worker.log"
+                worker = stack.enter_context(running(command, log, self.environment))
+                await_line(worker, log, "^ready$")
+                processes["worker"] = (worker.pid,)
+            output = run([*program, load, *options, f"--processes={json.dumps(processes)}"], self.environment)
+        for process_id in self.server_process_ids:
+            wait_until_idle(process_id)
+        return dict(json.loads(output))
 
 
-def steps(setting: Setting) -> Summary:
-    """Compares chains of ten steps with Restate."""
+def workflow(load: str, setting: Setting) -> Summary:
+    """Compares a realistic workflow with Restate and with DBOS."""
     python = peers_python(setting.out)
-    with running_restate(setting.out) as restate:
-        return _compare("steps", Application("restate", python, restate.ingress, restate.admin), setting)
-
-
-def jobs(setting: Setting) -> Summary:
-    """Compares jobs from a plain loop with Celery."""
-    python = peers_python(setting.out)
-    with running_redis(setting.out) as redis:
-        return _compare("jobs", Application("celery", python, redis, redis), setting)
-
-
-def checks(setting: Setting) -> Summary:
-    """Compares those chains with the same ones without schemas, on a second server."""
-    data, log = setting.out / "unchecked-data", setting.out / "unchecked.log"
-    with running_server(data, setting.shards, log, setting.lh) as server:
-        return _compare(
-            "steps", Application("unchecked", _own_python(setting), server.address, server.address), setting
-        )
+    with (
+        _restate_application(python, setting) as restate,
+        own_application(setting) as own,
+        running_postgres(setting.out) as (postgres, process_id),
+    ):
+        dbos = Application("dbos", python, postgres, None, (process_id,))
+        return compare(load, {"restate": restate, "own": own, "dbos": dbos}, setting, with_single_runs=True)
 
 
 def alone(load: str, setting: Setting) -> Summary:
     """Measures a load on this server only."""
     with own_application(setting) as own:
-        rounds = [own.measure(load, setting) for _ in range(setting.effort.rounds)]
-    summary: Summary = {key: round(statistics.median(it[key] for it in rounds), 2) for key in rounds[0]}
-    return summary | single_server(setting.shards).as_keys() | {"errors": 0, "problems": []}
+        return compare(load, {"own": own}, setting)
 
 
-def _own_python(setting: Setting) -> Path:
-    return setting.lh.with_name("python") if setting.lh else Path(sys.executable)
+def steps(setting: Setting) -> Summary:
+    """Compares chains of ten steps with Restate."""
+    with _restate_application(peers_python(setting.out), setting) as restate, own_application(setting) as own:
+        return compare("steps", {"own": own, "restate": restate}, setting)
+
+
+def jobs(setting: Setting) -> Summary:
+    """Compares jobs from a plain loop with Celery."""
+    python = peers_python(setting.out)
+    with running_redis(setting.out) as redis, own_application(setting) as own:
+        return compare("jobs", {"own": own, "celery": Application("celery", python, redis, redis)}, setting)
+
+
+def checks(setting: Setting) -> Summary:
+    """Compares those chains with the same ones without schemas, on a second server."""
+    with own_application(setting) as own, own_application(setting, "unchecked") as second:
+        return compare("steps", {"own": own, "unchecked": replace(second, program="unchecked")}, setting)
 
 
 @contextlib.contextmanager
-def own_application(setting: Setting) -> Iterator[Application]:
-    """Starts this server. The SDK is that of the same build."""
-    with running_server(setting.out / "peers-data", setting.shards, setting.out / "peers.log", setting.lh) as server:
-        yield Application("own", _own_python(setting), server.address, server.address, (server.process_id,))
+def own_application(setting: Setting, name: str = "peers") -> Iterator[Application]:
+    """Starts this server with its default settings."""
+    data, log = setting.out / f"{name}-data", setting.out / f"{name}.log"
+    with running_server(data, setting.shards, log, setting.lh) as server:
+        yield application_on([server], setting)
 
 
-def _compare(load: str, peer: Application, setting: Setting) -> Summary:
-    """Measures both alternately; each begins every other round. Ratios are medians of pairs."""
-    pairs = []
-    with own_application(setting) as own:
-        for number in range(setting.effort.rounds):
-            found = {it: it.measure(load, setting) for it in ((peer, own) if number % 2 else (own, peer))}
-            pairs.append((found[own], found[peer]))
-            rates = [f"{it.name} {rate:,.0f}" for it in (own, peer) for rate in found[it].values()]
-            progress(f"round {number + 1}/{setting.effort.rounds}  {load} per second: {', '.join(rates)}")
+def application_on(servers: list[Server], setting: Setting, environment: Mapping[str, str] = {}) -> Application:
+    """Returns our application, which connects to the first server. The SDK is that of the servers' build."""
+    python = setting.lh.with_name("python") if setting.lh else Path(sys.executable)
+    address = servers[0].address
+    return Application("own", python, address, address, tuple(it.process_id for it in servers), environment)
+
+
+@contextlib.contextmanager
+def _restate_application(python: Path, setting: Setting) -> Iterator[Application]:
+    with running_restate(setting.out) as restate:
+        yield Application("restate", python, restate.ingress, restate.admin, (restate.process_id,))
+
+
+def compare(
+    load: str, sides: Mapping[str, Application], setting: Setting, *, with_single_runs: bool = False
+) -> Summary:
+    """Measures the sides alternately, and compares `own` with the others. Of three, it should be the second."""
+    drives = {name: partial(it.measure, load, setting, with_single_runs=with_single_runs) for name, it in sides.items()}
+    rounds = alternate(drives, setting, {"steps": "steps", "jobs": "done"}.get(load, "runs"))
     summary: Summary = {}
-    for key in (it for it in pairs[0][0] if it.endswith("per_s")):
-        summary[key] = round(statistics.median(ours[key] for ours, _ in pairs))
-        summary[f"{peer.name}_{key}"] = round(statistics.median(theirs[key] for _, theirs in pairs))
-        ratio = statistics.median(ours[key] / theirs[key] for ours, theirs in pairs)
-        summary[key.replace("per_s", "ratio")] = round(ratio, 2)
+    for name in sorted(rounds, key=lambda it: it != "own"):
+        for key in rounds[name][0]:
+            median = round(statistics.median(it[key] for it in rounds[name]), 2)
+            summary[key if name == "own" else f"{name}_{key}"] = median
+            if name != "own" and (compared := re.fullmatch(r"(\w+)_per_s|(p\d+)_ms", key)):
+                ratios = [ours[key] / theirs[key] for ours, theirs in zip(rounds["own"], rounds[name], strict=True)]
+                summary[f"{compared[1] or compared[2]}_ratio_to_{name}"] = round(statistics.median(ratios), 2)
     return summary | single_server(setting.shards).as_keys() | {"errors": 0, "problems": []}

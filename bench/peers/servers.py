@@ -1,6 +1,7 @@
 """Installs and starts the servers of other systems."""
 
 import contextlib
+import os
 import platform
 import re
 import shutil
@@ -8,7 +9,7 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -50,13 +51,29 @@ def running_restate(out: Path) -> Iterator[RestateServer]:
 @contextlib.contextmanager
 def running_redis(out: Path) -> Iterator[str]:
     """Starts Redis with an empty directory, and yields its address. It syncs each write before its response."""
-    binary, log = _redis_binary(out), out / "redis.log"
-    with socket.create_server(("127.0.0.1", 0)) as free:  # for Redis, port 0 means no port
-        port = free.getsockname()[1]
+    binary = shutil.which("redis-server") or str(_from_conda_forge("redis-server", "redis-server", out))
+    log, port = out / "redis.log", _free_port()
     options = ["--bind", "127.0.0.1", "--port", str(port), "--appendonly", "yes", "--appendfsync", "always"]
     with _empty(out / "redis-data") as folder, running([binary, *options, "--dir", str(folder)], log) as process:
         await_line(process, log, "Ready to accept connections")
         yield f"127.0.0.1:{port}"
+
+
+@contextlib.contextmanager
+def running_postgres(out: Path) -> Iterator[tuple[str, int]]:
+    """Starts PostgreSQL with an empty directory, and yields its address and process id. It syncs each commit."""
+    installed = shutil.which("postgres") or max(Path("/usr/lib/postgresql").glob("*/bin/postgres"), default=None)
+    binary = Path(installed or _from_conda_forge("postgresql", "postgres", out)).resolve()
+    log, port = out / "postgres.log", _free_port()
+    user = "nobody" if os.geteuid() == 0 else None  # it refuses to run as root
+    with _empty(out.resolve() / "postgres-data") as folder:
+        if user:
+            shutil.chown(folder, user)
+        run([str(binary.with_name("initdb")), f"--pgdata={folder}", "--username=bench", "--encoding=UTF8"], user=user)
+        options = ["--listen_addresses=127.0.0.1", f"--port={port}", "--unix_socket_directories=", "--lc_messages=C"]
+        with running([str(binary), "-D", str(folder), *options], log, user=user) as process:
+            await_line(process, log, "ready to accept connections")
+            yield f"127.0.0.1:{port}", process.pid
 
 
 def peers_python(out: Path) -> Path:
@@ -69,9 +86,15 @@ def peers_python(out: Path) -> Path:
 
 
 @contextlib.contextmanager
-def running(command: list[str], log: Path) -> Iterator[subprocess.Popen[bytes]]:
+def running(
+    command: list[str], log: Path, environment: Mapping[str, str] = {}, user: str | None = None
+) -> Iterator[subprocess.Popen[bytes]]:
     """Runs a program with its output in a file, and ends it."""
-    with log.open("wb") as output, subprocess.Popen(command, cwd=ROOT, stdout=output, stderr=output) as process:
+    variables = {**os.environ, **environment}
+    with (
+        log.open("wb") as output,
+        subprocess.Popen(command, cwd=ROOT, env=variables, user=user, stdout=output, stderr=output) as process,
+    ):
         try:
             yield process
         finally:
@@ -92,10 +115,11 @@ def await_line(process: subprocess.Popen[bytes], log: Path, pattern: str) -> re.
     raise BenchError(f"a program did not start; see {log}")
 
 
-def run(command: list[str]) -> str:
+def run(command: list[str], environment: Mapping[str, str] = {}, user: str | None = None) -> str:
     """Runs a program to its end, and returns its output."""
+    variables = {**os.environ, **environment}
     try:
-        done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+        done = subprocess.run(command, cwd=ROOT, env=variables, user=user, capture_output=True, text=True, check=False)
     except FileNotFoundError:
         raise BenchError(f"{command[0]} is missing, which this case needs") from None
     if done.returncode != 0:
@@ -123,14 +147,18 @@ def _restate_binary(out: Path) -> Path:
     return binary
 
 
-def _redis_binary(out: Path) -> str:
-    """Returns the path of the system's Redis, or else of conda-forge's, which is downloaded once."""
-    if installed := shutil.which("redis-server"):
-        return installed
-    folder = out / "redis"
+def _from_conda_forge(package: str, program: str, out: Path) -> Path:
+    """Returns the path of a program that the system lacks. Its package is downloaded once."""
+    folder = out / package
     if not folder.exists():
         if shutil.which("micromamba") is None:
-            raise BenchError("this case needs redis-server, or micromamba to install it")
+            raise BenchError(f"this case needs {program}, or micromamba to install it")
         channel = ["--override-channels", "--channel=conda-forge"]
-        run(["micromamba", "create", "--quiet", "--yes", f"--prefix={folder}", *channel, "redis-server"])
-    return str(folder / "bin" / "redis-server")
+        run(["micromamba", "create", "--quiet", "--yes", f"--prefix={folder}", *channel, package])
+    return folder / "bin" / program
+
+
+def _free_port() -> int:
+    """Returns a port for a server that does not accept port 0."""
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        return int(free.getsockname()[1])

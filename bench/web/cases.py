@@ -1,6 +1,9 @@
 """Runs the case `web_process`: searches over gRPC while the web process is saturated, or killed again and again.
 
 The other side of each ratio is the same load on the web process of a second server, which takes as much of the machine.
+
+`worst_ratio` is the largest `p50_ratio` or `p99_ratio` of `saturated_` and `killed_`. Each is the search time with the
+load on its own server ÷ on the other.
 """
 
 import contextlib

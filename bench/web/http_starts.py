@@ -1,4 +1,8 @@
-"""Runs the case `http_starts`: starts over the HTTP API, compared with an empty route on the same ASGI server."""
+"""Runs the case `http_starts`: starts over the HTTP API, compared with an empty route on the same ASGI server.
+
+`ratio_to_empty` compares the requests per second of the web process's processor time. For `ratio_to_guarded`, the empty
+route goes through the checks of the web process.
+"""
 
 import asyncio
 import json

@@ -3,12 +3,15 @@
 import asyncio
 from argparse import Namespace
 from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
 
 from bench.peers.programs.load import measure_jobs, measure_runs
-from bench.peers.python import own_application
-from bench.setting import QUICK, Setting
+from bench.peers.python import compare, own_application
+from bench.registry import CASES
+from bench.setting import FULL, QUICK, Setting
 
 
 @pytest.mark.slow
@@ -19,6 +22,45 @@ def test_both_loads_run_on_this_server(tmp_path: Path) -> None:
         steps, jobs = own.measure("steps", setting), own.measure("jobs", setting)
     assert steps["steps_per_s"] > 0
     assert 0 < jobs["done_per_s"] < jobs["submitted_per_s"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("load", ["agent", "batch"])
+def test_a_realistic_workflow_runs_on_this_server(load: str, tmp_path: Path) -> None:
+    """Under load and one run at a time, with the results that the load expects of every system."""
+    setting = Setting(effort=QUICK, out=tmp_path)
+    with own_application(setting) as own:
+        figures = own.measure(load, setting, with_single_runs=True)
+    assert figures["runs_per_s"] > 0
+    assert 0 < figures["p50_ms"] <= figures["p99_ms"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("name", "servers"), [("order_secured", 1), ("order_cluster", 3)])
+def test_the_real_order_runs_with_tls_and_tokens(name: str, servers: int, tmp_path: Path) -> None:
+    """The case has the figures that comparisons need."""
+    case = CASES[name].run(Setting(effort=QUICK, out=tmp_path))
+    assert case["replication_factor"] == servers
+    assert {figure.key for figure in CASES[name].figures} <= case.keys()
+
+
+def test_sides_alternate_and_are_compared_within_each_round(tmp_path: Path) -> None:
+    """The ratio of the medians would be 3. A side without a worker has no figure for one."""
+    order = []
+
+    def side(name: str, rates: list[float], **others: float) -> Any:
+        def measure(*_: object, **__: object) -> dict[str, float]:
+            order.append(name)
+            return {"runs_per_s": rates.pop(0), **others}
+
+        return SimpleNamespace(measure=measure)
+
+    sides = {"dbos": side("dbos", [10, 5, 20], p99_ms=8), "own": side("own", [20, 30, 40], p99_ms=2, worker_cpu_ms=1)}
+    case = compare("order", sides, Setting(effort=FULL, out=tmp_path))
+    assert order == ["dbos", "own", "own", "dbos", "dbos", "own"]
+    assert (case["runs_per_s"], case["dbos_runs_per_s"], case["runs_ratio_to_dbos"]) == (30, 10, 2)
+    assert case["p99_ratio_to_dbos"] == 0.25
+    assert "dbos_worker_cpu_ms" not in case
 
 
 def test_a_wrong_result_ends_a_load() -> None:

@@ -43,6 +43,12 @@ class Record(BaseModel):
     cents: int
 
 
+class Page(BaseModel):
+    """The records of a batch."""
+
+    records: list[Record]
+
+
 def new_order(number: int) -> Order:
     """Returns an order of three lines, whose total is 100.00 before its discount."""
     lines = [
@@ -93,9 +99,10 @@ async def call_tool(tool: str, query: str) -> str:
     return f"{tool} found this for '{query}'. " * 8
 
 
-async def read_records(first: int) -> list[Record]:
+async def read_page(first: int) -> Page:
     """Returns the records of a batch."""
-    return [Record(number=it, email=f"user-{it}@example.com", cents=100) for it in range(first, first + BATCH_RECORDS)]
+    numbers = range(first, first + BATCH_RECORDS)
+    return Page(records=[Record(number=it, email=f"user-{it}@example.com", cents=100) for it in numbers])
 
 
 async def import_record(record: Record) -> int:

@@ -13,12 +13,12 @@ from typing import Any, TypeVar
 
 from bench.peers.programs.business import AGENT_TURNS, BATCH_RECORDS, new_order
 from bench.percentile import percentile
-from bench.process import family_cpu_seconds
+from bench.process import family_cpu_seconds, wait_until_idle
 
 LENGTH = 10
 """Steps of a chain. Each adds 1 to the result of the previous one."""
 IN_FLIGHT = 64
-PAUSE_SECONDS = 0.02
+PAUSE_SECONDS = 0.01
 """The system is idle for this long before each single run."""
 RESULT_SECONDS_MAX = 120
 CHECKED_JOBS = 100
@@ -51,7 +51,7 @@ def parse_arguments(*roles: str) -> argparse.Namespace:
     parser.add_argument("--server", required=True, metavar="HOST:PORT")
     parser.add_argument("--warmup", type=float, default=1.0)
     parser.add_argument("--seconds", type=float, default=5.0)
-    parser.add_argument("--single-seconds", type=float, default=0.0, help="time for single runs afterwards")
+    parser.add_argument("--single-runs", action="store_true", help="then measure single runs for as long")
     parser.add_argument("--processes", type=json.loads, default={}, help='whose time to report: {"worker": [PID]}')
     logging.basicConfig()
     logging.getLogger("shop").setLevel(logging.INFO)
@@ -73,8 +73,9 @@ async def measure_runs(run: Callable[[Any], Awaitable[object]], arguments: argpa
         while not durations or time.perf_counter() < end:
             if pause:
                 await asyncio.sleep(pause)
-            number, began = next(numbers), time.perf_counter()
-            _check(await run(load.input(number)), load.result(number))
+            number = next(numbers)
+            value, began = load.input(number), time.perf_counter()
+            _check(await run(value), load.result(number))
             durations.append((time.perf_counter() - began) * 1e3)
         return durations
 
@@ -88,8 +89,10 @@ async def measure_runs(run: Callable[[Any], Awaitable[object]], arguments: argpa
     )
     for name, ids in processes.items():
         figures[f"{name}_cpu_ms"] = (family_cpu_seconds(ids) - before[name]) / runs * 1e3
-    if arguments.single_seconds:
-        single = await repeat(time.perf_counter() + arguments.single_seconds, PAUSE_SECONDS)
+    if arguments.single_runs:
+        for process_id in processes.get("server", ()):
+            await asyncio.to_thread(wait_until_idle, process_id)
+        single = await repeat(time.perf_counter() + arguments.seconds, PAUSE_SECONDS)
         figures |= {"p50_ms": percentile(single, 50), "p99_ms": percentile(single, 99), "single_runs": len(single)}
     print(json.dumps(figures))
 

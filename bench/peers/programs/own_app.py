@@ -3,6 +3,7 @@
 import argparse
 import asyncio
 import os
+import signal
 from typing import Any
 
 from bench.peers.programs.load import LENGTH, RESULT_SECONDS_MAX, measure_jobs, measure_runs, parse_arguments
@@ -30,11 +31,13 @@ WORKFLOWS: dict[str, Any] = {"steps": chain, "order": checkout, "agent": agent, 
 
 
 async def work() -> None:
-    """Executes tasks until the process is ended."""
+    """Executes tasks until SIGTERM. It then exits normally, which lets a build with counters write them."""
+    stop = asyncio.Event()
     async with Workers(list(WORKFLOWS.values())) as workers:
         await workers.ready()
+        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
         print("ready", flush=True)
-        await asyncio.Event().wait()
+        await stop.wait()
 
 
 async def start_runs(arguments: argparse.Namespace) -> None:

@@ -18,7 +18,7 @@ send_mail = task(business.send_mail)
 book = task(business.book)
 ask_model = task(business.ask_model)
 call_tool = task(business.call_tool)
-read_records = task(business.read_records)
+read_page = task(business.read_page)
 import_record = task(business.import_record)
 
 
@@ -52,5 +52,5 @@ async def agent(question: str) -> str:
 @workflow
 async def batch(first: int) -> int:
     """Executes a task for each record."""
-    records = await read_records(first)
-    return sum(await each((import_record(record) for record in records), at_once=BATCH_AT_ONCE))
+    page = await read_page(first)
+    return sum(await each((import_record(record) for record in page.records), at_once=BATCH_AT_ONCE))

@@ -3,13 +3,18 @@
 import argparse
 import asyncio
 import socket
+from decimal import Decimal
 
 import httpx2
 import restate
 
+from bench.peers.programs import business
+from bench.peers.programs.business import BATCH_AT_ONCE, Message, Order
 from bench.peers.programs.load import LENGTH, measure_runs, parse_arguments
 
-service = restate.Service("Chain")
+log = restate.getLogger("shop")
+service = restate.Service("Bench")
+"""A plain service does less than a `restate.Workflow`, which also keeps a state and a result under a key."""
 
 
 async def increment(number: int) -> int:
@@ -25,6 +30,50 @@ async def chain(context: restate.Context, number: int) -> int:
     return number
 
 
+@service.handler()
+async def checkout(context: restate.Context, order: Order) -> str:
+    """Is the real order: five steps, two of them at once."""
+    total = sum((line.price * line.quantity for line in order.lines), Decimal(0)) * (1 - order.discount)
+    reservation = await context.run_typed("reserve", business.reserve, order=order)
+    try:
+        receipt = await context.run_typed("charge", business.charge, customer=order.customer, amount=total)
+    except restate.TerminalError:
+        await context.run_typed("release", business.release, reservation=reservation)
+        raise
+    log.info("order %s is paid: %s", order.number, receipt)
+    shipped = context.run_typed("ship", business.ship, order=order, reservation=reservation)
+    mailed = context.run_typed("send_mail", business.send_mail, customer=order.customer, receipt=receipt)
+    parcel, _ = [await it for it in await restate.gather(shipped, mailed)]
+    entry = await context.run_typed("book", business.book, number=order.number, amount=total)
+    return f"order {order.number}: {total:.2f} EUR, {parcel}, {entry}"
+
+
+@service.handler()
+async def agent(context: restate.Context, question: str) -> str:
+    """Gives a model the whole conversation, until it asks for no more tools."""
+    messages = [Message(role="user", text=question)]
+    while True:
+        reply = await context.run_typed("ask_model", business.ask_model, messages=messages)
+        if reply.tool is None:
+            return reply.text
+        found = await context.run_typed("call_tool", business.call_tool, tool=reply.tool, query=reply.text)
+        messages += [reply, Message(role="tool", text=found)]
+
+
+@service.handler()
+async def batch(context: restate.Context, first: int) -> int:
+    """Executes a step for each record, one slice after the other."""
+    records, total = (await context.run_typed("read_page", business.read_page, first=first)).records, 0
+    for start in range(0, len(records), BATCH_AT_ONCE):
+        part = records[start : start + BATCH_AT_ONCE]
+        steps = [context.run_typed("import_record", business.import_record, record=it) for it in part]
+        total += sum([await it for it in await restate.gather(*steps)])
+    return total
+
+
+WORKFLOWS = {"steps": chain, "order": checkout, "agent": agent, "batch": batch}
+
+
 async def work(admin: str) -> None:
     """Serves the service until the process is ended."""
     with socket.create_server(("127.0.0.1", 0)) as free:  # `serve` does not return the port that it gets for 0
@@ -37,12 +86,12 @@ async def work(admin: str) -> None:
     await serving
 
 
-async def steps(arguments: argparse.Namespace) -> None:
+async def start_runs(arguments: argparse.Namespace) -> None:
     """Calls the handler."""
     async with restate.create_client(f"http://{arguments.server}") as client:
-        await measure_runs(lambda number: client.service_call(chain, arg=number), arguments)
+        await measure_runs(lambda value: client.service_call(WORKFLOWS[arguments.role], arg=value), arguments)
 
 
 if __name__ == "__main__":
-    parsed = parse_arguments("work", "steps")
-    asyncio.run(work(parsed.server) if parsed.role == "work" else steps(parsed))
+    parsed = parse_arguments("work", *WORKFLOWS)
+    asyncio.run(work(parsed.server) if parsed.role == "work" else start_runs(parsed))

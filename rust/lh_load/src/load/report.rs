@@ -1,4 +1,12 @@
-//! Builds the JSON object that a drive prints. `bench/README.md` describes every key.
+//! Builds the JSON object that a drive prints.
+//!
+//! Beside the options of the load, and the figures that `bench/summary.py` describes, it has:
+//!
+//! * `window_s`: the measured length of the window; `tasks`, `runs`: counts within it.
+//! * `max_ms`, `report_ms`, `schedule_ms`: all latencies within the window, of both kinds.
+//! * `total`: counts for the whole load; `misdelivered` tasks came twice or out of order.
+//! * `refused`: temporarily refused calls, by RPC; `errors`: other failed calls, by RPC and status.
+//! * `verified`: how many `runs` were read back, and what was `wrong` with them.
 
 use std::time::Duration;
 
