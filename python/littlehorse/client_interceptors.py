@@ -82,11 +82,20 @@ class OAuthCredentialsProvider(grpc.AuthMetadataPlugin):
 
     def __call__(self, context: grpc.AuthMetadataContext, callback: grpc.AuthMetadataPluginCallback) -> None:
         try:
-            metadata = (("authorization", f"Bearer {self.access_token()}"),)
+            metadata = (token_header(self.access_token()),)
         except Exception as error:  # gRPC fails the call with this error
             callback((), error)
         else:
             callback(metadata, None)
+
+    def cached_header(self) -> tuple[str, str] | None:
+        """Returns the header of a call; None if a token must be fetched first. It never blocks."""
+        token = self._token
+        return None if token is None or _expires_soon(token) else token_header(token)
+
+    def close(self) -> None:
+        """Discards the cached token. A later call fetches another one."""
+        self._token = None
 
     def access_token(self) -> AccessToken:
         """Returns the cached token, or a new one if that expires soon; raises OAuthException if none is available."""
@@ -105,9 +114,9 @@ class OAuthCredentialsProvider(grpc.AuthMetadataPlugin):
             if not value:
                 raise OAuthException(f"No access token could be fetched: {key} required")
         with self._lock:  # concurrent calls share one request for a token
-            if self._token is None or _expires_soon(self._token):
-                self._token = self._fetch()
-            return self._token
+            if (token := self._token) is None or _expires_soon(token):
+                token = self._token = self._fetch()
+            return token
 
     def _fetch(self) -> AccessToken:
         import requests  # slow to import, like the next ones, and rarely needed
@@ -143,6 +152,11 @@ class OAuthCredentialsProvider(grpc.AuthMetadataPlugin):
         if not response.get("access_token"):
             raise OAuthException(f"{endpoint} answered without an access token")
         return AccessToken(response)
+
+
+def token_header(token: AccessToken) -> tuple[str, str]:
+    """Returns the name and the value of the header with which a call carries a token."""
+    return "authorization", f"Bearer {token}"
 
 
 def _expires_soon(token: AccessToken) -> bool:

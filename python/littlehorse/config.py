@@ -103,6 +103,8 @@ class LHConfig:
         self._settings = client_settings.ClientSettings()
         self._choice = ServerChoice()
         self._channels = ChannelCache()
+        self._tls_pauses: dict[str, float] = {}
+        """Times of the monotonic clock until which the extension leaves a server to gRPC (09/E-1871)."""
 
     def __str__(self) -> str:
         return "\n".join(
@@ -262,16 +264,18 @@ class LHConfig:
     def _credentials(self) -> grpc.ChannelCredentials:
         """Returns the credentials of a TLS channel, with a call credential if OAuth is configured."""
         channel_credentials = self._tls_credentials()
-        if not self.has_authentication():
+        if (tokens := self._tokens()) is None:
             return channel_credentials
-        provider = OAuthCredentialsProvider(
-            self.oauth_client_id,
-            self.oauth_client_secret,
-            self.oauth_token_endpoint_url,
-            self.get(client_settings.OAUTH_SCOPE),
-            self.get(client_settings.OAUTH_AUDIENCE),
-        )
-        return grpc.composite_channel_credentials(channel_credentials, grpc.metadata_call_credentials(provider))
+        return grpc.composite_channel_credentials(channel_credentials, grpc.metadata_call_credentials(tokens))
+
+    def _tokens(self) -> OAuthCredentialsProvider | None:
+        """Returns the source of tokens that all connections share; None if calls carry none, as without TLS."""
+        if not (self.is_secure() and self.has_authentication()):
+            return None
+        client = self.oauth_client_id, self.oauth_client_secret, self.oauth_token_endpoint_url
+        request = *client, self.get(client_settings.OAUTH_SCOPE), self.get(client_settings.OAUTH_AUDIENCE)
+        shared = self._channels.get(("tokens", request), False, None, lambda: OAuthCredentialsProvider(*request))
+        return shared.wrapped  # type: ignore[no-any-return]
 
     def _channel_options(self, target: str) -> list[tuple[str, int]]:
         # Newer versions of gRPC ignore the keepalive timeout, and wait a minute. This option applies to all pings, even
@@ -419,6 +423,7 @@ class LHConfig:
 
 
 _own_methods = LHConfig.stub, LHConfig.establish_channel
+_tls_methods = LHConfig._credentials, LHConfig._tls_credentials, LHConfig._channel_options, LHConfig.exclusive_channel
 
 
 def has_own_channels(config: LHConfig) -> bool:
@@ -427,3 +432,8 @@ def has_own_channels(config: LHConfig) -> bool:
     It may intercept the contract, so no call may take another path.
     """
     return (getattr(config.stub, "__func__", None), getattr(config.establish_channel, "__func__", None)) != _own_methods
+
+
+def has_own_credentials(config: LHConfig) -> bool:
+    """Returns whether a subclass or a mock decides how connections are secured, which only gRPC can follow."""
+    return any(getattr(getattr(config, each.__name__), "__func__", None) is not each for each in _tls_methods)

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import grpc
 
-from littlehorse.client.direct import was_not_sent
 from littlehorse.client.errors import (
     ClientError,
     NotAllowed,
@@ -103,7 +102,7 @@ class Connection:
             return results
         results = direct.call_all(rpc, requests, seconds, **call_options(rpc))
         # A proxy that closes its connections after a number of requests refuses the further ones.
-        if unsent := [position for position, result in enumerate(results) if was_not_sent(result)]:
+        if unsent := [position for position, result in enumerate(results) if direct.needs_grpc(result)]:
             again = self._call_through_grpc(rpc, [requests[position] for position in unsent], seconds)
             for position, result in zip(unsent, again, strict=True):
                 results[position] = result
@@ -198,7 +197,7 @@ class AsyncConnection:
                     outcomes.append(await watch.wait(call))
                 except grpc.RpcError as error:
                     outcomes.append(client_error(error, address))
-                    if (is_direct and was_not_sent(error)) or _can_try_another(self.config, rpc, error):
+                    if (is_direct and direct.needs_grpc(error)) or _can_try_another(self.config, rpc, error):
                         unsent.append(position)
         except BaseException:
             for call in calls:

@@ -1,7 +1,8 @@
 """Starts and reads runs through the extension, which takes a fraction of the processor time of gRPC's calls.
 
 gRPC makes the first call to a server, and the first after the server was unavailable. So it still diagnoses what is
-wrong with a connection, and a program that makes a single call never loads the extension.
+wrong with a connection, and a program that makes a single call never loads the extension. gRPC also
+makes the calls that need a new token, so nothing here waits for one.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 import grpc
 import grpc.aio
 
-from littlehorse.client_interceptors import STATUS_DETAILS_HEADER
+from littlehorse.client_interceptors import STATUS_DETAILS_HEADER, OAuthCredentialsProvider
 from littlehorse.connection.server_choice import NOT_SENT, had_no_effect
 from littlehorse.logs import Log
 from littlehorse.model import WfRun
@@ -37,17 +38,26 @@ _log = Log("client")
 
 
 class _DirectChannel:
-    """A connection without TLS to `server`, which is HOST:PORT.
+    """A connection to `server`, which is HOST:PORT.
 
-    Parameters: `on_unavailable` is called when a call fails because the server is unavailable; `settings` are the
-    keywords of `UnaryClient`.
+    Parameters: `settings` returns the keywords of `UnaryClient`, or raises ValueError if only gRPC can connect;
+    `on_unavailable` gets the error of each call that finds the server unavailable; `tokens` is the provider of gRPC's
+    channels, if calls carry a token.
 
     Attributes:
         has_answered: Whether the server has answered the latest call. Callers set it after a call through gRPC.
     """
 
-    def __init__(self, server: str, on_unavailable: Callable[[], None] = lambda: None, **settings: Any) -> None:
+    def __init__(
+        self,
+        server: str,
+        settings: Callable[[], dict[str, Any]],
+        on_unavailable: Callable[[str], None] = lambda error: None,
+        tokens: OAuthCredentialsProvider | None = None,
+    ) -> None:
         self.has_answered = False
+        self._tokens = tokens
+        self._token_header: Metadata = ()
         self._server = server
         self._on_unavailable = on_unavailable
         self._settings = settings
@@ -60,15 +70,34 @@ class _DirectChannel:
             try:
                 self._client = self._connect()
             except (ImportError, NotImplementedError, ValueError, OSError) as error:
-                # No extension, no `add_reader` in the event loop, an address that only gRPC supports, or no descriptor.
+                # No extension, no `add_reader` in the event loop, a setting that only gRPC supports, or no descriptor.
                 _log.debug("Calling %s without the extension: %s", self._server, error)
                 self._is_supported = False
+        if self._tokens is not None:
+            if (header := self._tokens.cached_header()) is None:
+                return False
+            self._token_header = (header,)
         return self.has_answered and self._client is not None
+
+    def needs_grpc(self, outcome: object) -> bool:
+        """Returns whether gRPC must repeat a call: no server has accepted it, or its token may have expired since."""
+        return isinstance(outcome, grpc.RpcError) and (had_no_effect(outcome) or self._is_token_refused(outcome.code()))
+
+    def _is_token_refused(self, code: grpc.StatusCode) -> bool:
+        return self._tokens is not None and code is grpc.StatusCode.UNAUTHENTICATED
+
+    def _time_for_grpc(self, error: grpc.RpcError, timeout: float, began: float) -> float:
+        """Returns the timeout with which gRPC repeats a failed call. Raises the error if it must not."""
+        # A token expires during a call only while an overloaded server delays it, and each attempt has the full time.
+        left = timeout if self._is_token_refused(error.code()) else began + timeout - time.monotonic()
+        if left <= 0 or not self.needs_grpc(error):
+            raise error
+        return left
 
     def _connect(self) -> UnaryClient:
         from littlehorse._core import UnaryClient  # the extension may not be installed
 
-        return UnaryClient(self._server, **self._settings)
+        return UnaryClient(self._server, **self._settings())
 
     def _outcome(self, result: bytes | tuple[int, str, bytes, bool]) -> WfRun | grpc.RpcError:
         if isinstance(result, bytes):
@@ -77,15 +106,12 @@ class _DirectChannel:
         code = _CODES.get(number, grpc.StatusCode.UNKNOWN)
         if code is grpc.StatusCode.UNAVAILABLE:
             self.has_answered = False
-            self._on_unavailable()
+            self._on_unavailable(message)
+        elif self._is_token_refused(code):
+            self.has_answered = False
         trailers = grpc.aio.Metadata((STATUS_DETAILS_HEADER, details)) if details else grpc.aio.Metadata()
         text = message if was_sent else f"{NOT_SENT} to {self._server}: {message}"
         return grpc.aio.AioRpcError(code, grpc.aio.Metadata(), trailers, text, None)
-
-
-def was_not_sent(outcome: object) -> bool:
-    """Returns whether the outcome of a call is an error which says that no server has accepted the call."""
-    return isinstance(outcome, grpc.RpcError) and had_no_effect(outcome)
 
 
 class DirectChannel(_DirectChannel):
@@ -96,12 +122,11 @@ class DirectChannel(_DirectChannel):
     ) -> WfRun:
         """Calls an RPC, if necessary with the function that `through_grpc` returns for it. Raises grpc.RpcError."""
         if self.is_ready():
-            deadline = time.monotonic() + timeout
+            began = time.monotonic()
             (outcome,) = self.call_all(rpc, [request], timeout, metadata)
             if isinstance(outcome, WfRun):
                 return outcome
-            if not was_not_sent(outcome) or (timeout := deadline - time.monotonic()) <= 0:
-                raise outcome
+            timeout = self._time_for_grpc(outcome, timeout, began)
         run: WfRun = through_grpc(rpc)(request, timeout=timeout, metadata=metadata)
         self.has_answered = True
         return run
@@ -112,7 +137,8 @@ class DirectChannel(_DirectChannel):
         """Makes concurrent calls, once `is_ready`. Returns the response or the error of each."""
         assert self._client is not None
         messages = [request.SerializeToString() for request in requests]
-        return [self._outcome(result) for result in self._client.call_all(PATHS[rpc], messages, metadata, timeout)]
+        results = self._client.call_all(PATHS[rpc], messages, (*metadata, *self._token_header), timeout)
+        return [self._outcome(result) for result in results]
 
     def close(self) -> None:
         """Does nothing: the connection ends with the last reference, when no thread waits for a call any more."""
@@ -132,8 +158,8 @@ class _Call(asyncio.Future[WfRun]):
 class AsyncDirectChannel(_DirectChannel):
     """Makes calls in one event loop. The loop refers to it only while there are calls, so it needs no `close`."""
 
-    def __init__(self, server: str, on_unavailable: Callable[[], None] = lambda: None, **settings: Any) -> None:
-        super().__init__(server, on_unavailable, **settings)
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
         self._loop = asyncio.get_running_loop()
         self._numbers = itertools.count()
         self._calls: dict[int, _Call] = {}
@@ -149,12 +175,11 @@ class AsyncDirectChannel(_DirectChannel):
     ) -> WfRun:
         """See `DirectChannel.call`."""
         if self.is_ready():
-            deadline = time.monotonic() + timeout
+            began = time.monotonic()
             try:
                 return await self.start(rpc, request, timeout, metadata)
             except grpc.RpcError as error:
-                if not was_not_sent(error) or (timeout := deadline - time.monotonic()) <= 0:
-                    raise
+                timeout = self._time_for_grpc(error, timeout, began)
         run: WfRun = await through_grpc(rpc)(request, timeout=timeout, metadata=metadata)
         self.has_answered = True
         return run
@@ -166,7 +191,8 @@ class AsyncDirectChannel(_DirectChannel):
         call.channel, call.number = self, next(self._numbers)
         if not self._unsent:
             self._loop.call_soon(self._send)
-        self._unsent.append((call.number, PATHS[rpc], request.SerializeToString(), metadata, timeout))
+        headers = (*metadata, *self._token_header)
+        self._unsent.append((call.number, PATHS[rpc], request.SerializeToString(), headers, timeout))
         if not self._calls:
             self._loop.add_reader(self._client.fileno(), self._receive)
         self._calls[call.number] = call

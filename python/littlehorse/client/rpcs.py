@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 import time
+import weakref
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -13,24 +14,38 @@ import grpc
 from littlehorse.client.direct import PATHS, AsyncDirectChannel, DirectChannel
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import is_admin_rpc, rpc_on
+from littlehorse.connection.proxies import proxy_of
 from littlehorse.connection.server_choice import can_try_another
 from littlehorse.connection.trace_context import call_options
-from littlehorse.worker.transport import can_use_extension, extension_settings
+from littlehorse.worker.transport import extension_settings, is_extension_allowed, pause_if_refused
 
 
 def direct_channel(config: LHConfig, rpc: str, is_async: bool) -> Any:
     """Returns the DirectChannel or AsyncDirectChannel for an RPC; None if it needs gRPC."""
     server = config.bootstrap_server
-    if rpc not in PATHS or not can_use_extension(server, config):
+    if rpc not in PATHS or not is_extension_allowed(server, config):
         return None
     if "grpc.experimental.gevent" in sys.modules:  # a call of the extension would block all greenlets
         return None
+    is_secure = config.is_secure()
+    times = config._certificate_times() if is_secure else None
+    id = "direct", server, config.tenant_id, is_secure
+    return config._channels.get(id, is_async, times, partial(_establish, config, server, is_async)).wrapped
 
-    def establish() -> DirectChannel | AsyncDirectChannel:
-        kind = AsyncDirectChannel if is_async else DirectChannel
-        return kind(server, partial(config._choice.forget, server), **extension_settings(config))
 
-    return config._channels.get(("direct", server, config.tenant_id), is_async, None, establish).wrapped
+def _establish(config: LHConfig, server: str, is_async: bool) -> DirectChannel | AsyncDirectChannel:
+    owner = weakref.proxy(config)  # a cycle would keep the connections of a config that is never closed
+
+    def settings() -> dict[str, Any]:
+        if proxy_of(server) is not None:
+            raise ValueError("it needs a proxy")
+        return extension_settings(owner)
+
+    def on_unavailable(error: str) -> None:
+        owner._choice.forget(server)
+        pause_if_refused(server, owner, error)
+
+    return (AsyncDirectChannel if is_async else DirectChannel)(server, settings, on_unavailable, config._tokens())
 
 
 class _Rpcs:

@@ -78,7 +78,7 @@ class ServerAccess:
             if credentials is None:
                 self._channel = grpc.aio.insecure_channel(address, options)
                 if proxy_of(address) is None:
-                    self._direct_channel = AsyncDirectChannel(address, **_DIRECT_SETTINGS)
+                    self._direct_channel = AsyncDirectChannel(address, _DIRECT_SETTINGS.copy)
             else:
                 self._channel = grpc.aio.secure_channel(address, credentials, options)
             self._version = version

@@ -6,7 +6,9 @@ Importing this module fails if the extension is not installed.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import itertools
+import threading
 import time
 from collections import deque
 from collections.abc import Callable
@@ -15,11 +17,12 @@ import grpc
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse._core import TaskWorkerClient
+from littlehorse.client_interceptors import OAuthCredentialsProvider, token_header
 from littlehorse.config import LHConfig
 from littlehorse.model.service_pb2 import PollTaskRequest, PollTaskResponse, ReportTaskRun
 from littlehorse.worker.reports import ReportTooLarge
 from littlehorse.worker.slots import Slots
-from littlehorse.worker.transport import extension_settings
+from littlehorse.worker.transport import extension_settings, pause_if_refused
 
 _CODES = {code.name.replace("_", "").lower(): code for code in grpc.StatusCode}
 
@@ -42,8 +45,29 @@ class ExtensionPipe:
     def __init__(self, server: str, config: LHConfig, on_readable: Callable[[], None]) -> None:
         self._loop = asyncio.get_running_loop()
         self._client = TaskWorkerClient(server, b"", **extension_settings(config))
-        self._client.open_session(round(settings.SESSION_HEARTBEAT_SECONDS * 1000), time.monotonic())
+        self._server = server
+        self._config = config
+        self._on_readable = on_readable
+        self._token_error: str | None = None
+        self._is_closed = False
         self._loop.add_reader(self._client.fileno(), on_readable)
+        if (tokens := config._tokens()) is None:
+            self._open()
+        else:  # not in the loop's executor, which the functions of tasks may have filled
+            threading.Thread(target=self._open_with_token, args=(tokens,), name="lh-token", daemon=True).start()
+
+    def _open(self, *headers: tuple[str, str]) -> None:
+        self._client.open_session(round(settings.SESSION_HEARTBEAT_SECONDS * 1000), time.monotonic(), headers)
+
+    def _open_with_token(self, tokens: OAuthCredentialsProvider) -> None:
+        try:
+            self._open(token_header(tokens.access_token()))
+        except Exception as error:  # gRPC, too, fails a call with any error of the provider
+            self._token_error = f"Unavailable: {error}"
+            with contextlib.suppress(RuntimeError):  # the loop was closed
+                self._loop.call_soon_threadsafe(self._on_readable)
+        if self._is_closed:
+            self._client.cancel_stream()
 
     def send(self, request: bytes) -> None:
         """See `Pipe`."""
@@ -52,12 +76,14 @@ class ExtensionPipe:
     def take(self) -> tuple[list[bytes], grpc.RpcError | None]:
         """See `Pipe`."""
         responses, _, ended = self._client.take()
-        if ended is None:
+        if (ended := self._token_error or ended) is None:
             return responses, None
+        pause_if_refused(self._server, self._config, ended)
         return responses, ExtensionError(ended or "Unavailable: the server has ended the session")
 
     def close(self) -> None:
         """See `Pipe`."""
+        self._is_closed = True
         self._loop.remove_reader(self._client.fileno())
         self._client.cancel_stream()
 

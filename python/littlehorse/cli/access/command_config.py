@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
-import grpc
-
 from littlehorse.cli.access.connection import ConnectionSettings, credentials
+from littlehorse.cli.access.stored_login import LoginCredentials
+from littlehorse.client_interceptors import OAuthCredentialsProvider
 from littlehorse.config import LHConfig
 
 
 class CommandConfig(LHConfig):
-    """Connects to the same server as the command, with the same token."""
+    """Connects to the same server as the command, with the same token. Raises CliError for unusable credentials."""
 
     def __init__(self, settings: ConnectionSettings) -> None:
         super().__init__()
-        self._command = settings
+        if settings.is_tls:
+            credentials(settings)
         self._settings = settings.sources.load()
+        self._has_token = settings.has_token
+        self._login = settings.login
 
-    def _credentials(self) -> grpc.ChannelCredentials:
-        return credentials(self._command)
+    def _tokens(self) -> OAuthCredentialsProvider | None:
+        if not self._has_token:
+            return None
+        return super()._tokens() if self._login is None else LoginCredentials(self._login)

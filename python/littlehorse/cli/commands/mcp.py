@@ -15,7 +15,7 @@ from typing import Any, NoReturn
 from urllib.parse import urlsplit
 
 from littlehorse.cli.access.command_config import CommandConfig
-from littlehorse.cli.access.connection import Connection, credentials
+from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.own_version import own_version
 from littlehorse.config import LHConfig
@@ -81,8 +81,6 @@ def serve(connection: Connection, arguments: argparse.Namespace) -> NoReturn:
     from littlehorse.mcp_server.server import WorkflowServer
 
     logging.getLogger("littlehorse.mcp_server").setLevel(logging.WARNING)
-    if connection.settings.is_tls:
-        credentials(connection.settings)  # reports invalid certificates and a missing login now, not to the assistant
     # By default, Ctrl-C would wait for the thread that reads standard input.
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     config = CommandConfig(connection.settings)

@@ -16,9 +16,11 @@ import grpc
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import WorkerSessionRequest
+from littlehorse.logs import Log
 from littlehorse.worker.transport import can_use_extension
 
 _PATH = "/lhadmin.Admin/WorkerSession"
+_log = Log("worker.connection", former="LHConnection")
 
 
 class SessionError(grpc.RpcError):
@@ -55,11 +57,12 @@ class Pipe(Protocol):
 def open_pipe(server: str, config: LHConfig, on_readable: Callable[[], None]) -> Pipe:
     """Starts a call through the extension if possible. Must be called in the event loop."""
     if can_use_extension(server, config):
-        # `open_transport` has logged the reason.
-        with contextlib.suppress(ImportError, NotImplementedError, ValueError, OSError):
+        try:
             from littlehorse.worker.extension_transport import ExtensionPipe  # the extension may not be installed
 
             return ExtensionPipe(server, config, on_readable)
+        except (ImportError, NotImplementedError, ValueError, OSError) as error:
+            _log.debug("The session with %s does not use the extension: %s", server, error)
     return GrpcPipe(server, config, on_readable)
 
 

@@ -34,6 +34,7 @@ CallKind = Literal["report", "progress", "watch"]
 ReceiptListener = Callable[[Sequence[HeartbeatReceipt]], None]
 
 _CODES = {code.value[0]: code for code in grpc.StatusCode}
+_REFUSALS = (grpc.StatusCode.UNAUTHENTICATED, grpc.StatusCode.PERMISSION_DENIED)
 
 _BATCH_BYTES = 256 * 1024
 """Size from which a request is sent at once. With the largest call, it stays below the limit of a message."""
@@ -280,6 +281,8 @@ class WorkerSession:
             self._received.clear()
         if pipe is not None:
             pipe.close()
+        if error.code() in _REFUSALS and (tokens := self._config._tokens()) is not None:
+            tokens.close()  # a new token may be valid, or have other groups
         self._stop_timer()
         if self._opening is not None and not self._opening.done():
             self._opening.set_result(error)
