@@ -65,8 +65,11 @@ class Connection:
 
     def call(self, rpc: Callable[..., T], request: Any, seconds: float = CALL_SECONDS) -> T:
         """Calls an RPC; returns its response. Raises ClientError."""
-        with as_client_errors(self.config.bootstrap_server):
+        address = self.config.bootstrap_server
+        try:
             return rpc(request, timeout=seconds)
+        except grpc.RpcError as error:
+            raise client_error(error, address) from error
 
     def call_many(self, rpc: str, requests: Sequence[Any], seconds: float = CALL_SECONDS) -> list[Any]:
         """Calls an RPC of the contract concurrently; returns the response or the ClientError of each request."""
@@ -174,8 +177,11 @@ class AsyncConnection:
 
     async def call(self, rpc: Callable[..., Awaitable[T]], request: Any, seconds: float = CALL_SECONDS) -> T:
         """Calls an RPC; returns its response. Raises ClientError."""
-        with as_client_errors(self.address):
+        address = self.address
+        try:
             return await rpc(request, timeout=seconds)
+        except grpc.RpcError as error:
+            raise client_error(error, address) from error
 
     async def call_many(self, rpc: str, requests: Sequence[Any], seconds: float = CALL_SECONDS) -> list[Any]:
         """Calls an RPC of the contract concurrently; returns the response or the ClientError of each request."""

@@ -10,7 +10,7 @@ from types import GenericAlias
 from typing import Any, Self
 
 from littlehorse.client.errors import InvalidRequest
-from littlehorse.client.values import read
+from littlehorse.client.values import by_annotation, read
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.exceptions import SerdeException
@@ -40,7 +40,8 @@ class Receiver:
     def __init__(self, own: Schema, theirs: Schema | None, version: WfSpecId, advice: str) -> None:
         self._advice = advice
         self._version = f"version {version.major_version}.{version.revision} of {version.name}"
-        has_other_fields = theirs and any(it.kind in (Kind.DROPPED, Kind.RENAMED) for it in differences(own, theirs))
+        found = differences(own, theirs) if theirs and theirs != own else ()
+        has_other_fields = any(it.kind in (Kind.DROPPED, Kind.RENAMED) for it in found)
         self._schemas = (own, theirs) if theirs and has_other_fields else None
 
     @classmethod
@@ -106,16 +107,24 @@ def _keys(data: Any) -> Iterator[str]:
 
 
 def _keys_in(value: VariableValue) -> Iterator[str]:
-    yield from _keys(json.loads(value.json_obj or value.json_arr or "0"))
-    for each in (*value.array.items, *(entry.value for entry in value.map.entries)):
-        yield from _keys_in(each)
+    case = value.WhichOneof("value")
+    if case in ("json_obj", "json_arr"):
+        yield from _keys(json.loads(getattr(value, case) or "0"))
+    elif case in ("array", "map"):
+        for each in (*value.array.items, *(entry.value for entry in value.map.entries)):
+            yield from _keys_in(each)
+
+
+@by_annotation
+def _field_names(annotation: Any) -> set[str]:
+    return {name for each in schema_of(annotation).get("$defs", {}).values() for name in each.get("properties", ())}
 
 
 def may_have_other_names(output: VariableValue, annotation: Any) -> bool:
     """Returns whether a result lacks a field of the classes in an annotation, and has one that they do not know."""
     if annotation is Any or not (keys := set(_keys_in(output))):
         return False
-    fields = {name for each in schema_of(annotation).get("$defs", {}).values() for name in each.get("properties", ())}
+    fields = _field_names(annotation)
     return bool(keys - fields and fields - keys)
 
 

@@ -9,21 +9,31 @@ from typing import Any
 RECENT_SECONDS = 1
 """Time for which a client relies on what it has read."""
 
+RENEWAL_SECONDS = 0.5
+"""Age from which one caller reads a value again. Otherwise all concurrent callers would, when it expires."""
+
 
 class Recent:
-    """Values that are all forgotten when the oldest one expires. Threads may share it."""
+    """Values that expire. Threads may share it: a race costs one more read."""
 
     def __init__(self) -> None:
-        self._values: dict[Hashable, Any] = {}
-        self._expires = 0.0
+        self._values: dict[Hashable, tuple[Any, float, bool]] = {}
+        """Each value, the time at which it was stored, and whether a caller is reading it again."""
+        self._next_sweep = 0.0
 
     def get(self, key: Hashable) -> Any:
-        """Returns the value of a key; None if it must be read again."""
-        return self._values.get(key) if time.monotonic() < self._expires else None
+        """Returns the value of a key; None if the caller must read it again."""
+        value, stored, is_renewed = self._values.get(key, (None, 0.0, True))
+        age = time.monotonic() - stored
+        if age >= RENEWAL_SECONDS and not is_renewed:
+            self._values[key] = value, stored, True
+            return None
+        return value if age < RECENT_SECONDS else None
 
     def put(self, key: Hashable, value: Any) -> Any:
         """Stores a value, and returns it."""
-        if (now := time.monotonic()) >= self._expires:
-            self._values, self._expires = {}, now + RECENT_SECONDS
-        self._values[key] = value
+        if (now := time.monotonic()) >= self._next_sweep:
+            self._next_sweep = now + RECENT_SECONDS
+            self._values = {old: it for old, it in self._values.copy().items() if now - it[1] < RECENT_SECONDS}
+        self._values[key] = value, now, False
         return value

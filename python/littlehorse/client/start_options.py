@@ -50,6 +50,8 @@ class StartOptions(KeyOptions, total=False):
 
 def check_options(options: Mapping[str, Any], key: Key | None) -> StartOptions:
     """Returns the options. Raises TypeError for an unknown one, and ValueError for a value that has no meaning."""
+    if not options:
+        return {}
     for name in options.keys() - StartOptions.__annotations__.keys():
         raise TypeError(f"{name} is not an option of a start")
     for name, allowed in (("if_open", IF_OPEN), ("if_ended", IF_ENDED)):

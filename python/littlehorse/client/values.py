@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from functools import lru_cache, partial
-from typing import Any
+from typing import Any, TypeVar
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
@@ -19,7 +19,25 @@ from littlehorse.values.converter.type_hints import from_typed_value, to_typed_v
 from littlehorse.values.passing.booleans import written_with_numbers
 from littlehorse.values.passing.unions import has_validators
 
+T = TypeVar("T")
+
 _ANY_TYPE = TypeDefinition()
+_ANNOTATIONS_MAX = 1024
+"""Annotations that a cache holds. A program may create new ones for each call."""
+
+
+def by_annotation(examine: Callable[[Any], T]) -> Callable[[Any], T]:
+    """Caches a function of an annotation by its identity: some cannot be hashed, and unions are equal in any order."""
+    known: dict[int, tuple[Any, T]] = {}  # it keeps each annotation, so that no other one gets its id
+
+    def cached(annotation: Any) -> T:
+        if (found := known.get(id(annotation))) is None:
+            if len(known) >= _ANNOTATIONS_MAX:
+                known.clear()
+            found = known[id(annotation)] = annotation, examine(annotation)
+        return found[1]
+
+    return cached
 
 
 def to_request_value(value: Any, name: str, definition: TypeDefinition = _ANY_TYPE) -> VariableValue:

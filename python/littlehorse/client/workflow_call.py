@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from inspect import Parameter
 from typing import Any
 
 from littlehorse.client.errors import InvalidRequest
+from littlehorse.client.values import by_annotation
 from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableValue
@@ -66,11 +68,16 @@ def checked_input(value: Any, annotation: Any, name: str) -> VariableValue:
     try:
         if type(value) is annotation and annotation in (str, int, bool):
             return to_variable_value(value)
-        if is_checked(annotation):
-            return written_with_numbers(Passage(annotation, "the argument").send, value, annotation)
-        return value_writer(annotation, type_definition(annotation))(value)
+        return _writer_of(annotation)(value)
     except (SerdeException, ValueError, TypeError) as error:
         raise InvalidRequest(f"{name} cannot be sent: {error}") from error
+
+
+@by_annotation
+def _writer_of(annotation: Any) -> Callable[[Any], VariableValue]:
+    if is_checked(annotation):
+        return partial(written_with_numbers, Passage(annotation, "the argument").send, annotation=annotation)
+    return value_writer(annotation, type_definition(annotation))
 
 
 def require_clear_options(workflow: WorkflowDefinition[..., Any], positional: Sequence[Any], has_inputs: bool) -> None:

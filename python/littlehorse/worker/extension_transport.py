@@ -12,6 +12,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable
+from typing import Any
 
 import grpc
 
@@ -56,12 +57,12 @@ class ExtensionPipe:
         else:  # not in the loop's executor, which the functions of tasks may have filled
             threading.Thread(target=self._open_with_token, args=(tokens,), name="lh-token", daemon=True).start()
 
-    def _open(self, *headers: tuple[str, str]) -> None:
-        self._client.open_session(round(settings.SESSION_HEARTBEAT_SECONDS * 1000), time.monotonic(), headers)
+    def _open(self, **options: Any) -> None:
+        self._client.open_session(round(settings.SESSION_HEARTBEAT_SECONDS * 1000), time.monotonic(), **options)
 
     def _open_with_token(self, tokens: OAuthCredentialsProvider) -> None:
         try:
-            self._open(token_header(tokens.access_token()))
+            self._open(metadata=[token_header(tokens.access_token())])
         except Exception as error:  # gRPC, too, fails a call with any error of the provider
             self._token_error = f"Unavailable: {error}"
             with contextlib.suppress(RuntimeError):  # the loop was closed

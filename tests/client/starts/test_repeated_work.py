@@ -1,0 +1,64 @@
+"""What a client must not do again for each run."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass, field
+from types import SimpleNamespace
+from typing import Annotated, Any
+from unittest import mock
+
+import pytest
+
+from littlehorse.client import AsyncClient, other_versions, workflow_call
+from littlehorse.durable import workflow
+from littlehorse.model import VariableValue, WfSpec
+from tests.client.test_many_calls import FakeServer
+
+
+@dataclass
+class Parcel:
+    """An input with fields, so that a start reads the latest version."""
+
+    grams: int
+    notes: list[str] = field(default_factory=list)
+
+
+@workflow
+async def ship(parcel: Parcel) -> None:
+    """Is never executed."""
+
+
+def test_concurrent_starts_share_the_read_of_their_version(monkeypatch: pytest.MonkeyPatch) -> None:
+    """09/E-1873: a version that nobody has read for a second is never used."""
+    clock, reads = SimpleNamespace(now=100.0), []
+    monkeypatch.setattr("littlehorse.client.recent.time", SimpleNamespace(monotonic=lambda: clock.now))
+    monkeypatch.setattr(FakeServer, "GetLatestWfSpec", lambda *_: (reads.append(clock.now), WfSpec())[1])
+    server = FakeServer()
+    monkeypatch.setenv("LHC_API_HOST", "127.0.0.1")
+    monkeypatch.setenv("LHC_API_PORT", server.address.rpartition(":")[2])
+
+    async def start() -> None:
+        async with AsyncClient() as client:
+            await client.start(ship, Parcel(1))
+            for clock.now in (100.25, 100.75, 101.5, 110.0):
+                await asyncio.gather(*(client.start(ship, Parcel(1)) for _ in range(3)))
+
+    try:
+        asyncio.run(start())
+    finally:
+        server.server.stop(None).wait()
+    assert reads == [100.0, 100.75, 101.5, 110.0, 110.0, 110.0]
+
+
+@pytest.mark.parametrize("annotation", [list[Parcel], Annotated[list[Parcel], {"not": "hashable"}]])
+def test_annotations_are_examined_once(annotation: Any) -> None:
+    """09/E-1873"""
+    with (
+        mock.patch.object(workflow_call, "Passage", wraps=workflow_call.Passage) as passage,
+        mock.patch.object(other_versions, "schema_of", wraps=other_versions.schema_of) as schema,
+    ):
+        for _ in range(3):
+            workflow_call.checked_input([Parcel(1)], annotation, "parcels")
+            assert other_versions.may_have_other_names(VariableValue(json_arr='[{"weight": 1}]'), annotation)
+    assert (passage.call_count, schema.call_count) == (1, 1)
