@@ -264,11 +264,11 @@ class LHConfig:
     def _credentials(self) -> grpc.ChannelCredentials:
         """Returns the credentials of a TLS channel, with a call credential if OAuth is configured."""
         channel_credentials = self._tls_credentials()
-        if (tokens := self._tokens()) is None:
+        if (tokens := self._shared_tokens()) is None:
             return channel_credentials
         return grpc.composite_channel_credentials(channel_credentials, grpc.metadata_call_credentials(tokens))
 
-    def _tokens(self) -> OAuthCredentialsProvider | None:
+    def _shared_tokens(self) -> OAuthCredentialsProvider | None:
         """Returns the source of tokens that all connections share; None if calls carry none, as without TLS."""
         if not (self.is_secure() and self.has_authentication()):
             return None

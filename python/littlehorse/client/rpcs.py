@@ -45,7 +45,9 @@ def _establish(config: LHConfig, server: str, is_async: bool) -> DirectChannel |
         owner._choice.forget(server)
         pause_if_refused(server, owner, error)
 
-    return (AsyncDirectChannel if is_async else DirectChannel)(server, settings, on_unavailable, config._tokens())
+    return (AsyncDirectChannel if is_async else DirectChannel)(
+        server, settings, on_unavailable, config._shared_tokens()
+    )
 
 
 class _Rpcs:

@@ -52,7 +52,7 @@ class ExtensionPipe:
         self._token_error: str | None = None
         self._is_closed = False
         self._loop.add_reader(self._client.fileno(), on_readable)
-        if (tokens := config._tokens()) is None:
+        if (tokens := config._shared_tokens()) is None:
             self._open()
         else:  # not in the loop's executor, which the functions of tasks may have filled
             threading.Thread(target=self._open_with_token, args=(tokens,), name="lh-token", daemon=True).start()

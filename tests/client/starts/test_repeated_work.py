@@ -13,6 +13,8 @@ import pytest
 from littlehorse.client import AsyncClient, other_versions, workflow_call
 from littlehorse.durable import workflow
 from littlehorse.model import VariableValue, WfSpec
+from littlehorse.values.passing.passage import Passage
+from littlehorse.values.schemas import schema_of
 from tests.client.test_many_calls import FakeServer
 
 
@@ -33,7 +35,12 @@ def test_concurrent_starts_share_the_read_of_their_version(monkeypatch: pytest.M
     """09/E-1873: a version that nobody has read for a second is never used."""
     clock, reads = SimpleNamespace(now=100.0), []
     monkeypatch.setattr("littlehorse.client.recent.time", SimpleNamespace(monotonic=lambda: clock.now))
-    monkeypatch.setattr(FakeServer, "GetLatestWfSpec", lambda *_: (reads.append(clock.now), WfSpec())[1])
+
+    def read(*_: object) -> WfSpec:
+        reads.append(clock.now)
+        return WfSpec()
+
+    monkeypatch.setattr(FakeServer, "GetLatestWfSpec", read)
     server = FakeServer()
     monkeypatch.setenv("LHC_API_HOST", "127.0.0.1")
     monkeypatch.setenv("LHC_API_PORT", server.address.rpartition(":")[2])
@@ -55,8 +62,8 @@ def test_concurrent_starts_share_the_read_of_their_version(monkeypatch: pytest.M
 def test_annotations_are_examined_once(annotation: Any) -> None:
     """09/E-1873"""
     with (
-        mock.patch.object(workflow_call, "Passage", wraps=workflow_call.Passage) as passage,
-        mock.patch.object(other_versions, "schema_of", wraps=other_versions.schema_of) as schema,
+        mock.patch.object(workflow_call, "Passage", wraps=Passage) as passage,
+        mock.patch.object(other_versions, "schema_of", wraps=schema_of) as schema,
     ):
         for _ in range(3):
             workflow_call.checked_input([Parcel(1)], annotation, "parcels")

@@ -19,7 +19,7 @@ class CommandConfig(LHConfig):
         self._has_token = settings.has_token
         self._login = settings.login
 
-    def _tokens(self) -> OAuthCredentialsProvider | None:
+    def _shared_tokens(self) -> OAuthCredentialsProvider | None:
         if not self._has_token:
             return None
-        return super()._tokens() if self._login is None else LoginCredentials(self._login)
+        return super()._shared_tokens() if self._login is None else LoginCredentials(self._login)

@@ -281,7 +281,7 @@ class WorkerSession:
             self._received.clear()
         if pipe is not None:
             pipe.close()
-        if error.code() in _REFUSALS and (tokens := self._config._tokens()) is not None:
+        if error.code() in _REFUSALS and (tokens := self._config._shared_tokens()) is not None:
             tokens.close()  # a new token may be valid, or have other groups
         self._stop_timer()
         if self._opening is not None and not self._opening.done():

@@ -35,7 +35,7 @@ OAUTH = dict.fromkeys(("LHC_OAUTH_CLIENT_ID", "LHC_OAUTH_CLIENT_SECRET", "LHC_OA
 Pair = tuple[Path, Path]
 
 
-class Recorder(grpc.GenericRpcHandler):
+class Recorder(grpc.GenericRpcHandler):  # type: ignore[type-arg]  # generic in the stubs only
     """Answers each RPC with an empty message. `calls` has the library and the token of each, `names` its client."""
 
     def __init__(self) -> None:
