@@ -22,8 +22,9 @@ from littlehorse.model.task_run_pb2 import Checkpoint, VarNameAndVal
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 from littlehorse.values.converter.type_hints import to_typed_value
 from littlehorse.worker.attempt import RunningAttempt
-from littlehorse.worker.calling import checkpoints
-from littlehorse.worker.calling.checkpoints import Call, Label
+from littlehorse.worker.calling import checkpoint_values, checkpoints
+from littlehorse.worker.calling.checkpoint_values import Label
+from littlehorse.worker.calling.checkpoints import Call
 from littlehorse.worker.calling.masked_texts import MASK
 from littlehorse.worker.calling.task_log import TaskLog
 from littlehorse.worker.failover import UNREACHABLE_CODES, first_response
@@ -223,17 +224,17 @@ class WorkerContext(_Log):
         """Returns the result of `callable`, or the one that an earlier attempt of this task has stored (PY-39).
 
         `callable` may be a coroutine function. Checkpoints are told apart by their `key`, or else by the order of the
-        calls. A stored result is converted to the annotated return type of `callable`; a warning is logged if it would
-        differ from the original. Raises RuntimeError if the order has changed, or if the server says that this attempt
-        must end. A result that is too large for the server fails the attempt, without a retry. During an outage of the
-        server, the call waits for as long as the attempt may continue.
+        calls. A stored result gets the annotated return type of `callable`, or else its original type; a warning is
+        logged if that is impossible. Raises RuntimeError if the order has changed, or if the server says that this
+        attempt must end. A result that is too large for the server fails the attempt, without a retry. During an outage
+        of the server, the call waits for as long as the attempt may continue.
         """
-        annotation = checkpoints.return_annotation(callable)
+        annotation = checkpoint_values.return_annotation(callable)
         with self._calls.calling(callable, key) as call:
             await self._in_worker_loop(self._load())
             if (found := self._calls.find(call)) is not None:
                 self._checkpoints += 1
-                return checkpoints.restore(*found, annotation)
+                return checkpoint_values.restore(*found, annotation)
             context = CheckpointContext(self._scheduled_task.variables)
             try:
                 result = callable(context)
@@ -242,8 +243,8 @@ class WorkerContext(_Log):
                 self._calls.record_failure(call)
                 raise
             value = to_typed_value(result, TypeDefinition())
-            if "lost" in (kind := checkpoints.kind_of(result, value, annotation)):
-                _log.about(self._scheduled_task).warning("%s", checkpoints.lost_text(kind))
+            if "lost" in (kind := checkpoint_values.kind_of(result, value, annotation)):
+                _log.about(self._scheduled_task).warning("%s", checkpoint_values.lost_text(kind))
             await self._in_worker_loop(self._put(call, value, kind, context.log_output))
             return result
 
@@ -290,7 +291,7 @@ class WorkerContext(_Log):
                         if guid == own or error.code() is not grpc.StatusCode.NOT_FOUND:
                             raise
                         break  # a rerun has no copies of them
-                    if guid != own and found.value.str == MASK:
+                    if guid != own and found.value.str == MASK:  # only on an older server
                         raise RuntimeError(
                             "The checkpoints from before the rescue are masked, like the result of this task. Skip the "
                             "step, or start a rerun, which executes them again"
@@ -305,7 +306,7 @@ class WorkerContext(_Log):
                 task_run_id=self.task_run_id,
                 task_attempt=self.attempt_number,
                 value=value,
-                logs=checkpoints.labelled(logs, call, number, kind),
+                logs=checkpoints.labelled(logs, kind | self._calls.label(call, number)),
             )
             if (size := request.ByteSize()) > settings.REPORT_MAX_BYTES:
                 raise ReportTooLarge("The result of a checkpoint", size)

@@ -13,7 +13,9 @@ from typing import Any
 import pytest
 
 from littlehorse.client import AsyncClient
+from littlehorse.config import LHConfig
 from littlehorse.durable import CONTEXT, Backoff, task, workflow
+from littlehorse.model import CheckpointId
 from littlehorse.testing import Server
 from littlehorse.worker import WorkerContext
 from tests.sdk.worker.runs import SECONDS
@@ -44,6 +46,39 @@ async def concurrent(context: WorkerContext) -> Any:
 
 async def reordered(context: WorkerContext) -> Any:
     return await asyncio.gather(*(upload(context, name) for name in ["c", "d"][:: -1 if context.attempt_number else 1]))
+
+
+async def overtaken(context: WorkerContext) -> Any:
+    """The calls do not overlap, and the other one is first in the retry."""
+    is_done = asyncio.Event()
+
+    async def branch(name: str, is_first: bool) -> Any:
+        await (asyncio.sleep(0) if is_first else is_done.wait())
+        try:
+            return await upload(context, name)
+        finally:
+            is_done.set()
+
+    return await asyncio.gather(branch("g", not context.attempt_number), branch("h", bool(context.attempt_number)))
+
+
+class Parcel:
+    def __init__(self, name: str) -> None:
+        self.name = name
+
+    def send(self, _: object) -> str:
+        return effect(self.name)
+
+
+async def alike(context: WorkerContext) -> Any:
+    parcels = [Parcel("i"), Parcel("j")][:: -1 if context.attempt_number else 1]
+    return await asyncio.gather(*(context.execute_and_checkpoint(it.send) for it in parcels))
+
+
+async def in_turn(context: WorkerContext) -> Any:
+    """Each call has a task of its own, and uses a value that changes."""
+    calls = (lambda _, name=name, token=context.attempt_number: effect(name) for name in "kl")
+    return [await asyncio.create_task(context.execute_and_checkpoint(call)) for call in calls]
 
 
 async def named(context: WorkerContext) -> Any:
@@ -81,7 +116,16 @@ class Receipt:
 
 
 async def unannotated(context: WorkerContext) -> Any:
-    return await context.execute_and_checkpoint(lambda _: Receipt(5))
+    values = Receipt(5), (1, "a"), {"paid": [Receipt(6), None]}, {Decimal(1)}
+    return [await context.execute_and_checkpoint(lambda _, value=value: value) for value in values]
+
+
+async def nameless(context: WorkerContext) -> Any:
+    @dataclass
+    class Local:
+        cents: int
+
+    return await context.execute_and_checkpoint(lambda _: Local(5))
 
 
 async def threaded(context: WorkerContext) -> Any:
@@ -90,9 +134,10 @@ async def threaded(context: WorkerContext) -> Any:
 
 
 def test_a_retry_gets_the_same_results_or_an_error(lh_server: Server, caplog: pytest.LogCaptureFixture) -> None:
-    """09/E-1608, E-1609."""
-    errors = {"reordered": "Give each checkpoint a name"}
+    """09/E-1608, E-1609, E-1805, E-1806."""
+    errors = dict.fromkeys(("reordered", "overtaken", "alike"), "Give each checkpoint a name")
     cases = concurrent, reordered, named, optional, repeated, nested, typed, unannotated, threaded
+    cases += overtaken, alike, in_turn, nameless
     seen: dict[str, list[Any]] = {case.__name__: [] for case in cases}
 
     @task(retries=1, backoff=Backoff(initial=0.01))
@@ -110,27 +155,28 @@ def test_a_retry_gets_the_same_results_or_an_error(lh_server: Server, caplog: py
                 await job.result(timeout=SECONDS)
 
     asyncio.run(scenario())
-    assert seen.pop("unannotated") == [Receipt(5), {"cents": 5}]
-    assert caplog.text.count("A retry gets plain data in place of the Receipt") == 1
+    assert seen.pop("nameless")[1] == {"cents": 5}
     wrong = {
         name: (first, second)
         for name, (first, second) in seen.items()
         if not (errors[name] in str(second) if name in errors else first == second)
     }
     assert not wrong
+    assert caplog.text.count("A retry gets plain data in place of the") == 1
     assert max(effects.values()) == 1
 
 
 keys: dict[str, list[str]] = {"job": [], "workflow": []}
 
 
-@task
-async def debit(kind: str, context: WorkerContext = CONTEXT) -> None:
+@task(masked="return")
+async def debit(kind: str, context: WorkerContext = CONTEXT) -> str:
     keys[kind].append(context.unique_idempotency_key)
     for number in range(len(keys[kind])):
         assert await upload(context, f"{kind} {number}") == f"{kind} {number}"
     if len(keys[kind]) < 3:
         raise ConnectionError
+    return "secret"
 
 
 @workflow
@@ -139,7 +185,7 @@ async def collect() -> None:
 
 
 def test_a_rescue_keeps_the_key_and_the_checkpoints(lh_server: Server) -> None:
-    """04/E-1610: also a second one."""
+    """04/E-1610, E-1802: also a second one, and although the result is masked."""
 
     async def scenario() -> None:
         async with lh_server.workers(collect), AsyncClient() as client:
@@ -148,8 +194,12 @@ def test_a_rescue_keeps_the_key_and_the_checkpoints(lh_server: Server) -> None:
                 for _ in range(2):
                     await run.wait(timeout=SECONDS)
                     await run.rescue()
-                await run.result(timeout=SECONDS)
+                assert await run.wait(timeout=SECONDS) == "COMPLETED"
 
     asyncio.run(scenario())
+    wf_run, guid = keys["job"][0].split("/")
+    with LHConfig() as config:
+        first = CheckpointId(task_run={"wf_run_id": {"id": wf_run}, "task_guid": guid})
+        assert config.stub().GetCheckpoint(first).value.str == "*****"
     assert [len(set(each)) for each in keys.values()] == [1, 1]
     assert [effects[f"{kind} {number}"] for kind in keys for number in range(3)] == [1] * 6

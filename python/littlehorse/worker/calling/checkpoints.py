@@ -1,14 +1,17 @@
-"""Decides which stored checkpoint belongs to a call, and restores its value (09/E-1608, E-1609).
+"""Decides which stored checkpoint belongs to a call (09/E-1608, E-1805).
 
 The contract identifies a checkpoint by its number alone. Where that is not enough, its log begins with a label.
 """
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 import json
+import operator
+import threading
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, is_dataclass
@@ -17,28 +20,17 @@ from decimal import Decimal
 from functools import partial
 from itertools import count
 from pathlib import PurePath
-from typing import Any, get_type_hints
+from types import FunctionType
+from typing import Any
 from uuid import UUID
 
 from littlehorse.model.task_run_pb2 import Checkpoint
 from littlehorse.model.type_definition_pb2 import VariableValue
-from littlehorse.values.converter.type_hints import from_typed_value
+from littlehorse.worker.attempt import current_attempt
+from littlehorse.worker.calling.checkpoint_values import Label
 
 _LABEL_START = "checkpoint "
 _ADVICE = "Give each checkpoint a name: `key=...`"
-
-_RESTORERS: dict[str, Callable[[Any], Any]] = {
-    "": lambda value: value,
-    "Decimal": Decimal,
-    "UUID": UUID,
-    "date": date.fromisoformat,
-    "naive": lambda time: time.replace(tzinfo=None),
-    "local": lambda time: time.astimezone().replace(tzinfo=None),
-    "int keys": lambda mapping: {int(key): value for key, value in mapping.items()},
-}
-"""Conversions that follow the one by the annotation. Their names are stored."""
-
-Label = dict[str, str]
 
 
 @dataclass
@@ -48,6 +40,10 @@ class Call:
     place: str
     code: str
     captured: str
+    objects: list[Any]
+    """What the function uses besides those values."""
+    branch: object
+    """The asyncio task or thread that makes the call; None for that of the task or the enclosing checkpoint."""
     is_concurrent: bool = False
 
     @property
@@ -56,7 +52,7 @@ class Call:
         return "=" in self.place.rpartition(".")[2]
 
 
-_enclosing: ContextVar[tuple[Calls, str] | None] = ContextVar("littlehorse_checkpoint", default=None)
+_enclosing: ContextVar[tuple[Calls, str, object] | None] = ContextVar("littlehorse_checkpoint", default=None)
 
 
 class Calls:
@@ -64,24 +60,43 @@ class Calls:
 
     def __init__(self) -> None:
         self._stored: dict[str, tuple[Label, VariableValue]] = {}
+        self._has_stored = False
         self._positions: dict[str, Iterator[int]] = {}
         self._keys = Counter[str]()
         self._open: dict[str, Call] = {}
         self._failed: dict[str, Call] = {}
         self._concurrent: set[str] = set()
+        self._were_concurrent: set[str] = set()
+        """The parents whose checkpoints have no fixed order, in this attempt and in earlier ones."""
+        self._doubtful: set[str] = set()
+        """The parents of calls that have got a result although they have changed. That is right in a fixed order."""
+        self._ambiguous: set[tuple[str, str, str]] = set()
+        """Parent and digests of concurrent calls that differ only in their objects."""
+        self._first: dict[tuple[str, str, str], Call] = {}
+        self._previous: dict[str, tuple[object, Collection[object]]] = {}
+        """The latest caller below each parent, and those that existed at that time."""
+        self._owner: object = None
+        with suppress(RuntimeError):  # a unit test may have no event loop yet
+            self._owner = asyncio.current_task()
 
     def add_stored(self, number: int, checkpoint: Checkpoint) -> None:
         """Records a checkpoint of an earlier attempt."""
         line = checkpoint.logs.partition("\n")[0]
         label = json.loads(line.removeprefix(_LABEL_START)) if line.startswith(_LABEL_START + "{") else {}
-        self._stored[label.get("place", str(number))] = label, checkpoint.value
+        self._stored[place := label.get("place", str(number))] = label, checkpoint.value
+        self._has_stored |= "=" not in place.rpartition(".")[2]
+        if "captured" in label:
+            self._were_concurrent.add(_parent_of(place))
+        if "ambiguous" in label:
+            self._ambiguous.add((_parent_of(place), label["code"], label["captured"]))
 
     @contextmanager
     def calling(self, function: Callable[..., Any], key: str | None) -> Iterator[Call]:
         """Gives a call its place. Raises ValueError for a key that is in use."""
-        owner, parent = _enclosing.get() or (None, "")
-        parent = parent if owner is self else ""
-        call = Call("", *_digests(function))
+        enclosing, caller = _enclosing.get(), _caller()
+        self._owner = self._owner or caller
+        _, parent, owner = enclosing if enclosing and enclosing[0] is self else (self, "", self._owner)
+        call = Call("", *_digests(function), None if caller is owner else caller)
         if key is not None:
             call.place = "=" + key.replace("%", "%25").replace(".", "%2E")
             if self._keys[call.place]:
@@ -94,18 +109,45 @@ class Calls:
                 self._positions.pop(f"{call.place}.", None)
             else:
                 call.place = f"{parent}{next(self._positions.setdefault(parent, count()))}"
-            for other in list(self._open.values()):
-                if not other.is_named and _parent_of(other.place) == parent:
-                    other.is_concurrent = True
-                    self._concurrent.add(parent)
-            call.is_concurrent = parent in self._concurrent
+            self._note_rivals(call, parent, caller)
         self._open[call.place] = call
-        token = _enclosing.set((self, f"{call.place}."))
+        token = _enclosing.set((self, f"{call.place}.", caller))
         try:
             yield call
         finally:
             _enclosing.reset(token)
             del self._open[call.place]
+
+    def _note_rivals(self, call: Call, parent: str, caller: object) -> None:
+        """Records whether a call could have come before an earlier one, and could be mistaken for it."""
+        for other in list(self._open.values()):
+            if not other.is_named and _parent_of(other.place) == parent:
+                other.is_concurrent = True
+                self._concurrent.add(parent)
+        if parent not in self._concurrent and caller is not None:
+            previous, existing = self._previous.get(parent, (caller, ()))
+            if previous is not caller and caller in existing and (call.branch or previous in _callers()):
+                self._concurrent.add(parent)
+            self._previous[parent] = caller, _callers()
+        call.is_concurrent = parent in self._concurrent
+        if call.is_concurrent or call.branch:
+            first = self._first.setdefault(kind := (parent, call.code, call.captured), call)
+            is_same = len(first.objects) == len(call.objects) and all(map(operator.is_, first.objects, call.objects))
+            if call.is_concurrent and not is_same and (first.branch is not call.branch or first.place in self._open):
+                self._ambiguous.add(kind)
+
+    def label(self, call: Call, number: int | None) -> Label:
+        """Returns what identifies the call of a checkpoint with this number, which is None if it is unknown."""
+        if call.is_named:
+            return {"place": call.place}
+        label = {"place": call.place, "code": call.code} if call.is_concurrent or call.place != str(number) else {}
+        if (_parent_of(call.place), call.code, call.captured) in self._ambiguous and call.is_concurrent:
+            label["ambiguous"] = ""
+        if call.is_concurrent:
+            label["captured"] = call.captured
+        elif call.branch:  # another one may come first in a retry
+            label["branch"] = call.code + call.captured
+        return label
 
     def record_failure(self, call: Call) -> None:
         """Frees the place of a call whose function has raised an exception."""
@@ -119,24 +161,42 @@ class Calls:
         found = self._stored.pop(call.place, None)
         if call.is_named:
             return found
-        if found is not None:
-            label = found[0]
-            if label.get("code", call.code) != call.code or label.get("captured", call.captured) != call.captured:
-                raise RuntimeError(f"An earlier attempt has made another call as checkpoint {call.place}. {_ADVICE}")
-            return found
-        for place, (label, _) in self._stored.items():
-            is_alike = label.get("code") == call.code and label.get("captured", call.captured) == call.captured
-            if is_alike and _parent_of(place) == _parent_of(call.place):
-                raise RuntimeError(f"An earlier attempt may have made this call as checkpoint {place}. {_ADVICE}")
-        return None
+        parent, own = _parent_of(call.place), {} if found is None else found[0]
+        if own.get("branch", call.code + call.captured) != call.code + call.captured:
+            self._doubtful.add(parent)
+        is_other = own.get("code", call.code) != call.code or own.get("captured", call.captured) != call.captured
+        has_no_order = parent in self._concurrent or parent in self._were_concurrent
+        if is_other or (has_no_order and parent in self._doubtful):
+            raise RuntimeError(f"An earlier attempt has made another call as checkpoint {call.place}. {_ADVICE}")
+        if self._has_stored and (parent, call.code, call.captured) in self._ambiguous:
+            raise RuntimeError(f"A retry cannot tell checkpoint {call.place} from a concurrent one. {_ADVICE}")
+        if found is None or (call.branch and has_no_order and not own.keys() & {"captured", "branch"}):
+            for place, (label, _) in self._stored.items():
+                is_alike = label.get("code") == call.code and label.get("captured", call.captured) == call.captured
+                if is_alike and _parent_of(place) == parent:
+                    raise RuntimeError(f"An earlier attempt may have made this call as checkpoint {place}. {_ADVICE}")
+        return found
+
+
+def _caller() -> object:
+    """Returns the current asyncio task, or else a thread that the task function has started by itself."""
+    with suppress(RuntimeError):  # there is no event loop
+        return asyncio.current_task()
+    return None if current_attempt.get() else threading.current_thread()
+
+
+def _callers() -> Collection[object]:
+    with suppress(RuntimeError):
+        return asyncio.all_tasks()
+    return threading.enumerate()
 
 
 def _parent_of(place: str) -> str:
     return place[: place.rfind(".") + 1]
 
 
-def _digests(function: Any) -> tuple[str, str]:
-    """Returns digests that survive a deployment, and are too short to reveal a value."""
+def _digests(function: Any) -> tuple[str, str, list[Any]]:
+    """Returns digests that survive a deployment and are too short to reveal a value, and the objects that they omit."""
     values: list[Any] = []
     while isinstance(function, partial):
         values += [*function.args, *function.keywords.values()]
@@ -147,7 +207,10 @@ def _digests(function: Any) -> tuple[str, str]:
             values.append(cell.cell_contents)
     name = getattr(function, "__name__", type(function).__name__)
     code = (name, function.__code__.co_names if name == "<lambda>" else ())
-    return _digest(code), _digest([text for text in map(repr, filter(_is_data, values)) if " at 0x" not in text])
+    texts = [repr(it) if _is_data(it) else " at 0x" for it in values]
+    objects = [it for it, text in zip(values, texts, strict=True) if " at 0x" in text]
+    objects += [] if isinstance(function, FunctionType) else [getattr(function, "__self__", function)]
+    return _digest(code), _digest([text for text in texts if " at 0x" not in text]), objects
 
 
 def _is_data(value: object) -> bool:
@@ -160,59 +223,6 @@ def _digest(value: object) -> str:
     return hashlib.sha256(repr(value).encode(errors="replace")).hexdigest()[:4]
 
 
-def labelled(logs: str, call: Call, number: int | None, kind: Label) -> str:
-    """Returns the log for a checkpoint with this number, which is None if it is unknown."""
-    label = dict(kind)
-    if call.is_concurrent or call.place != str(number):
-        label |= {"place": call.place} if call.is_named else {"place": call.place, "code": call.code}
-    if call.is_concurrent:
-        label["captured"] = call.captured
+def labelled(logs: str, label: Label) -> str:
+    """Returns the log of a checkpoint."""
     return f"{_LABEL_START}{json.dumps(label)}\n{logs}".removesuffix("\n") if label else logs
-
-
-def return_annotation(function: Callable[..., Any]) -> Any:
-    """Returns the annotated return type of a function; `Any` if it cannot be read."""
-    while isinstance(function, partial):
-        function = function.func
-    try:
-        return get_type_hints(function).get("return", Any)
-    except Exception:  # evaluating annotations can raise anything; the result is then plain data
-        return Any
-
-
-def kind_of(result: Any, value: VariableValue, annotation: Any) -> Label:
-    """Returns how to restore a result from its stored value. It has the key `lost` if that is impossible."""
-    for name, restorer in _RESTORERS.items():
-        with suppress(Exception):  # the conversion does not fit
-            if isinstance(result, VariableValue) or _is_same(result, restorer(from_typed_value(value, annotation))):
-                return {"as": name} if name else {}
-    return {"lost": type(result).__name__}
-
-
-def _is_same(result: Any, restored: Any) -> bool:
-    if isinstance(result, list | tuple) and isinstance(restored, list | tuple) and not hasattr(result, "_fields"):
-        return len(result) == len(restored) and all(map(_is_same, result, restored))
-    if isinstance(result, dict) and isinstance(restored, dict):
-        return result.keys() == restored.keys() and all(_is_same(it, restored[key]) for key, it in result.items())
-    if type(result) is type(restored) and (not _has_equality(type(result)) or repr(result) == repr(restored)):
-        return True
-    return bool(result == restored)
-
-
-def _has_equality(cls: type) -> bool:
-    return any("__eq__" in vars(each) for each in cls.__mro__[:-1])
-
-
-def restore(label: Label, value: VariableValue, annotation: Any) -> Any:
-    """Returns the result of an earlier attempt; plain data if it cannot be restored, as the contract says (PY-39)."""
-    restored = from_typed_value(value, annotation)
-    is_converted = annotation is not Any and label.get("as") in ("Decimal", "UUID", "date")  # annotated since then
-    return restored if is_converted and not isinstance(restored, str) else _RESTORERS[label.get("as", "")](restored)
-
-
-def lost_text(label: Label) -> str:
-    """Explains why a result cannot be restored."""
-    return (
-        f"A retry gets plain data in place of the {label['lost']} that a checkpoint has returned. Annotate the result "
-        "of its function with the exact type, and give times a time zone"
-    )

@@ -193,7 +193,8 @@ pub(super) fn checkpoint(
 }
 
 /// Returns whether the value of a checkpoint is hidden. For a task with a masked output, it is hidden once the task has
-/// ended. Until then, the next attempt reads its checkpoints by the same RPC as all other clients (04/TW-61, TW-68).
+/// ended, unless the task of a rescue is open in its place. Until then, the next attempt reads its checkpoints by the
+/// same RPC as all other clients (04/TW-61, TW-68, E-1802).
 fn hides_checkpoints(
     state: &State,
     tenant: &str,
@@ -202,8 +203,15 @@ fn hides_checkpoints(
 ) -> Result<bool, ReadInterrupt> {
     let Some((wf_run_id, at)) = id.wf_run_id.as_ref().zip(TaskRunRef::parse(&id.task_guid)) else { return Ok(false) };
     let record = record_at(state, tenant, wf_run_id, at.node_run, "TaskRun", fetched)?;
-    let Some((task_run, state)) = at.find(&record).zip(at.find_state(&record)) else { return Ok(false) };
-    Ok(!task_run_ref::is_open(task_run.status()) && task::is_masked(state))
+    let Some((task_run, task_state)) = at.find(&record).zip(at.find_state(&record)) else { return Ok(false) };
+    if task_run_ref::is_open(task_run.status()) || !task::is_masked(task_state) {
+        return Ok(false);
+    }
+    let continues_it = |node: &&internal::NodeRecord| {
+        node.task_run.iter().any(|it| task_run_ref::is_open(it.status()))
+            && node.task_state.iter().flat_map(|it| &it.replaced).any(|it| it.task_run.as_ref() == Some(id))
+    };
+    with_run(state, tenant, wf_run_id, fetched, |view| Ok(!view.nodes.values().any(continues_it)))
 }
 
 pub(super) fn user_task_run(
