@@ -25,6 +25,10 @@ class Code(IntEnum):
 _NAMES = {int(code): code.name for code in Code}
 
 
+class EngineStopped(RuntimeError):
+    """Raised by the methods of an engine that was not started, or has stopped."""
+
+
 class RpcError(Exception):
     """Error status of a cold RPC. `code` is a gRPC status number, `message` one sentence for the client.
 

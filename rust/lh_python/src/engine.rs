@@ -11,7 +11,7 @@ use lh_machine::{
 };
 use prost::Message;
 use pyo3::{
-    exceptions::{PyOSError, PyRuntimeError, PyValueError},
+    exceptions::{PyOSError, PyValueError},
     prelude::*,
     types::{PyBytes, PyDict},
 };
@@ -172,7 +172,7 @@ impl Engine {
             EngineError::Failed(shard_error) => errors::from_shard_error(py, &shard_error),
             EngineError::FatalError => errors::rpc_error(py, tonic::Code::Unavailable as i32, &error.to_string()),
             EngineError::TimedOut => errors::rpc_error(py, tonic::Code::DeadlineExceeded as i32, &error.to_string()),
-            EngineError::NotRunning => PyRuntimeError::new_err(error.to_string()),
+            EngineError::NotRunning => errors::engine_stopped(py, &error.to_string()),
         })
     }
 

@@ -28,6 +28,12 @@ fn new_rpc_error(py: Python<'_>, code: i32, message: &str, may_retry: bool, reas
     }
 }
 
+/// Returns an `EngineStopped` with this message, ready to be raised.
+pub fn engine_stopped(py: Python<'_>, message: &str) -> PyErr {
+    let error = py.import(ERRORS_MODULE).and_then(|module| module.call_method1("EngineStopped", (message,)));
+    error.map_or_else(|error| error, PyErr::from_value)
+}
+
 /// Converts a rejection of the machine to an `RpcError`.
 pub fn from_rejection(py: Python<'_>, rejection: &Rejection) -> PyErr {
     new_rpc_error(py, rejection.code as i32, &rejection.message, false, rejection.reason.as_deref().cloned())

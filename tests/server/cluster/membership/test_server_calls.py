@@ -4,16 +4,19 @@ import pytest
 from google.protobuf.empty_pb2 import Empty
 
 from littlehorse.server.cluster.membership.server_calls import ServerCalls
-from littlehorse.server.errors import RpcError
+from littlehorse.server.errors import EngineStopped, RpcError
 
 
 @pytest.mark.parametrize(
-    ("text", "raised", "message"),
-    [("the engine is not running", RpcError, "UNAVAILABLE: The server is stopping"), ("a bug", RuntimeError, "a bug")],
+    ("error", "raised", "message"),
+    [
+        (EngineStopped(), RpcError, "UNAVAILABLE: The server is stopping"),
+        (RuntimeError("a bug"), RuntimeError, "a bug"),
+    ],
 )
-def test_a_stop_during_a_call_is_no_internal_error(text: str, raised: type[Exception], message: str) -> None:
+def test_a_stop_during_a_call_is_no_internal_error(error: Exception, raised: type[Exception], message: str) -> None:
     def fail(_request: Empty) -> Empty:
-        raise RuntimeError(text)
+        raise error
 
     calls = ServerCalls()
     calls.offer(Empty, fail)

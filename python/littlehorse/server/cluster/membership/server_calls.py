@@ -7,13 +7,11 @@ from typing import Any, Protocol, TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
-from littlehorse.server.errors import Code, RpcError
+from littlehorse.server.errors import Code, EngineStopped, RpcError
 
 Response = TypeVar("Response", bound=Message)
 
 TIMEOUT_MS = 60_000
-_ENGINE_STOPPED = "the engine is not running"
-"""Text of the RuntimeError that all methods of a stopped engine raise."""
 
 
 class CallingEngine(Protocol):
@@ -49,9 +47,7 @@ class ServerCalls:
             return handler(kind.FromString(request)).SerializeToString()
         except DecodeError as error:
             raise RpcError(Code.INVALID_ARGUMENT, f"This is not a valid request for {rpc}.") from error
-        except RuntimeError as error:
-            if str(error) != _ENGINE_STOPPED:
-                raise
+        except EngineStopped as error:
             raise RpcError(Code.UNAVAILABLE, "The server is stopping.") from error
 
 
