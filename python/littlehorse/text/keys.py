@@ -12,6 +12,9 @@ import uuid
 Key = str | int | uuid.UUID
 """What identifies a run, an event or a schedule. An integer or a UUID is the same key as its text."""
 
+KEY_PREFIX = "key:"
+"""Precedes a key in place of the id of a run, and then stands for its latest run. No id has a colon."""
+
 _VALID = re.compile(r"[A-Za-z0-9](?:[-A-Za-z0-9]*[A-Za-z0-9])?")
 _INVALID_CHARACTERS = re.compile(r"[^A-Za-z0-9]+")
 LONGEST_KEPT = 200

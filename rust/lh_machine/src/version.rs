@@ -498,6 +498,18 @@ impl MachineVersion {
         self.0 >= 14
     }
 
+    /// Returns whether a rerun and the next generation of a run know which events it had not finished with. Before
+    /// version 15, these counted as taken (03/E-1800).
+    pub fn passes_unfinished_events(self) -> bool {
+        self.0 >= 15
+    }
+
+    /// Returns whether a schedule checks a requested id before it cancels a run, and asks for a run's status by the way
+    /// of its start. Before version 15, it could cancel a run in vain, and miss one during a split (07/E-1803, E-1704).
+    pub fn guards_scheduled_starts(self) -> bool {
+        self.0 >= 15
+    }
+
     /// Returns whether a worker can decline a task. Before version 12, it could only fail the attempt (04/E-1300).
     pub fn knows_misfits(self) -> bool {
         self.0 >= 12

@@ -29,6 +29,7 @@ from littlehorse.model import (
     WfSpec,
     WfSpecId,
 )
+from littlehorse.runs.story.run_data import without_rescue
 from littlehorse.text.run_ids import run_name
 
 _log = Log("client")
@@ -38,7 +39,7 @@ async def history_of(connection: AsyncConnection, id: WfRunId) -> WfRunHistory:
     """Returns the history of a run. It is empty if there is no such run, no right to read it, or no such RPC."""
     rpcs: Any = connection.rpcs
     try:
-        return await connection.read(rpcs.GetWfRunHistory, id) or WfRunHistory()
+        return await connection.read(rpcs.GetWfRunHistory, without_rescue(id)) or WfRunHistory()
     except ClientError as error:
         if isinstance(error.__cause__, grpc.RpcError) and error.__cause__.code() is grpc.StatusCode.UNIMPLEMENTED:
             return WfRunHistory()
@@ -99,11 +100,12 @@ async def _fate_of(connection: AsyncConnection, event: ExternalEvent) -> tuple[E
         run = await connection.read(rpcs.GetWfRun, event.id.wf_run_id)
         if run is None or not (event.claimed or run.status in ENDS):
             return event, event.claimed, None if run is None else False
-        # The run may have taken it just before its end.
-        found = event if event.claimed else await connection.read(rpcs.GetExternalEvent, event.id)
-        if found is None:
-            return None, False, None
         history = await history_of(connection, run.id)
+        if (found := await connection.read(rpcs.GetExternalEvent, event.id)) is None:
+            return None, False, None
+        if found != event:  # the run has taken it just before its end, or has continued as new
+            event = found
+            continue
         is_taken = found.claimed and f"{definition.name}/{guid}" not in history.unfinished_events
         if is_taken or run.status not in ENDS or not history.HasField("taken_over_by"):
             return found, is_taken, run.status in ENDS and run.status != ERROR

@@ -32,6 +32,7 @@ from littlehorse.model import (
     WfSpec,
     WfSpecId,
 )
+from littlehorse.runs.story.run_data import without_rescue
 from littlehorse.text.run_ids import run_name
 
 _log = Log("client")
@@ -41,7 +42,7 @@ def history_of(connection: Connection, id: WfRunId) -> WfRunHistory:
     """Returns the history of a run. It is empty if there is no such run, no right to read it, or no such RPC."""
     rpcs: Any = connection.rpcs
     try:
-        return connection.read(rpcs.GetWfRunHistory, id) or WfRunHistory()
+        return connection.read(rpcs.GetWfRunHistory, without_rescue(id)) or WfRunHistory()
     except ClientError as error:
         if isinstance(error.__cause__, grpc.RpcError) and error.__cause__.code() is grpc.StatusCode.UNIMPLEMENTED:
             return WfRunHistory()
@@ -100,11 +101,12 @@ def _fate_of(connection: Connection, event: ExternalEvent) -> tuple[ExternalEven
         run = connection.read(rpcs.GetWfRun, event.id.wf_run_id)
         if run is None or not (event.claimed or run.status in ENDS):
             return event, event.claimed, None if run is None else False
-        # The run may have taken it just before its end.
-        found = event if event.claimed else connection.read(rpcs.GetExternalEvent, event.id)
-        if found is None:
-            return None, False, None
         history = history_of(connection, run.id)
+        if (found := connection.read(rpcs.GetExternalEvent, event.id)) is None:
+            return None, False, None
+        if found != event:  # the run has taken it just before its end, or has continued as new
+            event = found
+            continue
         is_taken = found.claimed and f"{definition.name}/{guid}" not in history.unfinished_events
         if is_taken or run.status not in ENDS or not history.HasField("taken_over_by"):
             return found, is_taken, run.status in ENDS and run.status != ERROR

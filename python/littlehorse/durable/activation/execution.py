@@ -194,13 +194,16 @@ class _Activation:
             return BranchStep(branch=MAIN_BRANCH, node_name=RAISE, arguments=self._raising(error)[0])
         if main.error is not None and self._loop.renewal is not None:
             name, arguments = self._loop.renewal
-            unread = [UnreadEvent(name=event, key=key, content=json_value(it)) for event, key, it in self._loop.unread]
+            unread = [
+                UnreadEvent(name=event, key=key, content=json_value(content), event="".join(id))
+                for event, key, content, *id in self._loop.unread
+            ]
             return BranchStep(branch=MAIN_BRANCH, node_name=name, arguments=arguments, unread=unread)
         value = main.result()
         content = result_argument(value, self._program.signature, self._masks.hides_result(value))
         has_result = value is not None or self._program.signature.result not in (None, NoneType)
         node = Node(exit=ExitNode(return_content=content if has_result else None))
-        unread = [UnreadEvent(name=event, key=key) for event, key, _ in self._loop.unread]
+        unread = [UnreadEvent(name=event, key=key) for event, key, *_ in self._loop.unread]
         return BranchStep(branch=MAIN_BRANCH, node_name=RETURN_NODE, arguments=node.SerializeToString(), unread=unread)
 
     def _raising(self, error: BaseException) -> tuple[bytes, list[int]]:

@@ -53,6 +53,11 @@ class Delivery:
                 self._deliver(outcome)
                 self._resume()
         self._resume()
+        for number, event in scope.handlers.items():
+            task = self._loop.tasks.get(number) or scope.moved[number]
+            if isinstance(task, Task) and event and not event.startswith("request-"):  # which gets a reply in any case
+                task.set_name(_HANDLER + event)
+                self._begun_events.append(event)
 
     def report_events(self, result: ActivationResult) -> None:
         """Adds to a result which events the workflow has not finished with (03/E-1671)."""
@@ -63,7 +68,7 @@ class Delivery:
         if finished or self._begun_events or self._loop.unread:
             result.begun_events.extend(it for it in self._begun_events if it not in finished)
             result.finished_events.extend(sorted(finished.difference(self._begun_events)))
-            result.unread_events.extend(name for name, key, _ in self._loop.unread if key is None)
+            result.unread_events.extend(name for name, key, *_ in self._loop.unread if key is None)
 
     def _resume(self) -> None:
         """Runs until every branch waits. Branches that remain after the workflow function clean up."""
@@ -114,14 +119,9 @@ class Delivery:
 
     def _deliver_event(self, node: dict[str, Any], operation: Operation | None, outcome: OperationOutcome) -> None:
         """Delivers an event. Its operation may have been cancelled while the server had already claimed it."""
-        content = json_data(outcome.value)
+        content, scope.event = json_data(outcome.value), outcome.event
         if node["kind"] == kinds.HANDLE:
-            if self._loop.renewal is None and (listeners := self._loop.listeners(node["target"])):
-                touch(listeners[0].detail[0])(content)
-                if outcome.event and not outcome.event.startswith("request-"):  # a request gets a reply in any case
-                    self._loop.tasks[self._loop.count].set_name(_HANDLER + outcome.event)
-                    self._begun_events.append(outcome.event)
-            else:
+            if not self._loop.handle(node["target"], content):
                 self._loop.put_back(node["target"], (None,), content)
         elif operation is None:
             self._loop.put_back(node["target"], (outcome.key or None,), content)

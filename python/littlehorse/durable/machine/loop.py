@@ -66,8 +66,8 @@ class Loop(Tracked):
         self.queued: list[Operation] = []
         """Tasks that wait until fewer are open."""
         self.conditions: tuple[tuple[Future, Any], ...] = ()
-        self.unread: tuple[tuple[str, str, Any], ...] = ()
-        """Events that the server has given to a cancelled `receive` or listener, with their names and keys."""
+        self.unread: tuple[tuple[Any, ...], ...] = ()
+        """Name, key, content and perhaps NAME/GUID of the events that a cancelled `receive` or listener has got."""
         self.neglected: dict[Any, None] = {}
         """Async generators inside a `try` statement, and tasks whose exceptions nothing has read."""
         self.busy_handlers = 0
@@ -117,26 +117,38 @@ class Loop(Tracked):
                 Task(each.aclose()).cancels = 1  # so that it is not cancelled
 
     def count_handlers(self, change: int) -> None:
-        """Records that a handler has taken an event, or has finished with it."""
+        """Records that the next task is a handler that has taken an event, or that one has finished with it."""
         touch(self).busy_handlers += change
+        if change > 0:
+            scope.handlers[self.count + 1] = scope.next_event
+
+    def handle(self, name: str, content: Any) -> bool:
+        """Starts a handler for the event that is being delivered. Returns False if there is none."""
+        if self.renewal is not None or not (listeners := self.listeners(name)):
+            return False
+        scope.next_event = scope.event
+        touch(listeners[0].detail[0])(content)
+        return True
 
     def listeners(self, name: str | None = None) -> list[Operation]:
         """Returns the operations that take events for handlers: all, or those of one name."""
         return [it for it in self.operations.values() if it.kind == HANDLE and name in (None, it.target)]
 
     def put_back(self, name: str, detail: Any, content: Any) -> None:
-        """Gives an event that nothing has taken to a `receive`, or keeps it."""
+        """Gives an event that nothing has taken to a `receive` or a handler, or keeps it."""
         key = detail[0]
         for operation in self.operations.values():
             if operation.kind == RECEIVE and operation.target == name and operation.detail[0] == key:
                 operation.set_result(content)
                 return
-        touch(self).unread += ((name, key, content),)
+        if key is not None or not self.handle(name, content):
+            touch(self).unread += ((name, key, content, scope.event) if scope.event else (name, key, content),)
 
     def take_unread(self, name: str, key: str | None) -> list[Any]:
         """Removes the oldest event that was put back, and returns a list with its content; empty if there is none."""
-        for index, (*address, content) in enumerate(self.unread):
-            if address == [name, key]:
+        for index, (its_name, its_key, content, *event) in enumerate(self.unread):
+            if (its_name, its_key) == (name, key):
+                scope.next_event = "".join(event)
                 touch(self).unread = self.unread[:index] + self.unread[index + 1 :]
                 return [content]
         return []

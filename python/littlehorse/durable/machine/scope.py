@@ -88,6 +88,10 @@ class Scope(threading.local):
         """Operations that the server must stop."""
         self.is_deadline = False
         """Whether a timeout causes the current cancellation."""
+        self.event = self.next_event = ""
+        """NAME/GUID of the event that is being delivered, and of the one that a new handler gets (03/E-1671)."""
+        self.handlers: dict[int, str] = {}
+        """The events of the handlers that have begun, by the numbers of their tasks."""
         self.yields = 0
         self.return_line = 0
         """The line at which the workflow function has returned, if it has several such."""

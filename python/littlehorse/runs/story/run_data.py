@@ -59,7 +59,7 @@ from littlehorse.runs.story.outcome import cancellation_of, outcome_of
 from littlehorse.runs.story.program import Program, StepInfo, built_steps, program_of, step_info
 from littlehorse.runs.story.python_values import raised_in
 from littlehorse.runs.story.resumable.step_context import TracebackEntry, traceback_entries
-from littlehorse.text.keys import id_of_key
+from littlehorse.text.keys import KEY_PREFIX, id_of_key
 from littlehorse.text.run_ids import is_run_name, run_id_of
 
 # Default limit of archived threads. Each costs a call, and a run may have thousands.
@@ -153,10 +153,14 @@ def _raising_node(data: RunData) -> NodeRun | None:
     return next((it for it in raising if it.id.position == last), None)
 
 
+def without_rescue(wf_run_id: WfRunId) -> WfRunId:
+    """Returns the request for a history without the plan of a rescue, which takes the longer the deeper a tree is."""
+    return WfRunId.FromString(wf_run_id.SerializeToString() + HistoryOptions(omits_rescue=True).SerializeToString())
+
+
 def fetch_history(call: Call, wf_run_id: WfRunId) -> WfRunHistory:
-    """Fetches the history of a run without the plan of its rescue, which takes the longer the deeper its tree is."""
-    request = WfRunId.FromString(wf_run_id.SerializeToString() + HistoryOptions(omits_rescue=True).SerializeToString())
-    history: WfRunHistory = call("GetWfRunHistory", request)
+    """Fetches the history of a run without the plan of its rescue."""
+    history: WfRunHistory = call("GetWfRunHistory", without_rescue(wf_run_id))
     return history
 
 
@@ -233,16 +237,22 @@ def find_run(call: Call, wf_run_id: WfRunId) -> WfRun | None:
 
 
 def run_name_of_key(call: Call, text: str) -> str:
-    """Returns the id of the run that was started with this key, unless the text is itself the id of a run."""
-    if not text.strip() or (id := id_of_key(text)) == text:
-        return text
+    """Returns the text if it is the id of a run, and else the latest run of the key KEY or `key:KEY` (08/E-1804)."""
+    unknown = grpc.StatusCode.INVALID_ARGUMENT, PERMISSION_DENIED, UNIMPLEMENTED
 
     def exists(name: str) -> bool:
-        with ignoring(grpc.StatusCode.INVALID_ARGUMENT, PERMISSION_DENIED):
-            return is_run_name(name) and find_run(call, run_id_of(name)) is not None
-        return False
+        return is_run_name(name) and find(call, "GetWfRun", run_id_of(name), *unknown) is not None
 
-    return id if exists(id) and not exists(text) else text
+    if not text.strip() or id_of_key(text) == text or exists(text):
+        return text
+    ids = [id_of_key(key) for key in dict.fromkeys([text, text.removeprefix(KEY_PREFIX)]) if key]
+    for id in ids:
+        history = find(call, "GetWfRunHistory", without_rescue(WfRunId(id=id)), *unknown)
+        if history and history.runs_of_key:
+            return str(history.runs_of_key[-1].id)
+        if exists(id):
+            return id
+    return ids[-1] if text.startswith(KEY_PREFIX) else text
 
 
 def fetch_current_steps(call: Call, run: WfRun) -> RunData:

@@ -53,7 +53,8 @@ impl CommandBehavior for internal::RerunWfRun {
     /// Restores the state of the old run when it entered the step, under the id of the new one. That enters the step as
     /// soon as the limits of the WfSpec allow it.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
-        if !MachineVersion::from_stamp(stamp).keeps_history() {
+        let version = MachineVersion::from_stamp(stamp);
+        if !version.keeps_history() {
             return Err(empty_command());
         }
         let id = self.wf_run_id.as_ref().ok_or_else(|| Rejection::invalid("Missing required field wf_run_id."))?;
@@ -69,9 +70,8 @@ impl CommandBehavior for internal::RerunWfRun {
             let text = format!("WfRun with id {} already exists!", new_id.id);
             return Err(Rejection::new(RejectionCode::AlreadyExists, text));
         }
-        let (step, moment) = restore(state, old, self, MachineVersion::from_stamp(stamp))?;
-        let values =
-            accept_variables(self, state, tenant, old, (step.thread, &moment), MachineVersion::from_stamp(stamp))?;
+        let (step, moment) = restore(state, old, self, version)?;
+        let values = accept_variables(self, state, tenant, old, (step.thread, &moment), version)?;
         let damaged = |text: String| Rejection::new(RejectionCode::Internal, text);
         let record = rename(&moment.record, (id, old.history.incarnation), (&new_id, incarnation));
         let record = record.ok_or_else(|| damaged("The run cannot be copied.".to_owned()))?;
@@ -84,8 +84,11 @@ impl CommandBehavior for internal::RerunWfRun {
         }
         run.history.trace = trace::of_rerun(self.trace.as_deref(), old, &new_key, stamp);
         run.history.unsampled_trace = trace::unsampled(self.unsampled_trace.as_deref(), stamp);
-        if MachineVersion::from_stamp(stamp).withdraws_attempts() {
+        if version.withdraws_attempts() {
             history::rerun_start::withdraw_copied_attempts(&mut run);
+        }
+        if version.passes_unfinished_events() {
+            activation::unfinished_events::inherit(&mut run, &old.history);
         }
         run.wf_run.start_time = Some(timestamp(stamp.now_ms));
         run.history.origin = Some(RerunOrigin {
@@ -94,10 +97,10 @@ impl CommandBehavior for internal::RerunWfRun {
             position: step.position,
             node_name: moment.node_name.clone(),
         });
-        if MachineVersion::from_stamp(stamp).takes_over_by_reruns() {
+        if version.takes_over_by_reruns() {
             take_over(state, tenant, id, &new_id);
         }
-        if MachineVersion::from_stamp(stamp).passes_keys_to_reruns() && state.run(&old_key).is_some_and(has_failed) {
+        if version.passes_keys_to_reruns() && state.run(&old_key).is_some_and(has_failed) {
             key_runs::on_rerun(state, &old_key, &mut run);
         }
         if let Some(mut old) = state.take_run(&old_key) {

@@ -47,6 +47,9 @@ pub fn accept(
     if !version.releases_unread_events() {
         (result.begun_events, result.finished_events, result.unread_events) = (Vec::new(), Vec::new(), Vec::new());
     }
+    if !version.passes_unfinished_events() {
+        result.steps.iter_mut().flat_map(|step| &mut step.unread).for_each(|unread| unread.event.clear());
+    }
     let rows = result.change.as_mut().map(|change| std::mem::take(&mut change.rows));
     if let Some(record) = run.nodes.get_mut(&node_ref).and_then(|record| record.activation.as_deref_mut()) {
         record.parts.extend(rows.map(|rows| value::of(Value::Bytes(rows))));

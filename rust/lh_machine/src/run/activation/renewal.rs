@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use super::unfinished_events;
 use crate::{
     admin::{UnreadEvent, operation_outcome::Kind},
     command::delete_wf_run::FIRST,
@@ -44,7 +45,12 @@ pub fn begin(
         pb::Failure { message: format!("The run cannot continue as new: {reason}. {advice}."), ..failure }
     };
     let start = Some(run_child_wf::command(run, node_ref, node, run.id(), context).map_err(explained)?);
-    let unread = unread(run, node_ref);
+    let mut unread = unread(run, node_ref);
+    if !context.machine_version.passes_unfinished_events() {
+        for each in &mut unread {
+            each.event.clear();
+        }
+    }
     run.history.renewal = Some(Box::new(Renewal { start, unread }));
     run.deadlines.clear();
     run::deadline::add(run, FIRST, context.now_ms, deadline::Kind::Delete(deadline::Delete {}));
@@ -65,7 +71,12 @@ fn undelivered(run: &Run) -> impl Iterator<Item = UnreadEvent> {
         let node = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, &outcome.node_name)?;
         let Some(Node::ExternalEvent(waiting)) = &node.node else { return None };
         let name = waiting.external_event_def_id.as_ref()?.name.clone();
-        Some(UnreadEvent { name, key: outcome.key.clone(), content: outcome.value.clone() })
+        Some(UnreadEvent {
+            name,
+            key: outcome.key.clone(),
+            content: outcome.value.clone(),
+            event: outcome.event.clone(),
+        })
     })
 }
 
@@ -85,6 +96,9 @@ pub fn next_generation(mut old: Box<Run>, renewal: Renewal, context: &mut Contex
     run.history.key = std::mem::take(&mut old.history.key);
     run.adopt(std::mem::take(&mut old.children));
     pass_events(&old, renewal.unread, &mut run, context);
+    if context.machine_version.passes_unfinished_events() {
+        unfinished_events::inherit(&mut run, &old.history);
+    }
     let entrypoint = (&spec, spec.wf_spec.entrypoint_thread_name.as_str());
     start::start_thread(&mut run, entrypoint, pb::ThreadType::Entrypoint, None, request.variables, context);
     masking::mask_inputs(&mut run, 0, &command.masked_inputs, context);
@@ -97,7 +111,13 @@ pub fn next_generation(mut old: Box<Run>, renewal: Renewal, context: &mut Contex
 
 /// Gives the next generation the events that the workflow has not read, in their order, and the latest other ones.
 fn pass_events(old: &Run, unread: Vec<UnreadEvent>, run: &mut Run, context: &Context<'_>) {
-    let unread = unread.into_iter().enumerate().map(|(index, UnreadEvent { name, key, content })| {
+    let mut released = BTreeSet::new();
+    let unread = unread.into_iter().enumerate().map(|(index, UnreadEvent { name, key, content, event })| {
+        // It keeps its id, by which its sender follows it (03/E-1800).
+        if let Some(original) = unfinished_events::claimed(old, &event).filter(|_| released.insert(event)) {
+            let created_at = Some(timestamp(context.now_ms));
+            return (pb::ExternalEvent { claimed: false, created_at, ..original.clone() }, key);
+        }
         let guid = format!("unread-{}-{index}", old.history.generation);
         let external_event_def_id = Some(pb::ExternalEventDefId { name });
         let id = Some(pb::ExternalEventId { wf_run_id: Some(old.id()), external_event_def_id, guid });
@@ -116,7 +136,10 @@ fn pass_events(old: &Run, unread: Vec<UnreadEvent>, run: &mut Run, context: &Con
     });
     let kept = posted.into_iter().rev().filter_map(|posted| Some((posted.event.clone()?, posted.key.clone())));
     for (event, key) in unread.chain(kept) {
-        let name = event.id.as_ref().map(|id| events::names(id).0).unwrap_or_default();
+        let (name, guid) = event.id.as_ref().map(events::names).unwrap_or_default();
+        if run.events.external(&name, &guid).is_some() && context.machine_version.passes_unfinished_events() {
+            continue;
+        }
         let definition = context.definitions.external_event_def(&run.tenant, &name).filter(|_| !event.claimed);
         let event = pb::ExternalEvent { thread_run_number: None, node_run_position: None, ..event };
         events::post_for_key(run, event, key, &definition.unwrap_or_default());

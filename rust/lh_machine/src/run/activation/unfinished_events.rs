@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    admin::ActivationResult,
+    admin::{ActivationResult, operation_outcome::Kind},
     internal::RunHistory,
     pb::{self, node_run::NodeType},
     run::{NodeRunRef, Run, events},
@@ -37,6 +37,30 @@ pub(crate) fn all(history: &RunHistory) -> impl Iterator<Item = &String> {
 pub(crate) fn is_taken(run: &Run, name: &str, guid: &str) -> Option<bool> {
     let (event, label) = (run.events.external(name, guid)?, format!("{name}/{guid}"));
     Some(event.claimed && !all(&run.history).any(|it| *it == label))
+}
+
+/// Returns the event NAME/GUID, if it is claimed.
+pub(super) fn claimed<'a>(run: &'a Run, label: &str) -> Option<&'a pb::ExternalEvent> {
+    let (name, guid) = label.split_once('/')?;
+    run.events.external(name, guid).filter(|event| event.claimed)
+}
+
+/// Records in a rerun or a next generation which of its claimed events the earlier run has not taken (03/E-1800).
+pub(crate) fn inherit(run: &mut Run, earlier: &RunHistory) {
+    let mut activations = run.history.activations.take();
+    let outcomes = activations.iter_mut().flat_map(|it| &mut it.inbox).filter_map(|pending| pending.outcome.as_mut());
+    for outcome in outcomes.filter(|it| it.kind() == Kind::Finished) {
+        outcome.event = of_node(run, NodeRunRef::new(outcome.thread_run_number, outcome.position)).unwrap_or_default();
+    }
+    run.history.activations = activations;
+    run.history.events_in_handlers = still_claimed(run, &earlier.events_in_handlers);
+    run.history.unread_events = still_claimed(run, &earlier.unread_events);
+}
+
+/// Returns those of these events that are claimed, and not in the inbox.
+fn still_claimed(run: &Run, labels: &[String]) -> Vec<String> {
+    let undelivered: BTreeSet<_> = in_inbox(&run.history).collect();
+    labels.iter().filter(|it| claimed(run, it).is_some() && !undelivered.contains(it)).cloned().collect()
 }
 
 /// Applies the result of an activation, whose outcomes have left the inbox. Unread events are the latest of their names.
