@@ -73,7 +73,7 @@ def test_overlaps(server: Server) -> None:
 
 
 def test_used_keys_and_reruns(server: Server) -> None:
-    """07/E-1708, E-1709, E-1702."""
+    """07/E-1708, E-1709, E-1702, E-1803."""
     with Client() as client:
         replace, skip = (
             client.schedule("nap", every=HOUR, inputs={"minutes": 6000}, overlap=it) for it in ("replace", "skip")
@@ -108,7 +108,13 @@ def test_used_keys_and_reruns(server: Server) -> None:
             ids = ["a", "first", "b", "later", "c"]
             for call in [change.future(ChangeScheduleRequest(id=allow.id, run_id=it)) for it in ids]:
                 call.result()
+            # The server spares the open run, too.
+            for used in ("first", "later"):
+                change(ChangeScheduleRequest(id=replace.id, run_id=used))
         server.skip()
+        *earlier, refused = replace.status().starts
+        assert (earlier, refused.outcome) == (before.starts, "failed")
+        assert client.run_by_id(earlier[-1].run_id or "").status() == "RUNNING"
         assert {it.run_id for it in allow.status().starts} == {"a", "b", "c", None}
 
 

@@ -39,7 +39,9 @@ pub fn target(message: &internal::ReceiveMessage) -> Option<MessageTarget<'_>> {
         Message::VariableWritten(message) => message.wf_run_id.as_ref().map(MessageTarget::Run),
         Message::RunWf(message) => Some(MessageTarget::Start(message)),
         Message::StartRefused(message) => Some(MessageTarget::Schedule(&message.schedule_id)),
-        Message::WatchScheduledRun(message) => message.wf_run_id.as_ref().map(MessageTarget::Run),
+        Message::WatchScheduledRun(message) => {
+            message.wf_run_id.as_ref().filter(|_| !message.is_relayed).map(MessageTarget::Run)
+        }
         Message::ScheduledRunStatus(message) => Some(MessageTarget::Schedule(&message.schedule_id)),
         Message::PermitDecision(message) => message.holder.as_ref()?.wf_run_id.as_ref().map(MessageTarget::Run),
         Message::RequestPermit(message) => Some(MessageTarget::PermitPool(&message.pool)),

@@ -119,6 +119,8 @@ pub struct Context<'a> {
     pub machine_version: MachineVersion,
     /// Number of the data copy that wrote the batch; 0 = the original.
     pub copy: u32,
+    /// Number of this shard.
+    pub shard: u32,
     /// Ancestors of the run, and runs that the command starts.
     pub related_runs: RelatedRuns,
     /// Definitions of all tenants.
@@ -464,6 +466,7 @@ impl State {
             seed: stamp.seed,
             machine_version: MachineVersion::from_stamp(stamp),
             copy: stamp.copy_number,
+            shard: self.config.shard,
             related_runs: RelatedRuns::default(),
             definitions: &self.definitions,
             queues: &mut self.queues,

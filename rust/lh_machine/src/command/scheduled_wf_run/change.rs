@@ -50,8 +50,10 @@ impl CommandBehavior for ChangeSchedule {
             schedule_start(&mut record, next_ms);
         }
         if let Some(schedule) = record.kind.schedule_mut() {
-            let Schedule { refused, starts, latest_run, latest_run_ms, .. } = std::mem::take(schedule);
-            *schedule = Schedule { refused, starts, latest_run, latest_run_ms, catch_up_starts: 0, ..new };
+            let Schedule { refused, starts, latest_run, latest_run_ms, latest_start_shard, .. } =
+                std::mem::take(schedule);
+            *schedule =
+                Schedule { refused, starts, latest_run, latest_run_ms, latest_start_shard, catch_up_starts: 0, ..new };
         }
         starts::on_changed(&mut record, self.run_id.as_deref(), &mut context);
         auxiliary_record::put_back_or_delete(state, stamp, record, effects);

@@ -13,6 +13,7 @@ use crate::{
         schedule_options::{CatchUp, Overlap},
         schedule_start::Outcome,
     },
+    command::run_wf::key_runs,
     effects::{PendingMessage, RefusedStart},
     internal::{CancelWfRun, RunWf, Schedule, ScheduledRun, StartRefused, receive_message::Message},
     key, pb, placement,
@@ -158,13 +159,44 @@ impl<'a, 'b> Scheduler<'a, 'b> {
         while !self.waiting().is_empty() {
             let may_be_open = !std::mem::take(&mut has_latest_ended) && self.options.overlap() != Overlap::Allow;
             if let Some(id) = self.schedule.latest_run.clone().filter(|_| may_be_open) {
-                let schedule_id = id_of(self.schedule).to_owned();
-                let watch = ScheduledRun { schedule_id, wf_run_id: Some(id.clone()), ..Default::default() };
-                return self.send_to_run(&id, Message::WatchScheduledRun(watch));
+                return self.watch(id);
             }
             // A shard that was restored from a backup may have sent this id before.
             let Some(start) = self.take_waiting() else { return };
             self.send(start, false);
+        }
+    }
+
+    /// Asks whether the latest run is open. After a move of the schedule, the question must not overtake the start.
+    fn watch(&mut self, id: pb::WfRunId) {
+        let relay = self.schedule.latest_start_shard.filter(|shard| *shard != self.context.shard);
+        let target_shard = relay.unwrap_or_else(|| self.context.slots.route(self.tenant, key::root_id(&id)));
+        let schedule_id = id_of(self.schedule).to_owned();
+        let watch =
+            ScheduledRun { schedule_id, wf_run_id: Some(id), is_relayed: relay.is_some(), ..Default::default() };
+        let (tenant, message) = (self.tenant.to_owned(), Message::WatchScheduledRun(watch));
+        self.context.effects.pending_messages.push(PendingMessage { target_shard, tenant, message });
+    }
+
+    /// Adds the start that a client has requested, unless it is recorded. If it may cancel a run, the shard of its id must
+    /// have said that this is free (07/E-1803).
+    fn request(&mut self, id: &str, is_used: Option<bool>) {
+        // A start that has got no run is tried again.
+        self.schedule.starts.retain(|it| !(is_problem(it) && has_run_id(it, id)));
+        if self.schedule.starts.iter().any(|it| has_run_id(it, id)) {
+            return;
+        }
+        let start = self.start_at(self.context.now_ms, Some(id));
+        let must_ask =
+            self.options.overlap() == Overlap::Replace && self.context.machine_version.guards_scheduled_starts();
+        match (is_used, &start.wf_run_id) {
+            (None, Some(id)) if must_ask => {
+                let (schedule_id, wf_run_id) = (id_of(self.schedule).to_owned(), Some(id.clone()));
+                let question = ScheduledRun { schedule_id, wf_run_id, is_requested: true, ..Default::default() };
+                self.send_to_run(id, Message::WatchScheduledRun(question));
+            }
+            (Some(true), _) => self.give_up(start, Outcome::Failed, &format!("WfRun with id {id} already exists!")),
+            _ => self.add(start),
         }
     }
 
@@ -214,16 +246,14 @@ impl<'a, 'b> Scheduler<'a, 'b> {
         if is_recorded {
             (self.schedule.latest_run, self.schedule.latest_run_ms) = (Some(id), time_ms(&start));
         }
+        if self.context.machine_version.guards_scheduled_starts() {
+            self.schedule.latest_start_shard = Some(self.context.shard);
+        }
         self.record(ScheduleStart { reason: String::new(), ..start }, Outcome::Started);
     }
 
     fn send_to_run(&mut self, id: &pb::WfRunId, message: Message) {
-        let target_shard = self.context.slots.route(self.tenant, key::root_id(id));
-        self.context.effects.pending_messages.push(PendingMessage {
-            target_shard,
-            tenant: self.tenant.to_owned(),
-            message,
-        });
+        self.context.effects.pending_messages.push(to_run(self.context.slots, self.tenant, id, message));
     }
 
     fn miss(&mut self, time_ms: i64, reason: &str) {
@@ -294,11 +324,8 @@ pub(crate) fn on_due(record: &mut Run, due_ms: i64, was_missed: bool, context: &
 pub(super) fn on_changed(record: &mut Run, run_id: Option<&str>, context: &mut Context<'_>) {
     let Some(mut scheduler) = Scheduler::new(record, context) else { return };
     scheduler.start_waiting(false);
-    let Some(id) = run_id else { return };
-    // A start that has got no run is tried again.
-    scheduler.schedule.starts.retain(|it| !(is_problem(it) && has_run_id(it, id)));
-    if !scheduler.schedule.starts.iter().any(|it| has_run_id(it, id)) {
-        scheduler.add(scheduler.start_at(scheduler.context.now_ms, run_id));
+    if let Some(id) = run_id {
+        scheduler.request(id, None);
     }
 }
 
@@ -331,6 +358,9 @@ pub(crate) fn record_refusal(
 /// Continues with the waiting starts, if the message is about the latest run or its rerun.
 pub(crate) fn on_run_status(state: &mut State, stamp: &Stamp, tenant: &str, run: &ScheduledRun, effects: &mut Effects) {
     receive(state, stamp, &record_key(tenant, &run.schedule_id), effects, |scheduler| {
+        if let Some(id) = run.wf_run_id.as_ref().filter(|_| run.is_requested) {
+            return scheduler.request(&id.id, Some(run.is_open));
+        }
         if run.rerun_of_ms == Some(scheduler.schedule.latest_run_ms) {
             scheduler.schedule.latest_run.clone_from(&run.wf_run_id);
             return scheduler.start_waiting(false);
@@ -341,6 +371,10 @@ pub(crate) fn on_run_status(state: &mut State, stamp: &Stamp, tenant: &str, run:
             None => {}
         }
     });
+}
+
+fn to_run(slots: &placement::SlotTable, tenant: &str, id: &pb::WfRunId, message: Message) -> PendingMessage {
+    PendingMessage { target_shard: slots.route(tenant, key::root_id(id)), tenant: tenant.to_owned(), message }
 }
 
 fn to_schedule(slots: &placement::SlotTable, tenant: &str, id: &str, message: Message) -> PendingMessage {
@@ -364,12 +398,19 @@ pub(crate) fn send_refusal(state: &State, tenant: &str, run_wf: &RunWf, refused:
 
 /// Answers whether a run of a schedule is open. If so, its end is reported, too.
 pub(crate) fn on_watch(state: &mut State, tenant: &str, watch: &ScheduledRun, effects: &mut Effects) {
-    let Some(run_key) = watch.wf_run_id.as_ref().map(|id| key::run(tenant, id)) else { return };
-    let is_open = state.run(&run_key).is_some_and(|run| {
-        run.history.scheduled.as_ref().is_some_and(|time| time.schedule_id == watch.schedule_id)
-            && (!run.is_terminal() || run.history.renewal.is_some())
-    });
-    if let Some(mut run) = is_open.then(|| state.take_run(&run_key)).flatten() {
+    let Some(id) = &watch.wf_run_id else { return };
+    if watch.is_relayed {
+        let message = Message::WatchScheduledRun(ScheduledRun { is_relayed: false, ..watch.clone() });
+        return effects.pending_messages.push(to_run(&state.slots, tenant, id, message));
+    }
+    let run_key = key::run(tenant, id);
+    let is_own = |run: &&Run| run.history.scheduled.as_ref().is_some_and(|time| time.schedule_id == watch.schedule_id);
+    let is_open = match state.run(&run_key).filter(is_own) {
+        Some(_) if watch.is_requested => return, // the request is a repetition
+        None if watch.is_requested => state.has_run(&run_key) || key_runs::latest_id(state, tenant, id) != *id,
+        own => own.is_some_and(|run| !run.is_terminal() || run.history.renewal.is_some()),
+    };
+    if let Some(mut run) = (is_open && !watch.is_requested).then(|| state.take_run(&run_key)).flatten() {
         run.history.is_watched_by_schedule = true;
         state.put_run(run);
     }
@@ -381,7 +422,8 @@ pub(crate) fn on_watch(state: &mut State, tenant: &str, watch: &ScheduledRun, ef
 pub(crate) fn report_rerun(state: &State, origin: &Run, rerun: &pb::WfRunId, effects: &mut Effects) {
     let Some(time) = &origin.history.scheduled else { return };
     let (schedule_id, rerun_of_ms) = (time.schedule_id.clone(), Some(time.time_ms));
-    let status = ScheduledRun { schedule_id, wf_run_id: Some(rerun.clone()), is_open: true, rerun_of_ms };
+    let status =
+        ScheduledRun { schedule_id, wf_run_id: Some(rerun.clone()), is_open: true, rerun_of_ms, ..Default::default() };
     let message = to_schedule(&state.slots, &origin.tenant, &time.schedule_id, Message::ScheduledRunStatus(status));
     effects.pending_messages.push(message);
 }
