@@ -42,6 +42,19 @@ async def test_a_form_is_filled_in(client: AsyncClient) -> None:
 
 
 @with_client
+async def test_a_task_of_a_deleted_run_does_not_answer_a_new_one(client: AsyncClient) -> None:
+    """06/E-1801"""
+    run = await client.start("holiday", key="again")
+    (stale,) = [task async for task in run.user_tasks()]
+    await run.delete()
+    run = await client.start("holiday", key="again")
+    with pytest.raises(NotFound, match="A new run with the same id"):
+        await stale.complete("ada", {"approved": True})
+    assert [task.status async for task in run.user_tasks()] == ["UNASSIGNED"]
+    await run.delete()
+
+
+@with_client
 async def test_wrong_answers_are_refused(client: AsyncClient) -> None:
     """Missing, unknown and mistyped fields; the task stays open (06/U-31, U-32)."""
     run = await client.start("holiday")

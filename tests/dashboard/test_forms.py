@@ -74,6 +74,14 @@ def request_for(task: UserTaskRunId, user: str = "ada") -> dict[str, Any]:
     return {"userTaskRunId": id, "userId": user}
 
 
+def test_the_form_of_an_earlier_task_with_this_id_is_refused(browser: Browser, shop: Client, visit: str) -> None:
+    """06/E-1801"""
+    task = new_task(shop, visit)
+    since = shop.stub.GetUserTaskRun(task).scheduled_time.ToMilliseconds()
+    sent = [submit(browser, "CompleteUserTaskRun", request_for(task), texts={}, since=it) for it in (since - 1, since)]
+    assert [it.status for it in sent] == [404, 200]
+
+
 @pytest.mark.parametrize(
     ("field", "text", "zone", "stored"),
     [

@@ -253,6 +253,8 @@ def test_a_schedule_is_made_and_ended(open_page: Callable[..., Any]) -> None:
     page.get_by_label("Yes").check()
     page.get_by_role("button", name="Schedule", exact=True).click()
     card = page.get_by_role("listitem").filter(has_text="every 1 d 12 h").filter(has_text="Often")
+    card.get_by_text("Asia/Tokyo").wait_for()
+    card.get_by_text("a start is skipped").wait_for()
     card.get_by_role("button", name="Delete").click()
     card.get_by_text("Delete schedule daily?").wait_for()
     card.get_by_role("button", name="Delete").click()

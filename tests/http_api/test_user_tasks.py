@@ -13,7 +13,7 @@ from tests.support.driver import ServerProcess
 
 
 def test_a_task_from_the_list_to_the_result(api: httpx.Client) -> None:
-    """Without authentication, each change names its user."""
+    """Without authentication, each change names its user. That for an earlier task is refused (06/E-1801)."""
     run = ok(api.post("/workflows/holiday/runs", json={"days": 10, "group": "desk"}), 201)["run"]
     (listed,) = ok(api.get("/user-tasks", params={"group": "desk"}))["user_tasks"]
     assert (listed["run"], listed["notes"], listed["title"]) == (run, "10 days off", {"days": 10})
@@ -22,7 +22,8 @@ def test_a_task_from_the_list_to_the_result(api: httpx.Client) -> None:
     def change(verb: str, user: str, **fields: object) -> httpx.Response:
         return api.post(f"{path}/{verb}", json={"user": user, **fields})
 
-    assert change("claim", "bob").status_code == 204
+    problem(change("complete", "ada", answers={"approved": True}, opened_ms=listed["opened_ms"] - 1), 404)
+    assert change("claim", "bob", opened_ms=listed["opened_ms"]).status_code == 204
     problem(change("complete", "ada", answers={"approved": True}), 409)
     assert change("release", "bob").status_code == 204
     assert change("save", "ada", answers={"amount": 2}).status_code == 204

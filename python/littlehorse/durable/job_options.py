@@ -9,7 +9,7 @@ import grpc
 
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import ListLimitsRequest
-from littlehorse.connection.admin.client import is_admin_rpc, rpc_on
+from littlehorse.connection.admin.client import calls_on
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.durable.job_workflow import set_task_options
 from littlehorse.durable.limit import Limit
@@ -25,7 +25,7 @@ _CALL_SECONDS = 30
 def update_jobs(task: TaskDefinition[..., Any], config: LHConfig, *, creates: bool = False) -> None:
     """Gives the workflow `task-NAME` the options of a task. Logs a warning if that fails."""
     try:
-        set_task_options(_call_of(config), task.name, task.declared_options, creates=creates)
+        set_task_options(calls_on(config.channel(), _CALL_SECONDS), task.name, task.declared_options, creates=creates)
     except (grpc.RpcError, ValueError) as error:
         _log.warning("Task %s: schedules and calls by name do not get its options: %s", task.name, _reason(error))
 
@@ -40,7 +40,7 @@ def store_unless_deployed(task: TaskDefinition[..., Any], config: LHConfig) -> N
             return
         update_jobs(task, config, creates=not task.is_used_by_workflow)
         if task.options.limits:
-            _add_limits(_call_of(config), task.options.limits)
+            _add_limits(calls_on(config.channel(), _CALL_SECONDS), task.options.limits)
     except grpc.RpcError as error:
         limits = "".join(f" and its limit {limit.name}" for limit in task.options.limits)
         _log.warning("Task %s: its options%s may not be stored: %s", task.name, limits, _reason(error))
@@ -53,14 +53,6 @@ def _add_limits(call: Call, limits: tuple[Limit, ...]) -> None:
             call("PutLimit", limit.to_message())
         elif stored[limit.name] != Limit.from_message(limit.to_message()):
             _log.warning("The limit %s differs on the server, and stays so until it is deployed", limit.name)
-
-
-def _call_of(config: LHConfig) -> Call:
-    def call(rpc: str, request: Any) -> Any:
-        method = rpc_on(config.channel(), rpc) if is_admin_rpc(rpc) else getattr(config.stub(), rpc)
-        return method(request, timeout=_CALL_SECONDS)
-
-    return call
 
 
 def _reason(error: Exception) -> str:

@@ -17,6 +17,7 @@ from littlehorse.durable import on, receive, send_event, task, workflow
 from littlehorse.model import WorkflowRetentionPolicy
 from littlehorse.testing import Server, async_until, until
 from littlehorse.workflow import Workflow, WorkflowThread
+from tests.http_api.conftest import ok, serving
 
 
 def inbox(thread: WorkflowThread) -> None:
@@ -252,6 +253,20 @@ def test_lh_has_the_options(client: Client, capsys: pytest.CaptureFixture[str]) 
     lh("runs start inbox --id user_42")
     assert client.run("user_42").status() == "RUNNING"
     assert "need --id" in lh("runs start inbox --if-open replace", 2)
+
+
+def test_a_key_leads_to_its_latest_run_at_every_entrance(client: Client, lh_server: Server) -> None:
+    """08/E-1804: an id stays that of one run."""
+    with serving(lh_server.address) as api:
+        for key, typed in (("k", "key:k"), ("ada@site.org", "ada@site.org")):
+            first, latest = (client.workflow("inbox", key=key, if_open="replace")() for _ in range(2))
+            assert [ok(api.get(f"/runs/{it}"))["run"] for it in (f"key:{key}", first.id)] == [latest.id, first.id]
+            assert main(["runs", "cancel", first.id]) == 0
+            assert client.run(key).status() == "RUNNING"
+            assert main(["runs", "cancel", typed]) == 0
+            assert client.run(key).status() == "EXCEPTION"
+    inherited = {name for name in vars(Run) if not name.startswith("_")} - set(vars(type(client.run("k"))))
+    assert inherited == {"id", "follower"}, "each method that makes a request must look for the latest run"
 
 
 @task

@@ -42,7 +42,7 @@ class AsyncCompletionWait(Generic[R]):
         """Yields each run when it has ended. After the timeout, checks all others once more and raises TimedOut."""
         for each in self._pending:
             if isinstance(each, AsyncRunOfKey):
-                await each._latest(min(self._end - time.monotonic(), OUTAGE_SECONDS_MAX))
+                await each._latest(self._end - time.monotonic())
         while self._pending:
             is_last_round = max(time.monotonic(), self._next_read) >= self._end
             for batch in self._take_batches():

@@ -2,24 +2,42 @@
 
 from __future__ import annotations
 
-import inspect
 import time
 from collections.abc import AsyncIterator, Callable
 from functools import wraps
-from typing import Any
+from typing import Any, TypeVar, cast
 
 from littlehorse.client.asynchronous.run import AsyncRun, R
 from littlehorse.client.asynchronous.sending import history_of
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import Unreachable
-from littlehorse.client.waiting import OUTAGE_SECONDS_MAX, poll_delay
+from littlehorse.client.waiting import OUTAGE_SECONDS_MAX, Status, poll_delay
 from littlehorse.model import WfRunId
+
+Method = TypeVar("Method", bound=Callable[..., Any])
 
 
 async def latest_of_key(connection: AsyncConnection, first: WfRunId) -> WfRunId:
     """Returns the id of the latest run of the key whose first run has this id."""
     later = (await history_of(connection, first)).runs_of_key
     return WfRunId(id=later[-1].id) if later else first
+
+
+def _of_latest(method: Method) -> Method:
+    @wraps(method)
+    async def call(self: AsyncRunOfKey[Any], /, *args: Any, **named: Any) -> Any:
+        return await method(await self._latest(), *args, **named)
+
+    return cast(Method, call)
+
+
+def _iterating_over_latest(method: Method) -> Method:
+    @wraps(method)
+    async def iterate(self: AsyncRunOfKey[Any], /, *args: Any, **named: Any) -> AsyncIterator[Any]:
+        async for item in method(await self._latest(), *args, **named):
+            yield item
+
+    return cast(Method, iterate)
 
 
 class AsyncRunOfKey(AsyncRun[R]):
@@ -32,53 +50,44 @@ class AsyncRunOfKey(AsyncRun[R]):
     def __repr__(self) -> str:
         return repr(AsyncRun(self._connection, self.wf_run_id))
 
-    async def _latest(self, patience: float = 0) -> AsyncRun[R]:
+    async def _latest(self, patience: float | None = 0) -> AsyncRun[R]:
         """Returns a handle that stays with the latest run. Waits for a server for `patience` seconds."""
         began = time.monotonic()
+        end = began + (OUTAGE_SECONDS_MAX if patience is None else min(patience, OUTAGE_SECONDS_MAX))
         while self._completed is None:
             try:
                 self.wf_run_id = await latest_of_key(self._connection, self._first)
                 break
             except Unreachable:
-                if time.monotonic() >= began + patience:
+                if time.monotonic() >= end:
                     raise
             await self._connection.sleep(poll_delay(began))
         run: AsyncRun[R] = AsyncRun(self._connection, self.wf_run_id, result_type=self._result_type)
         run._completed = self._completed
         return run
 
+    async def wait(self, timeout: float | None = None) -> Status:
+        return await (await self._latest(timeout)).wait(timeout)
 
-def _of_latest(method: Callable[..., Any]) -> Callable[..., Any]:
-    @wraps(method)
-    async def call(self: AsyncRunOfKey[Any], /, *args: Any, **named: Any) -> Any:
-        return await method(await self._latest(), *args, **named)
+    async def result(self, annotation: Any = Any, *, variable: str | None = None, timeout: float | None = None) -> Any:
+        return await (await self._latest(timeout)).result(annotation, variable=variable, timeout=timeout)
 
-    return call
-
-
-def _waiting_for_latest(method: Callable[..., Any]) -> Callable[..., Any]:
-    @wraps(method)
-    async def call(self: AsyncRunOfKey[Any], /, *args: Any, **named: Any) -> Any:
-        timeout = inspect.signature(method).bind(self, *args, **named).arguments.get("timeout")
-        patience = OUTAGE_SECONDS_MAX if timeout is None else min(timeout, OUTAGE_SECONDS_MAX)
-        return await method(await self._latest(patience), *args, **named)
-
-    return call
-
-
-def _iterating_over_latest(method: Callable[..., Any]) -> Callable[..., Any]:
-    @wraps(method)
-    async def iterate(self: AsyncRunOfKey[Any], /, *args: Any, **named: Any) -> AsyncIterator[Any]:
-        async for item in method(await self._latest(), *args, **named):
-            yield item
-
-    return iterate
-
-
-for _name, _method in inspect.getmembers(AsyncRun, inspect.isfunction):
-    if _name in ("wait", "result"):
-        setattr(AsyncRunOfKey, _name, _waiting_for_latest(_method))
-    elif inspect.isasyncgenfunction(_method) or inspect.isgeneratorfunction(_method):
-        setattr(AsyncRunOfKey, _name, _iterating_over_latest(_method))
-    elif not _name.startswith("_") and _name != "follower":  # which makes no request
-        setattr(AsyncRunOfKey, _name, _of_latest(_method))
+    status = _of_latest(AsyncRun.status)
+    waits_for = _of_latest(AsyncRun.waits_for)
+    explain = _of_latest(AsyncRun.explain)
+    story = _of_latest(AsyncRun.story)
+    variable = _of_latest(AsyncRun.variable)
+    send_event = _of_latest(AsyncRun.send_event)
+    request = _of_latest(AsyncRun.request)
+    event = _of_latest(AsyncRun.event)
+    events = _iterating_over_latest(AsyncRun.events)
+    follow = _iterating_over_latest(AsyncRun.follow)
+    stop = _of_latest(AsyncRun.stop)
+    resume = _of_latest(AsyncRun.resume)
+    cancel = _of_latest(AsyncRun.cancel)
+    delete = _of_latest(AsyncRun.delete)
+    rescue = _of_latest(AsyncRun.rescue)
+    set_variable = _of_latest(AsyncRun.set_variable)
+    rerun = _of_latest(AsyncRun.rerun)
+    migrate = _of_latest(AsyncRun.migrate)
+    user_tasks = _iterating_over_latest(AsyncRun.user_tasks)

@@ -50,6 +50,7 @@ class AsyncUserTask:
     def __init__(self, connection: AsyncConnection, task: UserTaskRun, form: UserTaskDef) -> None:
         self._connection = connection
         self._id = task.id
+        self._opened = task.scheduled_time
         self._described: InboxTask | None = None
         self.form: str = form.name
         """Name of the form, as in the workflow."""
@@ -101,7 +102,18 @@ class AsyncUserTask:
 
     async def refresh(self) -> None:
         """Requests the current state from the server. Raises NotFound if the run was deleted."""
-        await self._update(await self._connection.call(self._connection.rpcs.GetUserTaskRun, self._id))
+        await self._update(await self._fetch())
+
+    async def _fetch(self) -> UserTaskRun:
+        task: UserTaskRun = await self._connection.call(self._connection.rpcs.GetUserTaskRun, self._id)
+        if task.scheduled_time != self._opened:
+            raise NotFound(f"User task {self.id} was deleted. A new run with the same id has opened another one")
+        return task
+
+    async def _change(self, rpc: Any, request: Any) -> Any:
+        """Sends a change, unless the id now belongs to the task of another run (06/E-1801)."""
+        await self._fetch()
+        return await self._connection.call(rpc, request)
 
     async def claim(self, user: str) -> None:
         """Assigns the task to a user; its group stays. Raises Conflict if it has a user: of two claims, one succeeds.
@@ -122,7 +134,7 @@ class AsyncUserTask:
         request = AssignUserTaskRunRequest(
             user_task_run_id=self._id, user_id=user, user_group=group, override_claim=override
         )
-        await self._connection.call(self._connection.rpcs.AssignUserTaskRun, request)
+        await self._change(self._connection.rpcs.AssignUserTaskRun, request)
         await self.refresh()
 
     async def _results(self, answers: Mapping[str, Any]) -> dict[str, VariableValue]:
@@ -142,7 +154,7 @@ class AsyncUserTask:
         request = SaveUserTaskRunProgressRequest(
             user_task_run_id=self._id, user_id=user, results=await self._results(answers)
         )
-        await self._update(await self._connection.call(self._connection.rpcs.SaveUserTaskRunProgress, request))
+        await self._update(await self._change(self._connection.rpcs.SaveUserTaskRunProgress, request))
 
     async def complete(self, user: str, answers: Mapping[str, Any] | DataclassInstance | BaseModel) -> None:
         """Submits the form, and the run continues. Calling it twice with the same answers is safe.
@@ -157,10 +169,10 @@ class AsyncUserTask:
         require_valid_model(answers, self.form)
         results = await self._results(answers if isinstance(answers, Mapping) else answers_of(answers, self.fields))
         request = CompleteUserTaskRunRequest(user_task_run_id=self._id, user_id=user, results=results)
-        await self._connection.call(self._connection.rpcs.CompleteUserTaskRun, request)
+        await self._change(self._connection.rpcs.CompleteUserTaskRun, request)
         # CompleteUserTaskRun returns OK even if the server drops answers that arrive too late (06/U-29).
         try:
-            current = await self._connection.call(self._connection.rpcs.GetUserTaskRun, self._id)
+            current = await self._fetch()
         except NotFound:  # the run has gone on and deleted the task, as `continue_as_new` does
             self.status, self.user = "DONE", user
             self.answers = answers_in(results, self._described)
@@ -176,9 +188,7 @@ class AsyncUserTask:
 
     async def cancel(self) -> None:
         """Cancels the task without answers. The run fails at this step unless the workflow handles the failure."""
-        await self._connection.call(
-            self._connection.rpcs.CancelUserTaskRun, CancelUserTaskRunRequest(user_task_run_id=self._id)
-        )
+        await self._change(self._connection.rpcs.CancelUserTaskRun, CancelUserTaskRunRequest(user_task_run_id=self._id))
         await self.refresh()
 
     async def comment(self, user: str, text: str) -> None:
@@ -189,7 +199,7 @@ class AsyncUserTask:
             text: Text of the comment.
         """
         request = PutUserTaskRunCommentRequest(user_task_run_id=self._id, user_id=user, comment=text)
-        await self._update(await self._connection.call(self._connection.rpcs.PutUserTaskRunComment, request))
+        await self._update(await self._change(self._connection.rpcs.PutUserTaskRunComment, request))
 
 
 class AsyncForms:

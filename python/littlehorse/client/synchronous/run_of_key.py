@@ -5,24 +5,41 @@ Made of `asynchronous/run_of_key.py` by `python -m tests.client.make_twin`: chan
 
 from __future__ import annotations
 
-import inspect
 import time
 from collections.abc import Callable, Iterator
 from functools import wraps
-from typing import Any
+from typing import Any, TypeVar, cast
 
 from littlehorse.client.connection import Connection
 from littlehorse.client.errors import Unreachable
 from littlehorse.client.synchronous.run import R, Run
 from littlehorse.client.synchronous.sending import history_of
-from littlehorse.client.waiting import OUTAGE_SECONDS_MAX, poll_delay
+from littlehorse.client.waiting import OUTAGE_SECONDS_MAX, Status, poll_delay
 from littlehorse.model import WfRunId
+
+Method = TypeVar("Method", bound=Callable[..., Any])
 
 
 def latest_of_key(connection: Connection, first: WfRunId) -> WfRunId:
     """Returns the id of the latest run of the key whose first run has this id."""
     later = (history_of(connection, first)).runs_of_key
     return WfRunId(id=later[-1].id) if later else first
+
+
+def _of_latest(method: Method) -> Method:
+    @wraps(method)
+    def call(self: RunOfKey[Any], /, *args: Any, **named: Any) -> Any:
+        return method(self._latest(), *args, **named)
+
+    return cast(Method, call)
+
+
+def _iterating_over_latest(method: Method) -> Method:
+    @wraps(method)
+    def iterate(self: RunOfKey[Any], /, *args: Any, **named: Any) -> Iterator[Any]:
+        yield from method(self._latest(), *args, **named)
+
+    return cast(Method, iterate)
 
 
 class RunOfKey(Run[R]):
@@ -35,52 +52,44 @@ class RunOfKey(Run[R]):
     def __repr__(self) -> str:
         return repr(Run(self._connection, self.wf_run_id))
 
-    def _latest(self, patience: float = 0) -> Run[R]:
+    def _latest(self, patience: float | None = 0) -> Run[R]:
         """Returns a handle that stays with the latest run. Waits for a server for `patience` seconds."""
         began = time.monotonic()
+        end = began + (OUTAGE_SECONDS_MAX if patience is None else min(patience, OUTAGE_SECONDS_MAX))
         while self._completed is None:
             try:
                 self.wf_run_id = latest_of_key(self._connection, self._first)
                 break
             except Unreachable:
-                if time.monotonic() >= began + patience:
+                if time.monotonic() >= end:
                     raise
             self._connection.sleep(poll_delay(began))
         run: Run[R] = Run(self._connection, self.wf_run_id, result_type=self._result_type)
         run._completed = self._completed
         return run
 
+    def wait(self, timeout: float | None = None) -> Status:
+        return (self._latest(timeout)).wait(timeout)
 
-def _of_latest(method: Callable[..., Any]) -> Callable[..., Any]:
-    @wraps(method)
-    def call(self: RunOfKey[Any], /, *args: Any, **named: Any) -> Any:
-        return method(self._latest(), *args, **named)
+    def result(self, annotation: Any = Any, *, variable: str | None = None, timeout: float | None = None) -> Any:
+        return (self._latest(timeout)).result(annotation, variable=variable, timeout=timeout)
 
-    return call
-
-
-def _waiting_for_latest(method: Callable[..., Any]) -> Callable[..., Any]:
-    @wraps(method)
-    def call(self: RunOfKey[Any], /, *args: Any, **named: Any) -> Any:
-        timeout = inspect.signature(method).bind(self, *args, **named).arguments.get("timeout")
-        patience = OUTAGE_SECONDS_MAX if timeout is None else min(timeout, OUTAGE_SECONDS_MAX)
-        return method(self._latest(patience), *args, **named)
-
-    return call
-
-
-def _iterating_over_latest(method: Callable[..., Any]) -> Callable[..., Any]:
-    @wraps(method)
-    def iterate(self: RunOfKey[Any], /, *args: Any, **named: Any) -> Iterator[Any]:
-        yield from method(self._latest(), *args, **named)
-
-    return iterate
-
-
-for _name, _method in inspect.getmembers(Run, inspect.isfunction):
-    if _name in ("wait", "result"):
-        setattr(RunOfKey, _name, _waiting_for_latest(_method))
-    elif inspect.isasyncgenfunction(_method) or inspect.isgeneratorfunction(_method):
-        setattr(RunOfKey, _name, _iterating_over_latest(_method))
-    elif not _name.startswith("_") and _name != "follower":  # which makes no request
-        setattr(RunOfKey, _name, _of_latest(_method))
+    status = _of_latest(Run.status)
+    waits_for = _of_latest(Run.waits_for)
+    explain = _of_latest(Run.explain)
+    story = _of_latest(Run.story)
+    variable = _of_latest(Run.variable)
+    send_event = _of_latest(Run.send_event)
+    request = _of_latest(Run.request)
+    event = _of_latest(Run.event)
+    events = _iterating_over_latest(Run.events)
+    follow = _iterating_over_latest(Run.follow)
+    stop = _of_latest(Run.stop)
+    resume = _of_latest(Run.resume)
+    cancel = _of_latest(Run.cancel)
+    delete = _of_latest(Run.delete)
+    rescue = _of_latest(Run.rescue)
+    set_variable = _of_latest(Run.set_variable)
+    rerun = _of_latest(Run.rerun)
+    migrate = _of_latest(Run.migrate)
+    user_tasks = _iterating_over_latest(Run.user_tasks)

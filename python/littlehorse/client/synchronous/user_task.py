@@ -53,6 +53,7 @@ class UserTask:
     def __init__(self, connection: Connection, task: UserTaskRun, form: UserTaskDef) -> None:
         self._connection = connection
         self._id = task.id
+        self._opened = task.scheduled_time
         self._described: InboxTask | None = None
         self.form: str = form.name
         """Name of the form, as in the workflow."""
@@ -104,7 +105,18 @@ class UserTask:
 
     def refresh(self) -> None:
         """Requests the current state from the server. Raises NotFound if the run was deleted."""
-        self._update(self._connection.call(self._connection.rpcs.GetUserTaskRun, self._id))
+        self._update(self._fetch())
+
+    def _fetch(self) -> UserTaskRun:
+        task: UserTaskRun = self._connection.call(self._connection.rpcs.GetUserTaskRun, self._id)
+        if task.scheduled_time != self._opened:
+            raise NotFound(f"User task {self.id} was deleted. A new run with the same id has opened another one")
+        return task
+
+    def _change(self, rpc: Any, request: Any) -> Any:
+        """Sends a change, unless the id now belongs to the task of another run (06/E-1801)."""
+        self._fetch()
+        return self._connection.call(rpc, request)
 
     def claim(self, user: str) -> None:
         """Assigns the task to a user; its group stays. Raises Conflict if it has a user: of two claims, one succeeds.
@@ -125,7 +137,7 @@ class UserTask:
         request = AssignUserTaskRunRequest(
             user_task_run_id=self._id, user_id=user, user_group=group, override_claim=override
         )
-        self._connection.call(self._connection.rpcs.AssignUserTaskRun, request)
+        self._change(self._connection.rpcs.AssignUserTaskRun, request)
         self.refresh()
 
     def _results(self, answers: Mapping[str, Any]) -> dict[str, VariableValue]:
@@ -145,7 +157,7 @@ class UserTask:
         request = SaveUserTaskRunProgressRequest(
             user_task_run_id=self._id, user_id=user, results=self._results(answers)
         )
-        self._update(self._connection.call(self._connection.rpcs.SaveUserTaskRunProgress, request))
+        self._update(self._change(self._connection.rpcs.SaveUserTaskRunProgress, request))
 
     def complete(self, user: str, answers: Mapping[str, Any] | DataclassInstance | BaseModel) -> None:
         """Submits the form, and the run continues. Calling it twice with the same answers is safe.
@@ -160,10 +172,10 @@ class UserTask:
         require_valid_model(answers, self.form)
         results = self._results(answers if isinstance(answers, Mapping) else answers_of(answers, self.fields))
         request = CompleteUserTaskRunRequest(user_task_run_id=self._id, user_id=user, results=results)
-        self._connection.call(self._connection.rpcs.CompleteUserTaskRun, request)
+        self._change(self._connection.rpcs.CompleteUserTaskRun, request)
         # CompleteUserTaskRun returns OK even if the server drops answers that arrive too late (06/U-29).
         try:
-            current = self._connection.call(self._connection.rpcs.GetUserTaskRun, self._id)
+            current = self._fetch()
         except NotFound:  # the run has gone on and deleted the task, as `continue_as_new` does
             self.status, self.user = "DONE", user
             self.answers = answers_in(results, self._described)
@@ -179,9 +191,7 @@ class UserTask:
 
     def cancel(self) -> None:
         """Cancels the task without answers. The run fails at this step unless the workflow handles the failure."""
-        self._connection.call(
-            self._connection.rpcs.CancelUserTaskRun, CancelUserTaskRunRequest(user_task_run_id=self._id)
-        )
+        self._change(self._connection.rpcs.CancelUserTaskRun, CancelUserTaskRunRequest(user_task_run_id=self._id))
         self.refresh()
 
     def comment(self, user: str, text: str) -> None:
@@ -192,7 +202,7 @@ class UserTask:
             text: Text of the comment.
         """
         request = PutUserTaskRunCommentRequest(user_task_run_id=self._id, user_id=user, comment=text)
-        self._update(self._connection.call(self._connection.rpcs.PutUserTaskRunComment, request))
+        self._update(self._change(self._connection.rpcs.PutUserTaskRunComment, request))
 
 
 class Forms:

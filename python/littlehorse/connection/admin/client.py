@@ -12,8 +12,11 @@ from google.protobuf.struct_pb2 import Struct
 
 from littlehorse.connection.admin.admin_pb2 import DESCRIPTOR
 from littlehorse.connection.admin.struct_form import from_struct, has_struct_form, to_struct
+from littlehorse.connection.reads import Call
+from littlehorse.model import service_pb2
 
 SERVICE = DESCRIPTOR.services_by_name["Admin"]
+_CONTRACT = service_pb2.DESCRIPTOR.services_by_name["LittleHorse"]
 STRUCT_PATH = "/littlehorse.admin.Admin/"
 """Path prefix at which a Struct replaces the messages. Servers of older releases have no other one."""
 
@@ -24,13 +27,18 @@ def is_admin_rpc(rpc: str) -> bool:
 
 
 def rpc_on(channel: Any, rpc: str) -> Any:
-    """Returns a function that calls an RPC of the service on a channel, which may be synchronous or for asyncio."""
-    method = SERVICE.methods_by_name[rpc]
+    """Returns a function that calls an RPC of either service on a channel, which may be synchronous or for asyncio."""
+    method = (SERVICE if is_admin_rpc(rpc) else _CONTRACT).methods_by_name[rpc]
     return channel.unary_unary(
-        f"/{SERVICE.full_name}/{rpc}",
+        f"/{method.containing_service.full_name}/{rpc}",
         request_serializer=GetMessageClass(method.input_type).SerializeToString,
         response_deserializer=GetMessageClass(method.output_type).FromString,
     )
+
+
+def calls_on(channel: grpc.Channel, seconds: float) -> Call:
+    """Returns a function that calls RPCs of either service by name, each with this timeout."""
+    return lambda rpc, request: rpc_on(channel, rpc)(request, timeout=seconds)
 
 
 class AdminClient:

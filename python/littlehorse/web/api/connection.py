@@ -12,8 +12,7 @@ from starlette.requests import Request
 from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
 from littlehorse.client.direct import PATHS, AsyncDirectChannel
 from littlehorse.client.waiting import ServerWaits
-from littlehorse.connection.admin.client import is_admin_rpc, rpc_on
-from littlehorse.model import LittleHorseStub
+from littlehorse.connection.admin.client import rpc_on
 
 if TYPE_CHECKING:
     from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub
@@ -45,9 +44,7 @@ class Access(Protocol):
         """Returns the public address of the web process, with a final slash."""
 
 
-@lru_cache(maxsize=256)
-def _method(channel: Any, name: str) -> Any:
-    return rpc_on(channel, name) if is_admin_rpc(name) else getattr(LittleHorseStub(channel), name)
+_method = lru_cache(maxsize=256)(rpc_on)
 
 
 class _Rpcs:

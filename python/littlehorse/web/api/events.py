@@ -96,7 +96,7 @@ async def _post_to_key(call: Call) -> Response:
 
 async def _post_to_run(call: Call) -> Response:
     connection, rpcs, fields = call.connection, call.connection.rpcs, await call.fields()
-    run, definition, guid = call.run_id, ExternalEventDefId(name=call.path["event"]), call.key_id
+    run, definition, guid = await call.run_id(), ExternalEventDefId(name=call.path["event"]), call.key_id
     with suppress(NotAllowed):  # the caller may have the right to send events only
         await connection.call(rpcs.GetWfRun, run)  # the server would keep an event for a mistyped id
 
@@ -159,10 +159,10 @@ async def _differs_for_run(
 
 
 async def _list_thrown(call: Call) -> Response:
-    connection = call.connection
-    await connection.call(connection.rpcs.GetWfRun, call.run_id)  # the list of an unknown run is empty
+    connection, run = call.connection, await call.run_id()
+    await connection.call(connection.rpcs.GetWfRun, run)  # the list of an unknown run is empty
     request = ListWorkflowEventsRequest(
-        wf_run_id=call.run_id,
+        wf_run_id=run,
         limit=call.query.get("limit", schemas.PAGE_SIZE),
         bookmark=schemas.bookmark_in(call.query),
     )

@@ -11,7 +11,7 @@ from starlette.responses import Response
 
 from littlehorse.client.catalog.catalog import Catalog
 from littlehorse.client.errors import NotAllowed
-from littlehorse.values.converter.json_schema import ALIASES, BOUNDS, FORMAT_BOUNDS, Schema, text_schema
+from littlehorse.values.converter.json_schema import ALIASES, BOUNDS, FORMAT_BOUNDS, PATTERNS, Schema
 from littlehorse.web.api import response_schemas as schemas
 from littlehorse.web.api.interfaces import WorkflowInterface
 from littlehorse.web.api.operation import (
@@ -54,6 +54,11 @@ _RESULT_TEXTS: dict[str, Schema] = {
 _SPECIAL, _ESCAPED = re.compile(r"[][\\^$.*+?(){}|]"), r"\\\g<0>"  # `re.escape` also escapes what JavaScript must not
 _NAME_IN_PATH = {**schemas.NAME, "pattern": "^[A-Za-z0-9-]+$"}
 _KEY_IN_PATH = {**schemas.NAME, "pattern": "^[A-Za-z0-9_-]+$"}
+_RUN_IN_PATH = {
+    "type": "string",
+    "pattern": f"^({PATTERNS['run-id']}|key:[A-Za-z0-9_-]+)$",
+    "description": "The id of a run, or `key:` and a key, for its latest run",
+}
 _HEADERS = {
     TENANT_HEADER: {"type": "string", "pattern": f"^{TENANT_PATTERN}$"},
     KEY_HEADER: {
@@ -190,7 +195,7 @@ def _with_own_keywords(schema: Schema) -> Schema:
 
 def parameters_of(operation: Operation, path: str) -> list[dict[str, Any]]:
     """Returns the parameters of an operation at a path, as OpenAPI describes them."""
-    special = {"run": text_schema("run-id"), "schedule": _KEY_IN_PATH}
+    special = {"run": _RUN_IN_PATH, "schedule": _KEY_IN_PATH}
     in_path = {name: special.get(name, _NAME_IN_PATH) for name in re.findall(r"\{(\w{1,20})\}", path)}
     headers = [] if operation.is_signed else [TENANT_HEADER]
     headers += [KEY_HEADER] * operation.has_key + ["traceparent"] * (operation.name == "start")

@@ -14,9 +14,10 @@ from urllib.parse import unquote
 from starlette.requests import Request
 from starlette.responses import Response
 
+from littlehorse.client.asynchronous.run_of_key import latest_of_key
 from littlehorse.client.catalog.readers import Reader, reader_of
-from littlehorse.client.keys import id_of_key
 from littlehorse.model import WfRunId
+from littlehorse.text.keys import KEY_PREFIX, id_of_key
 from littlehorse.text.run_ids import run_id_of
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import PATTERNS, Schema
@@ -138,9 +139,10 @@ class Call:
                 raise Problem(400, f"There is no parameter {name!r}; there are: {', '.join(declared) or 'none'}")
         return query
 
-    @property
-    def run_id(self) -> WfRunId:
-        """The run that the path names."""
+    async def run_id(self) -> WfRunId:
+        """Returns the run that the path names by its id, or as the latest of a key (08/E-1804)."""
+        if (key := self.path["run"].removeprefix(KEY_PREFIX)) not in ("", self.path["run"]):
+            return await latest_of_key(self.connection, WfRunId(id=id_of_key(key)))
         if not _RUN_ID.fullmatch(self.path["run"]):
             raise Problem(404, f"{self.path['run']!r} is not the id of a run. The response to its start has the id")
         return run_id_of(self.path["run"])

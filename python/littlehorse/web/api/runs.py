@@ -96,7 +96,7 @@ async def _result_of(connection: CallerConnection, run: WfRun) -> dict[str, Any]
 
 async def _fetch(call: Call) -> WfRun:
     """Returns the run of the path, after the time that the caller wants to wait."""
-    run: WfRun = await call.connection.call(call.connection.rpcs.GetWfRun, call.run_id)
+    run: WfRun = await call.connection.call(call.connection.rpcs.GetWfRun, await call.run_id())
     if call.path.get("workflow", run.wf_spec_id.name) != run.wf_spec_id.name:
         raise Problem(404, f"Run {call.path['run']} is one of {run.wf_spec_id.name}, not of {call.path['workflow']}")
     return await wait_for_end(call.connection, run, call.query.get("wait", 0))
@@ -139,7 +139,7 @@ async def _follow(call: Call) -> Response:
 
 
 async def _cancel(call: Call) -> Response:
-    request = CancelWfRunRequest(wf_run_id=call.run_id, **await call.fields())
+    request = CancelWfRunRequest(wf_run_id=await call.run_id(), **await call.fields())
     return json_response(summary(await call.connection.call_admin("CancelWfRun", request)))
 
 

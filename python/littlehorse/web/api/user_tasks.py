@@ -20,7 +20,7 @@ from littlehorse.values.converter.json_schema import Schema, or_null, record_sch
 from littlehorse.web.api import response_schemas as schemas
 from littlehorse.web.api.bodies import process
 from littlehorse.web.api.operation import Call, Operation
-from littlehorse.web.api.responses import json_response, refusals_at
+from littlehorse.web.api.responses import Problem, json_response, refusals_at
 
 _LISTS = {
     "open": SearchInboxRequest.OPEN,
@@ -35,6 +35,7 @@ def _describe(call: Call, found: InboxTask) -> dict[str, Any]:
     described |= {
         "run": run_name(found.task.id.wf_run_id),
         "workflow": found.wf_spec_name,
+        "opened_ms": found.task.scheduled_time.ToMilliseconds(),
         "title": {each.name: to_json(each.value) for each in found.title_values},
     }
     if found.HasField("deadline"):
@@ -60,17 +61,16 @@ async def _search(call: Call) -> Response:
     return json_response(content | schemas.next_page(page.bookmark))
 
 
-def _id(call: Call) -> UserTaskRunId:
-    return UserTaskRunId(wf_run_id=call.run_id, user_task_guid=call.path["task"])
+async def _id(call: Call) -> UserTaskRunId:
+    return UserTaskRunId(wf_run_id=await call.run_id(), user_task_guid=call.path["task"])
 
 
 async def _get(call: Call) -> Response:
-    return json_response(_describe(call, await call.connection.call_admin("GetInboxTask", _id(call))))
+    return json_response(_describe(call, await call.connection.call_admin("GetInboxTask", await _id(call))))
 
 
-async def _read_answers(call: Call, answers: dict[str, Any]) -> dict[str, VariableValue]:
+async def _read_answers(call: Call, form: Answers, answers: dict[str, Any]) -> dict[str, VariableValue]:
     """Converts answers to the types of their fields. The server checks that the required ones are present."""
-    form = Answers(await call.connection.call_admin("GetInboxTask", _id(call)))
     optional = record_schema({name: or_null(each) for name, each in form.schema["properties"].items()})
     try:
         return await process(call.body, lambda: form.read(answers if form.is_checked else reader_of(optional)(answers)))
@@ -79,12 +79,16 @@ async def _read_answers(call: Call, answers: dict[str, Any]) -> dict[str, Variab
 
 
 async def _change(action: ChangeInboxTaskRequest.Action, call: Call) -> Response:
-    fields = await call.fields()
+    fields, id = await call.fields(), await _id(call)
+    must_read = "answers" in fields or "opened_ms" in fields
+    found = await call.connection.call_admin("GetInboxTask", id) if must_read else InboxTask()
+    if fields.get("opened_ms") not in (None, found.task.scheduled_time.ToMilliseconds()):
+        raise Problem(404, "This user task was deleted. A new run with the same id has opened another one")
     request = ChangeInboxTaskRequest(
-        id=_id(call),
+        id=id,
         action=action,
         user_id=fields.get("user", ""),
-        results=await _read_answers(call, fields["answers"]) if "answers" in fields else None,
+        results=await _read_answers(call, Answers(found), fields["answers"]) if "answers" in fields else None,
         comment=fields.get("comment", ""),
     )
     with refusals_at("answers"):
@@ -93,6 +97,7 @@ async def _change(action: ChangeInboxTaskRequest.Action, call: Call) -> Response
 
 
 _USER = schemas.described(schemas.NAME, "By default the caller. Required if the server does not authenticate callers.")
+_OPENED = schemas.described({"type": "integer"}, "Tells the task from that of a later run with the same id")
 _ANSWERS = {"answers": {"type": "object", "description": "Values by field, as in `answers_schema` of the task"}}
 _DETAILS: dict[str, Schema] = {"answers_schema": {"type": "object"}, "saved_answers": {"type": "object"}}
 _SUMMARY: dict[str, Schema] = {
@@ -100,6 +105,7 @@ _SUMMARY: dict[str, Schema] = {
     **dict.fromkeys(("run", "workflow", "form", "user", "group", "notes"), schemas.TEXT),
     "status": {"type": "string", "enum": ["UNASSIGNED", "ASSIGNED", "DONE", "CANCELLED"]},
     "since": schemas.TIME,
+    "opened_ms": _OPENED,
     "title": schemas.described({"type": "object"}, "Up to four inputs of the run"),
 }
 _DEADLINE = {"deadline": schemas.described(schemas.TIME, "When the task is cancelled or reassigned")}
@@ -119,7 +125,7 @@ def _change_operation(verb: str, summary: str, required: dict[str, Schema]) -> O
         summary,
         partial(_change, getattr(ChangeInboxTaskRequest, verb.upper())),
         {204: ("Done", None)},
-        body=record_schema({"user": _USER, **required}, required),
+        body=record_schema({"user": _USER, "opened_ms": _OPENED, **required}, required),
     )
 
 

@@ -197,6 +197,10 @@ def changed_values(client: ServerClient, declared: Iterable[VariableDef], given:
 def _answer(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
     """Saves or completes a user task with its saved results and the changes of the user. Both claim the task."""
     found: InboxTask = client.call_admin("GetInboxTask", request.user_task_run_id)
+    if given.since not in (0, found.task.scheduled_time.ToMilliseconds()):  # 06/E-1801
+        raise RequestError(
+            404, "NOT_FOUND", "This task was deleted, and its run started again. Your input was not accepted."
+        )
     is_complete = rpc == "CompleteUserTaskRun"
     is_open = found.task.status in (ASSIGNED, UNASSIGNED)
     form = answer_form(found)

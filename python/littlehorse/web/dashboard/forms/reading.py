@@ -43,13 +43,14 @@ class FormInput:
     `texts` has the text of each field by its path, such as `order/lines/0/price`, or None for a field without a value.
     That of a container is JSON. Otherwise its path with a final slash has the names of its parts, joined by commas, or
     None for null. `zone` and `mark` are the time zone and the decimal mark of the page. `like` is the id of a run that
-    the form was made from.
+    the form was made from. `since` is the time in ms at which its user task was opened, or 0.
     """
 
     texts: Mapping[str, str | None]
     zone: str = "UTC"
     like: str = ""
     mark: str = "."
+    since: int = 0
 
     @classmethod
     def from_json(cls, content: Mapping[str, Any]) -> FormInput:
@@ -61,7 +62,7 @@ class FormInput:
             is_valid and all(isinstance(it, str | None) and len(at) < _PATH_LENGTH_MAX for at, it in texts.items())
         ):
             raise RequestError(400, "bad request", "This is not a form: texts must have the text of each field.")
-        return cls(texts, zone, like, mark)
+        return cls(texts, zone, like, mark, content.get("since") or 0)
 
 
 class Reading:

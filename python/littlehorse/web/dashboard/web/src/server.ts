@@ -256,8 +256,8 @@ export function write<T = Record<string, unknown>>(rpc: string, request: object)
 }
 
 /** Submits a form: the texts of the fields that the user has changed. `like` is a run whose inputs apply to the others. */
-export async function submit<T = Record<string, unknown>>(rpc: string, request: object, texts: Texts, like = ""): Promise<T> {
-  return change<T>(`form/${rpc}`, { request, texts, zone: zoneName(), mark: decimalMark(), like });
+export async function submit<T = Record<string, unknown>>(rpc: string, request: object, texts: Texts, like = "", since = 0): Promise<T> {
+  return change<T>(`form/${rpc}`, { request, texts, zone: zoneName(), mark: decimalMark(), like, since });
 }
 
 /** Returns the texts of a container as JSON, or those of its JSON as fields. `form` has the parameters of the form's view. */

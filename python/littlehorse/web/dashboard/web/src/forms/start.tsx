@@ -4,7 +4,7 @@ import { go } from "../address";
 import { useDraft } from "../drafts";
 import { Fields, type FieldSpec } from "../fields";
 import { Action, Waiting } from "../parts";
-import { enteredOptions, optionFields, WHEN_HELP } from "./schedules";
+import { enteredOptions, optionFields, type Schedule, WHEN_HELP } from "./schedules";
 import { submit, useView } from "../server";
 import type { Workflow } from "../shapes";
 import { count } from "../text";
@@ -19,7 +19,7 @@ const REPLACES: FieldSpec = { name: "replaces", title: "Replace a schedule that 
 interface StartForm { fields: FieldSpec[]; uncopied: string[] }
 
 /** A field for each input that the workflow declares. Those of the run `like` are filled in. */
-export function Start({ workflow, isLatest, like }: { workflow: Workflow; isLatest: boolean; like: string }) {
+export function Start({ workflow, isLatest, like, schedules }: { workflow: Workflow; isLatest: boolean; like: string; schedules: Schedule[] }) {
   const form = { name: workflow.name, version: workflow.version, like };
   const { data, error } = useView<StartForm>(workflow.parent ? "" : "start-form", form, 60);
   const hidden = workflow.threads[0]!.variables.filter(({ isMasked }) => isMasked).map(({ name }) => name);
@@ -31,14 +31,18 @@ export function Start({ workflow, isLatest, like }: { workflow: Workflow; isLate
   const others = fields.filter(({ isRequired }) => !isRequired);
   const cron = options.texts.cron?.trim() ?? "";
   const id = options.texts["run-id"]?.trim() ?? "";
+  const keepsExisting = options.texts.replaces !== "true";
+  const replaced = keepsExisting ? undefined : schedules.find((one) => one.id === id);
   const start = async () => {
     const [majorVersion, revision] = workflow.version.split(".").map(Number);
     // Without a version, a schedule always uses the latest one.
     const request = { wfSpecName: workflow.name, ...(isLatest ? {} : { majorVersion, revision }), ...(id && { id }), ...(cron && { cronExpression: cron }) };
-    const [chosen, keepsExisting] = [enteredOptions(options), options.texts.replaces !== "true"];
+    const chosen = enteredOptions(options);
     // The RPC of the contract also works with rights for certain names only.
     const needsOptions = cron && (Object.keys(chosen).length > 0 || !keepsExisting || /^every /i.test(cron));
-    const change = { id, target: request, cron, time_zone: "", overlap: "ALLOW", catch_up: "ALL", ...chosen, keeps_existing: keepsExisting };
+    // A replaced schedule keeps the options that the user has not changed.
+    const defaults = keepsExisting && { time_zone: "", overlap: "ALLOW", catch_up: "ALL" };
+    const change = { id, target: request, cron, ...defaults, ...chosen, keeps_existing: keepsExisting };
     const [rpc, sent] = needsOptions ? ["ChangeSchedule", change] : [cron ? "ScheduleWf" : "RunWf", request];
     const run = await inputs.check(submit<{ id: { id: string } }>(rpc, sent, inputs.texts, like));
     inputs.discard();
@@ -58,7 +62,7 @@ export function Start({ workflow, isLatest, like }: { workflow: Workflow; isLate
         <Fields draft={options} fields={[SCHEDULE, {
           name: "run-id", title: cron ? "Id of the schedule" : "Id of the run", help: "A second start with the same id has no effect.", type: "ID", isRequired: false,
         }]} />
-        {cron && <Fields draft={options} fields={[...optionFields(), ...(id ? [REPLACES] : [])]} />}
+        {cron && <Fields draft={options} fields={[...optionFields(replaced), ...(id ? [REPLACES] : [])]} />}
       </details>
       <Action isMain act={start}>{cron ? "Schedule" : "Start"}</Action>
     </form>

@@ -13,7 +13,7 @@ import { keyOf } from "./words";
  * `error` is why the latest attempt has failed, other than an outage. Unless it `isDelayed`, that is final.
  */
 export interface Answer extends TaskId {
-  user: string; login?: string; tenant: string; zone: string; mark?: string; texts: Texts; title: string; subject: string; error?: string; isDelayed?: boolean;
+  since?: number; user: string; login?: string; tenant: string; zone: string; mark?: string; texts: Texts; title: string; subject: string; error?: string; isDelayed?: boolean;
 }
 
 // An answer without a response within this time is queued, and the user continues with the next task.
@@ -92,9 +92,9 @@ export function useWaitingCount(): number {
 
 /** Sends an answer. The server accepts the same answer twice, because the response to the first may have been lost. */
 async function send(answer: Answer): Promise<void> {
-  const { run, task, user, tenant, zone, mark, texts } = answer;
+  const { run, task, user, tenant, zone, mark, texts, since } = answer;
   const request = { userTaskRunId: { wfRunId: runId(run), userTaskGuid: task }, userId: user };
-  await post(apiAddress("form/CompleteUserTaskRun", { tenant }), { request, texts, zone, mark, like: "" });
+  await post(apiAddress("form/CompleteUserTaskRun", { tenant }), { request, texts, zone, mark, like: "", since });
   accepted.add(`${tenant} ${keyOf(answer)}`);
 }
 

@@ -38,7 +38,10 @@ export function TaskPanel({ id, user, profile, answer, openNext }: Props) {
   const { data, error } = useView<TaskDetails>("piece-of-work", { ...id }, REFRESH_SECONDS);
   const draft = useDraftAt(draftKey(id));
   const heading = useRef<HTMLHeadingElement>(null);
-  const lost = LOST[error?.reason ?? ""];
+  // A run that is deleted and started again has tasks with the same ids. Input for the old task must not answer the new one.
+  const typedFor = useRef<number | undefined>(undefined);
+  if (typedFor.current === undefined || !Object.keys(draft.texts).length) typedFor.current = data?.since;
+  const lost = LOST[error?.reason ?? ""] ?? (data && data.since !== typedFor.current ? LOST.NOT_FOUND : undefined);
   useLayoutEffect(() => heading.current?.focus(), [Boolean(data), lost]);
   const back = <a class="back" href={linkTo({ run: undefined, task: undefined })}>All tasks</a>;
   if (lost) return <article>{back}<h1 ref={heading} tabIndex={-1}>{lost[0]}</h1><p>{lost[1]}</p><UnsentInput fields={data?.fields ?? []} draft={draft} /></article>;
@@ -110,7 +113,7 @@ function TaskForm({ task, user, draft, openNext }: { task: TaskDetails; draft: D
   }, [draft.texts]);
   const send = async () => {
     requireAll(task, draft);
-    return complete({ ...id, user, texts: draft.texts, title: task.title, subject: subjectOf(task) });
+    return complete({ ...id, since: task.since, user, texts: draft.texts, title: task.title, subject: subjectOf(task) });
   };
   const finish = async () => {
     const isSent = await draft.check(send());
@@ -122,7 +125,7 @@ function TaskForm({ task, user, draft, openNext }: { task: TaskDetails; draft: D
   };
   const save = async () => {
     const { texts } = draft;
-    await draft.check(submit("SaveUserTaskRunProgress", { userTaskRunId: messageOf(id), userId: user }, texts));
+    await draft.check(submit("SaveUserTaskRunProgress", { userTaskRunId: messageOf(id), userId: user }, texts, "", task.since));
     // The page shows the saved values from now on.
     await find("piece-of-work", id);
     draft.discard(texts);

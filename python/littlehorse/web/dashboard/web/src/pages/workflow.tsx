@@ -120,7 +120,7 @@ export function WorkflowPage({ fields }: { fields: URLSearchParams }) {
           {node && thread.nodes.some((one) => one.name === node)
             ? <Plan workflow={name} node={thread.nodes.find((one) => one.name === node)!} days={many?.days ?? 0}
                 numbers={many?.steps.find((one) => one.thread === thread.name && one.node === node)} close={() => choose("")} />
-            : <Start key={`${name} ${workflow.version}`} workflow={workflow} isLatest={workflow.version === data.versions[0]} like={fields.get("like") ?? ""} />}
+            : <Start schedules={data.schedules} key={`${name} ${workflow.version}`} workflow={workflow} isLatest={workflow.version === data.versions[0]} like={fields.get("like") ?? ""} />}
         </div>
       </section>
       {workflow.threads.map((one, index) => <VariablesTable key={one.name} thread={one} title={index ? `Variables of ${one.title}` : "Variables"} />)}
