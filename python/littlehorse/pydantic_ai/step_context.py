@@ -12,7 +12,7 @@ from littlehorse.model import TypeDefinition, VariableValue
 from littlehorse.pydantic_ai.steps import Step, Steps
 from littlehorse.values.converter.type_hints import from_typed_value, to_typed_value
 from littlehorse.worker import CheckpointContext, WorkerContext
-from littlehorse.worker.calling.checkpoints import return_annotation
+from littlehorse.worker.calling.checkpoint_values import return_annotation
 
 current_context: ContextVar[WorkerContext] = ContextVar("context")
 
