@@ -22,6 +22,21 @@ ROOT = logging.getLogger("littlehorse")
 current_task: ContextVar[ScheduledTask | None] = ContextVar("littlehorse_current_task", default=None)
 """The attempt that the running code belongs to, in the event loop and in the threads of tasks."""
 
+FAILURES = logging.getLogger("littlehorse.failures")
+"""Gets one record with the exception for each failure (09/E-1883). Other loggers describe them for people."""
+FAILURES.propagate = False
+
+
+def log_failure(error: BaseException, fields: Mapping[str, Any], arguments: Mapping[str, Any]) -> None:
+    """Gives a failure to the handlers of FAILURES. `fields` are those of `fields_of`."""
+    if not FAILURES.handlers:
+        return
+    try:
+        extra = {**fields, "arguments": dict(arguments)}
+        FAILURES.error("%s in run %s", type(error).__name__, fields["wf_run_id"], exc_info=error, extra=extra)
+    except Exception:  # a handler must not keep a report from the server
+        ROOT.exception("A handler of %s has failed", FAILURES.name)
+
 
 def fields_of(task: ScheduledTask | None) -> dict[str, Any]:
     """Returns the record attributes for an attempt. All are None if there is none."""

@@ -204,7 +204,7 @@ def test_a_second_rerun_must_be_forced_if_the_first_has_done_work(site: Site) ->
     assert run.rerun("do").wait(SECONDS) == "ERROR"
     DOWN.clear()
     (again := run.rerun("do")).result(timeout=SECONDS)
-    with pytest.raises(Conflict, match=f"The rerun {again.id} has taken over"):
+    with pytest.raises(Conflict, match=f"The run {again.id} has taken over"):
         run.rerun("do")
     run.rerun("do", force=True).result(timeout=SECONDS)
     assert DONE.count("x") == 2
@@ -357,7 +357,7 @@ def test_a_rerun_takes_over_from_a_run_its_children_and_its_failed_reruns(site: 
         history = rpc_on(site.config.channel(), "GetWfRunHistory")(id)
         assert history.taken_over_by == history.rescue.rerun == second.wf_run_id
         assert not fetch_history(lambda rpc, it: rpc_on(site.config.channel(), rpc)(it), id).HasField("rescue")
-        with pytest.raises(grpc.RpcError, match=f"The rerun {second.id} has taken over"):
+        with pytest.raises(grpc.RpcError, match=f"The run {second.id} has taken over"):
             stub.RescueThreadRun(RescueThreadRunRequest(wf_run_id=id))
     assert DONE.count("x") == 1
 

@@ -177,6 +177,24 @@ def test_changes(server: Server) -> None:
             schedule.pause()
 
 
+def test_waiting_starts_survive_a_new_policy(server: Server, capsys: pytest.CaptureFixture[str]) -> None:
+    """07/E-1882: only later starts are skipped or replace a run."""
+    with Client() as client:
+        skip, replace = (client.schedule("nap", every=HOUR, inputs={"minutes": 135}, overlap="wait") for _ in range(2))
+        server.skip(hours=3, minutes=5)
+        skip.update(overlap="skip")
+        replace.update(overlap="replace")
+        server.skip(minutes=5)
+        assert outcomes(skip) == outcomes(replace) == ["started", "waiting", "waiting"]
+        server.skip(hours=2, minutes=30)
+        assert outcomes(skip) == ["started"] * 3 + ["skipped"] * 2
+        first_three = [client.run_by_id(start.run_id or "") for start in replace.status().starts[:3]]
+        assert [run.status() for run in first_three] == ["COMPLETED", "COMPLETED", "EXCEPTION"]
+        client.schedule("nap", "0 3 * * *", key="zoned", time_zone="Asia/Tokyo")
+        assert main(["schedules", "create", "nap", "0 3 * * *", "--id", "zoned"]) == 0
+        assert "already existed, and keeps its time zone" in "".join(capsys.readouterr())
+
+
 @task
 async def stamp(context: WorkerContext = CONTEXT) -> list[str]:
     return [str(context.schedule), str(context.scheduled_for)]

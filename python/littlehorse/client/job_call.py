@@ -101,9 +101,9 @@ class JobCall:
         return bool(added) and (has_more or is_option_input or not self.named.keys().isdisjoint(added))
 
     def to_job(self, task_def: TaskDef) -> Job:
-        """Returns the job with all its inputs, each in its declared type.
+        """Returns the job with its inputs, each in its declared type.
 
-        Omitted inputs have the defaults of the function, else those of the TaskDef. Raises TypeError as a call of the
+        Omitted inputs have the defaults of the function, else those of the server. Raises TypeError as a call of the
         function would, ValueError for an invalid option, and InvalidRequest for a value that cannot be sent.
         """
         name, declared, parameters = self.name, task_def.input_vars, self._parameters()
@@ -118,15 +118,11 @@ class JobCall:
         if twice := sorted(given.keys() & named.keys()):
             raise TypeError(f"{name} got several values for its input {', '.join(twice)}")
         keywords[: len(parameters)] = [each.name for each in in_order_of(task_def, parameters[: len(declared)])]
-        values: dict[str, Any] = {
-            keyword: input.default_value
-            for keyword, input in zip(keywords, declared, strict=True)
-            if input.HasField("default_value")
-        }
-        values |= {each.name: each.default for each in parameters if each.default is not Parameter.empty}
-        values |= given | named
-        if missing := [keyword for keyword in keywords if keyword not in values]:
+        values = {each.name: each.default for each in parameters if each.default is not Parameter.empty} | given | named
+        by_keyword = dict(zip(keywords, declared, strict=True))
+        if missing := [it for it in keywords if it not in values and not by_keyword[it].HasField("default_value")]:
             raise TypeError(f"{name} needs its input {', '.join(missing)}")
+        keywords = [keyword for keyword in keywords if keyword in values]
         annotations = {parameter.name: parameter.annotation for parameter in parameters}
         if not (isinstance(self.task, TaskDefinition) and self.task.is_external):
             for keyword in keywords:
@@ -135,8 +131,7 @@ class JobCall:
                     checked_input(value, annotations[keyword], keyword)
                     require_valid(value, next(each for each in parameters if each.name == keyword))
         inputs = {
-            input.name: _to_value(values[keyword], annotations.get(keyword, Any), input)
-            for keyword, input in zip(keywords, declared, strict=True)
+            by_keyword[it].name: _to_value(values[it], annotations.get(it, Any), by_keyword[it]) for it in keywords
         }
         options.pop("key", None)  # it determines the id of the run only
         return _job(inputs, self.task.options if isinstance(self.task, TaskDefinition) else None, **options)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Self
+from zoneinfo import ZoneInfo
 
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.connection.admin import schedule_options_pb2, schedules
@@ -68,13 +69,20 @@ class ScheduleStatus:
 
 
 def change_request(
-    id: str, cron: str | None, every: timedelta | None, time_zone: str | None, overlap: str | None, catch_up: str | None
+    id: str,
+    cron: str | None,
+    every: timedelta | None,
+    time_zone: str | ZoneInfo | None,
+    overlap: str | None,
+    catch_up: str | None,
 ) -> ChangeScheduleRequest:
     """Returns the request that sets what is not None. Raises TypeError, ValueError and InvalidRequest."""
     if cron is not None and every is not None:
         raise ValueError("A schedule has either cron or every, not both")
     if not isinstance(every, timedelta | None):
         raise TypeError(f"every must be a timedelta, not {every!r}")
+    if isinstance(time_zone, ZoneInfo) and time_zone.key:
+        time_zone = time_zone.key
     if not isinstance(time_zone, str | None):
         raise TypeError(f"time_zone must be a name such as 'Europe/Berlin', not {time_zone!r}")
     if isinstance(cron, str) and cron.lower().startswith("every "):

@@ -9,7 +9,7 @@ from typing import Any
 
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.values import by_annotation
-from littlehorse.durable.definitions import WorkflowDefinition
+from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableValue
 from littlehorse.utils import to_variable_value
@@ -32,6 +32,15 @@ def workflow_name(workflow: AnyWorkflow) -> str:
     if not isinstance(workflow, WorkflowDefinition):
         raise TypeError(f"{workflow!r} is not a workflow: give the name of one, or a function with @workflow")
     return workflow.name
+
+
+def scheduled_workflow(target: AnyWorkflow | TaskDefinition[..., Any]) -> AnyWorkflow:
+    """Returns the workflow of a schedule. Raises TypeError for options of a task that its jobs would not get."""
+    if not isinstance(target, TaskDefinition):
+        return target
+    if target.overrides:
+        raise TypeError(f"A schedule uses the options in the decorator of {target.name}: remove with_options")
+    return f"task-{target.name}"
 
 
 def inputs_of_call(

@@ -11,7 +11,7 @@ from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import ListLimitsRequest
 from littlehorse.connection.admin.client import calls_on
 from littlehorse.durable.definitions import TaskDefinition
-from littlehorse.durable.job_workflow import set_task_options
+from littlehorse.durable.job_workflow import register_if_missing, set_task_options
 from littlehorse.durable.limit import Limit
 from littlehorse.durable.task_schemas import stored_schemas
 from littlehorse.runs.story.run_data import Call
@@ -23,7 +23,7 @@ _CALL_SECONDS = 30
 
 
 def update_jobs(task: TaskDefinition[..., Any], config: LHConfig, *, creates: bool = False) -> None:
-    """Gives the workflow `task-NAME` the options of a task. Logs a warning if that fails."""
+    """Gives the workflow `task-NAME` the inputs and the options of a task. Logs a warning if that fails."""
     try:
         set_task_options(calls_on(config.channel(), _CALL_SECONDS), task.name, task.declared_options, creates=creates)
     except (grpc.RpcError, ValueError) as error:
@@ -37,11 +37,13 @@ def store_unless_deployed(task: TaskDefinition[..., Any], config: LHConfig) -> N
     """
     try:
         if stored_schemas(task.name, config, _CALL_SECONDS):
+            call = calls_on(config.channel(), _CALL_SECONDS)
+            register_if_missing(call, f"task-{task.name}", creates=False)  # the TaskDef may have changed
             return
         update_jobs(task, config, creates=not task.is_used_by_workflow)
         if task.options.limits:
             _add_limits(calls_on(config.channel(), _CALL_SECONDS), task.options.limits)
-    except grpc.RpcError as error:
+    except (grpc.RpcError, ValueError) as error:
         limits = "".join(f" and its limit {limit.name}" for limit in task.options.limits)
         _log.warning("Task %s: its options%s may not be stored: %s", task.name, limits, _reason(error))
 

@@ -55,7 +55,7 @@ EXACT_BRANCHES_MAX = 32
 class Job:
     """A request to execute a task. Raises ValueError for an invalid option.
 
-    Inputs have the names of the TaskDef. Options that are None are those that the server has for the task.
+    Inputs have the names of the TaskDef. Omitted ones, and options that are None, are those that the server has.
     """
 
     inputs: Mapping[str, VariableValue]
@@ -104,12 +104,14 @@ def _new_branch(retries: int, timeout_seconds: int | None, backoff: Backoff, nul
     return _Branch(retries, timeout_seconds or TIMEOUT_SECONDS_DEFAULT, nulls, backoff)
 
 
-def _branch_for(job: Job, variables: Iterable[VariableDef], branches: Sequence[_Branch], own: _Branch) -> _Branch:
-    """Returns the branch that a job needs, which may not be one of `branches` yet. `own` has the task's options."""
+def _branch_for(
+    job: Job, variables: Iterable[VariableDef], branches: Sequence[_Branch], own: _Branch, backoff: Backoff
+) -> _Branch:
+    """Returns the branch that a job needs, which may not be one of `branches` yet. The last two are the task's."""
     null = VariableValue()
     nulls = tuple(each.name for each in variables if each.default_value != null and job.inputs.get(each.name) == null)
     retries = own.retries if job.retries is None else job.retries
-    branch = _new_branch(retries, job.timeout_seconds or own.timeout_seconds, job.backoff or own.backoff, nulls)
+    branch = _new_branch(retries, job.timeout_seconds or own.timeout_seconds, job.backoff or backoff, nulls)
     is_usual = branch.timeout_seconds in (TIMEOUT_SECONDS_DEFAULT, own.timeout_seconds)
     if branch in branches or len(branches) < EXACT_BRANCHES_MAX or is_usual:
         return branch
@@ -119,19 +121,20 @@ def _branch_for(job: Job, variables: Iterable[VariableDef], branches: Sequence[_
 def stored_options(options: TaskOptions) -> dict[str, Any]:
     """Returns what a deployment adds to the schemas of a task, for a workflow `task-NAME` that is registered later."""
     own = _new_branch(options.retries, options.timeout_seconds, options.backoff)
-    stored = {"retries": own.retries, "timeout": own.timeout_seconds, "backoff": astuple(own.backoff)}
-    return {} if own == _DEFAULT_BRANCH else {"options": stored}
+    backoff = Backoff.from_message(options.backoff.to_message())  # a job may add retries
+    stored = {"retries": own.retries, "timeout": own.timeout_seconds, "backoff": astuple(backoff)}
+    return {} if (own, backoff) == (_DEFAULT_BRANCH, DEFAULT_BACKOFF) else {"options": stored}
 
 
-def _deployed_branch(call: Call, task_def: TaskDef) -> _Branch | None:
-    """Returns the branch for the `stored_options` of a task, if it has any."""
+def _deployed_options(call: Call, task_def: TaskDef) -> TaskOptions | None:
+    """Returns the `stored_options` of a task, if it has any."""
     try:
         stored = json.loads(call("GetTaskDefSchema", task_def.id).json or "{}").get("options")
     except grpc.RpcError as error:
         if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
             raise
         return None
-    return _new_branch(stored["retries"], stored["timeout"], Backoff(*stored["backoff"])) if stored else None
+    return TaskOptions(stored["retries"], Backoff(*stored["backoff"]), stored["timeout"]) if stored else None
 
 
 class JobWorkflow:
@@ -146,11 +149,14 @@ class JobWorkflow:
         label = self._variables.get(OPTIONS, VariableDef()).default_value.str
         self.own = next((each for each in self.branches if each.label == label), _DEFAULT_BRANCH)
         """The branch with the options of the task, which runs take by default."""
+        self.backoff = self.own.backoff
+        """That of the task. A branch without retries lacks it."""
         self.has_expiry = EXPIRES in self._variables
+        self._required = {variable.var_def.name for variable in thread.variable_defs if variable.required}
 
     def request(self, job: Job) -> RunWfRequest | None:
         """Returns the request that starts a job, without its id; None if this version lacks its options or inputs."""
-        branch = _branch_for(job, self._variables.values(), self.branches, self.own)
+        branch = _branch_for(job, self._variables.values(), self.branches, self.own, self.backoff)
         defaults = {
             each.name: each.default_value for each in self.task_def.input_vars if each.HasField("default_value")
         }
@@ -158,6 +164,8 @@ class JobWorkflow:
         variables = {
             name: value for name, value in job.inputs.items() if name in self._variables or value != defaults.get(name)
         }
+        # A version from before the TaskDef got a default requires the input.
+        variables = {name: defaults[name] for name in defaults.keys() & self._required} | variables
         if job.expiry_seconds:
             variables[EXPIRES] = VariableValue(int=job.expiry_seconds)
         if branch not in self.branches or not variables.keys() <= self._variables.keys():
@@ -178,38 +186,43 @@ def register_job_workflow(call: Call, task_def: TaskDef, job: Job) -> tuple[JobW
     Raises grpc.RpcError, and ValueError if the server lacks an option.
     """
     latest = _find_latest(call, task_def, f"task-{task_def.id.name}")
-    own = _deployed_branch(call, task_def) or (_DEFAULT_BRANCH if latest is None else latest.own)
-    return _register(call, task_def, job, own, latest)
+    known = _DEFAULT_BRANCH if latest is None else latest.own
+    options = _deployed_options(call, task_def) or TaskOptions(known.retries, known.backoff, known.timeout_seconds)
+    return _register(call, task_def, job, options, latest)
 
 
 def set_task_options(call: Call, task: str, options: TaskOptions, *, creates: bool) -> None:
-    """Makes these options the default of the task's jobs. Raises as `register_job_workflow`.
+    """Gives the task's workflow the inputs of its TaskDef, and these options. Raises as `register_job_workflow`.
 
     If the task has no workflow yet, it gets one only with `creates`, and only if it has options.
     """
     own = _new_branch(options.retries, options.timeout_seconds, options.backoff)
     latest = _find_latest(call, TaskDef(), f"task-{task}")
-    if (latest is None and not creates) or own == (_DEFAULT_BRANCH if latest is None else latest.own):
+    if latest is None and (not creates or own == _DEFAULT_BRANCH):
         return
     if latest is not None and task_of_jobs(latest.wf_spec) is None:  # a workflow of the user has this name
         return
-    _register(call, call("GetTaskDef", TaskDefId(name=task)), None, own, latest)
+    _register(call, call("GetTaskDef", TaskDefId(name=task)), None, options, latest)
 
 
 def _register(
-    call: Call, task_def: TaskDef, wanted_job: Job | None, own: _Branch, latest: JobWorkflow | None
+    call: Call, task_def: TaskDef, wanted_job: Job | None, options: TaskOptions, latest: JobWorkflow | None
 ) -> tuple[JobWorkflow, RunWfRequest]:
     """Registers a version with the branches of the latest one, that of the task, and that of the job, if any."""
     name, job = f"task-{task_def.id.name}", wanted_job or Job({})
+    own = _new_branch(options.retries, options.timeout_seconds, options.backoff)
     branches = list(dict.fromkeys([_DEFAULT_BRANCH, *([] if latest is None else latest.branches), own]))
-    if (branch := _branch_for(job, task_def.input_vars, branches, own)) not in branches:
+    if (branch := _branch_for(job, task_def.input_vars, branches, own, options.backoff)) not in branches:
         branches.append(branch)
     has_expiry = bool(job.expiry_seconds) or (latest is not None and latest.has_expiry)
     wanted = _compile(name, task_def, branches, own, has_expiry)
     candidates = [latest]
+    if latest is not None:
+        latest.backoff = options.backoff
     if latest is None or latest.branches != branches or _interface(latest.wf_spec) != _interface(wanted):
         try:
-            candidates = [JobWorkflow(task_def, call("PutWfSpec", wanted))]
+            registered = JobWorkflow(task_def, call("PutWfSpec", wanted))
+            registered.backoff, candidates = options.backoff, [registered]
         except grpc.RpcError as error:
             if refusal_reason(error).code == "FROZEN_VARIABLE":  # 02/V-6
                 raise TaskDefDiffers(
@@ -229,14 +242,18 @@ def _register(
     raise ValueError(f"The jobs of {task_def.id.name} cannot have their backoff, because {NEEDS_UPGRADE}")
 
 
-def register_if_missing(call: Call, workflow: str) -> None:
-    """Registers the workflow `task-NAME` of a task that has had no job yet (09/PY-60b). Raises grpc.RpcError.
+def register_if_missing(call: Call, workflow: str, *, creates: bool = True) -> None:
+    """Registers `task-NAME` unless its latest version has the inputs of the TaskDef (09/PY-60b). Raises grpc.RpcError.
 
     Does nothing if there is no such task, or the caller may not read it: the start of the workflow reports that.
+    Without `creates`, it only replaces an outdated version.
     """
+    if not (task := named_task(workflow)):
+        return
     with ignoring(NOT_FOUND, PERMISSION_DENIED):
-        task_def = call("GetTaskDef", TaskDefId(name=named_task(workflow)))
-        if _find_latest(call, task_def, workflow) is None:
+        task_def = call("GetTaskDef", TaskDefId(name=task))
+        latest = _find_latest(call, task_def, workflow)
+        if creates if latest is None else task_of_jobs(latest.wf_spec):
             register_job_workflow(call, task_def, Job({}))
 
 

@@ -54,11 +54,19 @@ def check_attempts(retries: int, timeout_seconds: int | None) -> None:
         raise ValueError(f"The timeout is {timeout_seconds} s: give more than 0, up to {OPTION_MAX:,}")
 
 
+class _Default(int):
+    """A number that the caller has not given."""
+
+
+_MAXIMUM = _Default(600)
+
+
 @dataclass(frozen=True)
 class Backoff:
     """The delay before a retry: `initial` at first, then `multiplier` times as long each time, up to `maximum`.
 
     Args:
+        maximum: By default ten minutes, or `initial` if that is longer.
         jitter: Largest share of each delay, from 0 to 1, by which it is shortened at random. It keeps tasks that have
             failed together from being retried together.
         deadline: Time from the start of the task after which no retry is queued. A running attempt is not interrupted.
@@ -66,11 +74,14 @@ class Backoff:
 
     initial: Duration = 1
     multiplier: float = 2
-    maximum: Duration = 600
+    maximum: Duration = _MAXIMUM
     jitter: float = 0
     deadline: Duration | None = None
 
     def __post_init__(self) -> None:
+        if self.maximum is _MAXIMUM:
+            initial = self.initial.total_seconds() if isinstance(self.initial, timedelta) else self.initial
+            vars(self)["maximum"] = max(int(_MAXIMUM), initial if isinstance(initial, int | float) else 0)
         # Workflows store the attributes of instances, and workers of earlier releases know only the first three.
         if self.jitter == 0 and self.deadline is None:
             del vars(self)["jitter"], vars(self)["deadline"]

@@ -6,11 +6,12 @@ import asyncio
 import enum
 import math
 import time
+from collections.abc import Mapping
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
-from littlehorse.logs import Log
+from littlehorse.logs import Log, fields_of, log_failure
 from littlehorse.model.service_pb2 import ScheduledTask
 
 if TYPE_CHECKING:
@@ -63,12 +64,14 @@ class RunningAttempt:
         ended: Time at which its function returned, or at which it was cancelled as ENDED; infinite until then.
         work: The asyncio task that a cancellation interrupts; None while the function cannot be interrupted.
         is_interrupted: Whether a cancellation has reached the function. Only then is its exception no failure.
+        arguments: Those of the function as hooks see them, if a hook or a handler of failures needs them.
         sent_progress: The stream of its progress; None if the function has reported none.
     """
 
     __slots__ = (
-        "_progress_sender", "_watch", "cancellation", "claimed_after", "ended", "has_begun", "has_lease",
-        "heartbeat_end", "is_in_thread", "is_interrupted", "lease_end", "received", "sent_progress", "task", "work",
+        "_has_failed", "_progress_sender", "_watch", "arguments", "cancellation", "claimed_after", "ended", "has_begun",
+        "has_lease", "heartbeat_end", "is_in_thread", "is_interrupted", "lease_end", "received", "sent_progress",
+        "task", "work",
     )  # fmt: skip
 
     def __init__(
@@ -78,7 +81,8 @@ class RunningAttempt:
         self.cancellation: Cancellation | None = None
         self.claimed_after = self.received = time.monotonic()
         self.lease_end = self.heartbeat_end = self.ended = math.inf
-        self.has_lease = self.has_begun = self.is_in_thread = self.is_interrupted = False
+        self.has_lease = self.has_begun = self.is_in_thread = self.is_interrupted = self._has_failed = False
+        self.arguments: Mapping[str, Any] = {}
         self.work: asyncio.Task[Any] | None = None
         self._watch = watch
         self._progress_sender = progress_sender
@@ -159,6 +163,17 @@ class RunningAttempt:
                 "thread should check `context.cancelled`",
                 reason.value,
             )
+
+    def on_failure(self, error: BaseException) -> None:
+        """Logs the first failure for error trackers. A function may still raise after its timeout."""
+        if not self._has_failed:
+            self._has_failed = True
+            log_failure(error, fields_of(self.task), self.arguments)
+
+    def on_timeout(self) -> None:
+        """Does the same at the end of the lease, if the function has begun and not ended before."""
+        if self.has_begun and self.ended == math.inf:
+            self.on_failure(TimeoutError(f"The task {self.task.task_def_id.name} has timed out"))
 
     async def confirm(self) -> None:
         """Returns when a server has confirmed that the attempt may continue, or after its cancellation."""

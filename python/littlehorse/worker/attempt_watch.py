@@ -217,6 +217,8 @@ class AttemptWatch:
         if response.state == WatchTaskAttemptResponse.STOPPED:
             attempt.cancel(Cancellation.STOPPED)
         if response.state == WatchTaskAttemptResponse.ENDED or remaining <= settings.LEASE_MARGIN_SECONDS:
+            if response.state != WatchTaskAttemptResponse.ENDED or attempt.has_ended():  # else perhaps its run has
+                attempt.on_timeout()
             attempt.cancel(Cancellation.ENDED)
         else:
             self._extend(attempt, sent, remaining)
@@ -287,4 +289,6 @@ async def _cancel_when_overdue(attempt: RunningAttempt) -> None:
             await asyncio.sleep(settings.FIRST_LEASE_SECONDS / _FIRST_RESPONSE_TURNS)
     while (left := attempt.lease_end - time.monotonic()) > 0:  # noqa: ASYNC110  # `confirm` may extend it
         await asyncio.sleep(min(left, settings.WATCH_MAX_SECONDS))
+    if attempt.has_lease:
+        attempt.on_timeout()
     attempt.cancel(Cancellation.ENDED if attempt.has_lease else Cancellation.LOST)

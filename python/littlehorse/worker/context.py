@@ -20,6 +20,7 @@ from littlehorse.model.object_id_pb2 import CheckpointId, NodeRunId, TaskRunId, 
 from littlehorse.model.service_pb2 import PutCheckpointRequest, PutCheckpointResponse, ScheduledTask
 from littlehorse.model.task_run_pb2 import Checkpoint, VarNameAndVal
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
+from littlehorse.text.keys import Key
 from littlehorse.values.converter.type_hints import to_typed_value
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling import checkpoint_values, checkpoints
@@ -220,7 +221,7 @@ class WorkerContext(_Log):
         """Number of checkpoints that this attempt has passed."""
         return self._checkpoints
 
-    async def execute_and_checkpoint(self, callable: Callable[[CheckpointContext], Any], key: str | None = None) -> Any:
+    async def execute_and_checkpoint(self, callable: Callable[[CheckpointContext], Any], key: Key | None = None) -> Any:
         """Returns the result of `callable`, or the one that an earlier attempt of this task has stored (PY-39).
 
         `callable` may be a coroutine function. Checkpoints are told apart by their `key`, or else by the order of the
@@ -248,7 +249,7 @@ class WorkerContext(_Log):
             await self._in_worker_loop(self._put(call, value, kind, context.log_output))
             return result
 
-    def checkpoint(self, callable: Callable[[CheckpointContext], Any], key: str | None = None) -> Any:
+    def checkpoint(self, callable: Callable[[CheckpointContext], Any], key: Key | None = None) -> Any:
         """Does the same as `execute_and_checkpoint` in a function without `async`."""
         if _running_loop() is self._loop is not None:
             raise RuntimeError("This would block the worker: write `await context.execute_and_checkpoint(...)`")

@@ -102,12 +102,13 @@ async def run_activation(attempt: RunningAttempt, host: ActivationHost) -> Repor
         report.status = TASK_SUCCESS
     except CallFailed as error:
         _log.about(scheduled_task).warning("%s", error)
+        attempt.on_failure(error)
         text = truncate_text(sendable(str(error)), text_limit(settings.ERROR_MAX_BYTES, scheduled_task.attempt_number))
         set_error(report, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR, text)
     except CannotExecute:
         raise
     except Exception:  # every error must be reported
-        return _failure(scheduled_task, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR, has_inputs=False)
+        return _failure(attempt, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR, has_inputs=False)
     return report
 
 
@@ -131,7 +132,7 @@ async def _execute(
     try:
         arguments = task.arguments(scheduled_task, context)
     except Exception:  # conversions can raise anything, and every error must be reported
-        return _failure(scheduled_task, TaskStatus.TASK_INPUT_VAR_SUB_ERROR, LHErrorType.VAR_SUB_ERROR)
+        return _failure(attempt, TaskStatus.TASK_INPUT_VAR_SUB_ERROR, LHErrorType.VAR_SUB_ERROR)
     if task.inputs.with_factories and call_admin:
         await _store_defaults(task, scheduled_task, arguments, call_admin)
 
@@ -139,9 +140,9 @@ async def _execute(
         result = await task.call(arguments, threads, attempt)
     except BusinessException as exception:
         _log.about(scheduled_task).info("it raised the business exception %s", exception.exception_name)
-        return _with_details(scheduled_task, _report_exception(scheduled_task, exception), exception)
+        return _with_details(scheduled_task, _report_exception(attempt, exception), exception)
     except ReportTooLarge:  # the result of a checkpoint; a retry would only repeat its work
-        return _failure(scheduled_task, TaskStatus.TASK_OUTPUT_SERDE_ERROR, LHErrorType.VAR_SUB_ERROR)
+        return _failure(attempt, TaskStatus.TASK_OUTPUT_SERDE_ERROR, LHErrorType.VAR_SUB_ERROR)
     except GeneratorExit:
         raise
     except BaseException as error:  # all exceptions of the function fail the attempt, unless it was interrupted
@@ -150,15 +151,13 @@ async def _execute(
         is_cancelled = current is not None and current.cancelling() and not isinstance(error, BaseExceptionGroup)
         if attempt.is_interrupted or is_cancelled:
             raise
-        return _with_details(
-            scheduled_task, _failure(scheduled_task, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR), error
-        )
+        return _with_details(scheduled_task, _failure(attempt, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR), error)
 
     report = new_report(scheduled_task)
     try:
         report.output.CopyFrom(task.output(result))
     except Exception:  # conversions execute code of the function's author
-        return _failure(scheduled_task, TaskStatus.TASK_OUTPUT_SERDE_ERROR, LHErrorType.VAR_SUB_ERROR)
+        return _failure(attempt, TaskStatus.TASK_OUTPUT_SERDE_ERROR, LHErrorType.VAR_SUB_ERROR)
     report.status = TASK_SUCCESS
     return report
 
@@ -195,16 +194,16 @@ def _with_details(task: ScheduledTask, report: ReportTaskRun, error: BaseExcepti
     return report
 
 
-def _report_exception(scheduled_task: ScheduledTask, exception: BusinessException) -> ReportTaskRun:
+def _report_exception(attempt: RunningAttempt, exception: BusinessException) -> ReportTaskRun:
     """Returns the report of a business exception. Its content is converted like a result."""
-    report = new_report(scheduled_task)
+    scheduled_task, report = attempt.task, new_report(attempt.task)
     try:
         content = to_typed_value(exception.content, _ANY_TYPE)
         name, message = sendable(str(exception.exception_name)), sendable(str(exception.message))
         message = truncate_text(MaskedTexts(scheduled_task.variables).mask(message), settings.ERROR_MAX_BYTES)
         report.exception.CopyFrom(LHTaskException(name=name, message=message, content=content))
     except Exception:  # conversions execute code of the function's author
-        return _failure(scheduled_task, TaskStatus.TASK_OUTPUT_SERDE_ERROR, LHErrorType.VAR_SUB_ERROR)
+        return _failure(attempt, TaskStatus.TASK_OUTPUT_SERDE_ERROR, LHErrorType.VAR_SUB_ERROR)
     report.status = TaskStatus.TASK_EXCEPTION
     return report
 
@@ -224,10 +223,12 @@ def _format_traceback() -> str:
 
 
 def _failure(
-    scheduled_task: ScheduledTask, status: TaskStatus, error_type: LHErrorType, *, has_inputs: bool = True
+    attempt: RunningAttempt, status: TaskStatus, error_type: LHErrorType, *, has_inputs: bool = True
 ) -> ReportTaskRun:
     """Reports the exception that is being handled as a technical error. An activation has no inputs to mask."""
-    report, text = new_report(scheduled_task), _format_traceback()
+    scheduled_task, report, text = attempt.task, new_report(attempt.task), _format_traceback()
+    if (error := sys.exception()) is not None:
+        attempt.on_failure(error)
     masked = MaskedTexts(scheduled_task.variables if has_inputs else ())
     limit = text_limit(settings.ERROR_MAX_BYTES, scheduled_task.attempt_number)
     _log.about(scheduled_task).error("%s\n%s", TaskStatus.Name(status), truncate_text(text, limit))
@@ -253,6 +254,7 @@ async def send_report(
             if is_refused_for_its_size(report.ByteSize(), error):
                 report = without_result(report)
                 log.error("%s", report.error.message)
+                attempt.on_failure(RuntimeError(report.error.message))
                 continue
             is_outage = isinstance(error, grpc.RpcError) and error.code() in UNREACHABLE_CODES
             if not (is_outage and attempt.may_be_open()):

@@ -31,6 +31,8 @@ def report_of_cancelled(attempt: RunningAttempt) -> ReportTaskRun | None:
     what = "was cancelled" if attempt.has_begun else "was not called"
     _log.about(attempt.task).warning("the function %s, because %s", what, reason.value)
     if reason is Cancellation.ENDED and attempt.has_begun:
+        if attempt.cancellation is None:  # the function has noticed it first
+            attempt.on_timeout()
         return None
     cause = "it could not begin before its timeout" if reason is Cancellation.ENDED else reason.value
     report = new_report(attempt.task)
@@ -59,6 +61,7 @@ async def limit_hand_backs(
     cause = report.error.message.removeprefix(_PREFIX)
     text = f"The task was handed back too often, this time because {cause}"
     _log.about(attempt.task).error("%s. The attempt counts as failed", text)
+    attempt.on_failure(RuntimeError(text))
     failure = new_report(attempt.task)
     set_error(failure, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR, text)
     return failure

@@ -11,6 +11,7 @@ from typing import Any
 
 from littlehorse.exceptions import SerdeException, TaskSchemaMismatchException
 from littlehorse.lh_struct import is_lh_struct
+from littlehorse.logs import FAILURES
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.common_wfspec_pb2 import VariableDef
 from littlehorse.model.service_pb2 import ScheduledTask
@@ -136,8 +137,9 @@ class LHTask:
     ) -> Any:
         """Calls the function: a coroutine function in the event loop, all others from a thread of `threads`."""
         attempt = attempt or RunningAttempt(ScheduledTask())
-        shown = self.inputs.by_name(arguments, attempt.task.variables) if self.hooks else {}
-        return await self._function.call(arguments, threads, attempt, shown)
+        if self.hooks or FAILURES.handlers:
+            attempt.arguments = self.inputs.by_name(arguments, attempt.task.variables)
+        return await self._function.call(arguments, threads, attempt, attempt.arguments)
 
 
 def check_declaration(function: Callable[..., Any], task_def: TaskDef) -> None:

@@ -510,6 +510,24 @@ impl MachineVersion {
         self.0 >= 15
     }
 
+    /// Returns whether a job gets the present defaults of its task, and keeps a null. Before version 15, both became the
+    /// default in its workflow (03/E-1880).
+    pub fn gives_jobs_task_defaults(self) -> bool {
+        self.0 >= 15
+    }
+
+    /// Returns whether starts keep waiting after a change of the policy for overlaps. Before version 15, the new policy
+    /// could drop them (07/E-1882).
+    pub fn keeps_waiting_starts(self) -> bool {
+        self.0 >= 15
+    }
+
+    /// Returns whether `StartWfRun` refuses a known event with other content. Before version 15, it counted as a
+    /// repetition (03/E-1885).
+    pub fn compares_start_events(self) -> bool {
+        self.0 >= 15
+    }
+
     /// Returns whether a worker can decline a task. Before version 12, it could only fail the attempt (04/E-1300).
     pub fn knows_misfits(self) -> bool {
         self.0 >= 12

@@ -9,7 +9,7 @@ import pytest
 
 from littlehorse.client import AsyncClient, AsyncRun, Client, Limit, RunFailed
 from littlehorse.config import LHConfig
-from littlehorse.durable import Backoff, RetryAfter, deploy, external_task, task
+from littlehorse.durable import Backoff, RetryAfter, deploy, external_task, task, workflow
 from littlehorse.durable.options import task_overrides
 from littlehorse.model import (
     ExponentialBackoffRetryPolicy,
@@ -80,6 +80,7 @@ def test_errors_and_policies_decide_about_retries(lh_server: Server) -> None:
             assert all(8 <= minutes <= 17 for minutes in waited)
 
             assert {await each.status() for each in runs["key"] + runs["closed"][2:] + limited} == {"ERROR"}
+            assert "after the deadline of 350 s" in await limited[2].explain()
             tasks.corrected.add("key")
             for each in (*runs["key"], limited[2]):
                 await each.rescue()
@@ -245,6 +246,11 @@ def test_a_backoff_without_the_new_options_is_stored_as_before() -> None:
     assert Backoff(5).to_message() == ExponentialBackoffRetryPolicy(**fields)
 
 
+@workflow
+async def misconfigured() -> None:
+    await tasks.pay.with_options(no_retry=KeyError)("key")  # type: ignore[call-arg]
+
+
 def test_invalid_options_are_refused() -> None:
     """09/E-1636."""
     for backoff in (Backoff(jitter=1.5), Backoff(jitter=float("nan")), Backoff(deadline=0)):
@@ -253,6 +259,10 @@ def test_invalid_options_are_refused() -> None:
     for no_retry in ("KeyError", KeyError("x"), int, [KeyError, len], asyncio.sleep, None):
         with pytest.raises(TypeError, match="no_retry is"):
             backup_with(no_retry=no_retry)
+    with pytest.raises(ValueError, match="initial <= maximum"):
+        backup_with(backoff=Backoff(initial=3600, maximum=600))
+    with pytest.raises(ValueError, match="with_options takes retries, backoff, timeout, but not no_retry"):
+        misconfigured.compile()
     with pytest.raises(ValueError, match="only its own worker"):
         external_task(no_retry=KeyError)(asyncio.sleep)
     with pytest.raises(TypeError, match="The delay is '30'"):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Iterator
 from datetime import timedelta
 from typing import Any
@@ -122,7 +123,7 @@ def test_a_rescue_or_a_rerun_never_works_beside_a_later_run(client: Client, lh_s
 
     assert again("followed").is_new
     for repair in (followed.rescue, lambda: followed.rerun("0:1")):
-        with pytest.raises(Conflict, match="has taken over"):
+        with pytest.raises(Conflict, match=r"The run \S+ has taken over"):
             repair()
     assert followed.send_event("number", 1).is_lost
     assert rescued.send_event("number", 1).is_lost is False
@@ -135,7 +136,7 @@ def test_a_rescue_or_a_rerun_never_works_beside_a_later_run(client: Client, lh_s
 
 
 def test_a_key_outlives_its_first_run_and_is_freed_with_its_latest(client: Client, lh_server: Server) -> None:
-    """03/E-1661."""
+    """03/E-1661. 09/E-1881: the events of a deleted run do not reach the next one with its id."""
     first, second = (client.workflow("brief", key="k", if_open="replace")() for _ in range(2))
     lh_server.skip(timedelta(seconds=61))
     with pytest.raises(NotFound):
@@ -144,8 +145,12 @@ def test_a_key_outlives_its_first_run_and_is_freed_with_its_latest(client: Clien
     assert client.run("k").send_event("number", 7).runs == (second.id,)
     assert [run.result() for run in client.as_completed([client.run("k")])] == [7]
     lh_server.skip(timedelta(seconds=61))
+    assert first.send_event("number", 8).is_lost
     third = client.start("brief", key="k")
     assert (third.id, third.is_new) == ("k", True)
+    assert first.send_event("number", 8).is_lost
+    assert third.send_event("number", 9).is_taken
+    assert third.result() == 9
 
 
 def test_a_rerun_has_the_key_at_every_entrance_and_after_retention(client: Client, lh_server: Server) -> None:
@@ -197,7 +202,7 @@ def test_a_later_run_takes_over_from_the_children_too(client: Client, lh_server:
 
 
 def test_an_event_starts_a_run_if_necessary(client: Client, caplog: pytest.LogCaptureFixture) -> None:
-    """03/E-1665, E-1666."""
+    """03/E-1665, E-1666, E-1885."""
     start = client.workflow("inbox", key="k").prepare()
     first, sent = start.start_with_event("number", 1, event_id="a")
     assert (first.is_new, bool(sent), sent.is_taken, sent.is_lost, first.result()) == (True, True, True, False, 1)
@@ -205,7 +210,9 @@ def test_an_event_starts_a_run_if_necessary(client: Client, caplog: pytest.LogCa
     second, sent = start.start_with_event("number", 2, event_id="b")
     assert (second.id, second.is_new, sent.runs, second.result()) == (waiting.id, False, (second.id,), 2)
     for event_id, run in (("a", first), ("b", second)):
-        found, sent = start.start_with_event("number", 3, event_id=event_id)
+        with pytest.raises(InvalidRequest, match="other content"):
+            start.start_with_event("number", 3, event_id=event_id)
+        found, sent = start.start_with_event("number", run.result(), event_id=event_id)
         assert (found.id, bool(sent), sent.is_taken) == (run.id, False, True)
     assert not caplog.records
     assert client.workflow("inbox", key="k", if_ended="return").prepare().start_with_event("number", 4)[1].is_lost
@@ -241,6 +248,7 @@ def test_lh_has_the_options(client: Client, capsys: pytest.CaptureFixture[str]) 
         return "".join(capsys.readouterr())
 
     lh("runs start inbox --id k --delay 1h")
+    assert re.search(r"delayed until \d", lh("runs list --status starting"))
     assert "is in use" in lh("runs start inbox --id k --if-open refuse", 1)
     assert "already been started" in lh("runs start inbox --id k --if-ended start")
     for _ in range(2):

@@ -98,7 +98,7 @@ def test_a_rerun_by_name_begins_at_the_failed_call_of_a_task_group(site: Site) -
     DOWN.clear()
     (again := run.rerun("do")).result(timeout=SECONDS)
     assert sorted(DONE) == ["a", "x"]
-    with pytest.raises(RunFailed, match=f"the rerun {again.id} has taken over"):
+    with pytest.raises(RunFailed, match=f"the run {again.id} has taken over"):
         run.result()
 
 

@@ -78,8 +78,9 @@ def test_null_is_typed_as_a_word(sender: Sender, ends: FrontEnds) -> None:
     run = ends.lh("runs", "start", "stayed", "--var=nights=null", "--var=fee=null", "--var=note=null")
     assert sender.result(run["id"]["id"]) == "None None None 'null'"
     assert sender.result(ends.lh("tasks", "start", "stay", "--var=fee=null")["id"]["id"]) == "[1] None"
-    with pytest.raises(InvalidRequest, match="nights: it cannot be null"):
-        ends.lh("tasks", "start", "stay", "--var=nights=null")
+    assert sender.result(ends.lh("tasks", "start", "stay", "--var=nights=null")["id"]["id"]) == "None None"
+    with pytest.raises(InvalidRequest, match="prices: it cannot be null"):
+        ends.lh("tasks", "start", "board", "--var=prices=null", "--var=room=abc")
 
 
 def test_a_wrong_value_is_no_repetition(ends: FrontEnds) -> None:

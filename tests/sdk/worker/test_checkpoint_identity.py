@@ -32,7 +32,7 @@ def fail(_: object) -> str:
     raise OSError
 
 
-async def upload(context: WorkerContext, name: str, key: str | None = None) -> Any:
+async def upload(context: WorkerContext, name: str, key: str | int | None = None) -> Any:
     async def step(_: object) -> str:
         await asyncio.sleep(0.02 if name.endswith("a") else 0)
         return effect(name)
@@ -82,7 +82,10 @@ async def in_turn(context: WorkerContext) -> Any:
 
 
 async def named(context: WorkerContext) -> Any:
-    return {name: await upload(context, name, name) for name in ["e", "f"][:: -1 if context.attempt_number else 1]}
+    keys: dict[str, str | int] = {"e": "e", "f": 7}
+    return {
+        name: await upload(context, name, keys[name]) for name in ["e", "f"][:: -1 if context.attempt_number else 1]
+    }
 
 
 async def optional(context: WorkerContext) -> Any:

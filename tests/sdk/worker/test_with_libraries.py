@@ -27,9 +27,10 @@ def recipe(word: str) -> str:
 
 
 SENTRY_TASKS = """
-import json
+import asyncio, json, os, sys, time
 from typing import Annotated
-from littlehorse.durable import task
+from littlehorse.durable import task, workflow
+from littlehorse.exceptions import LHTaskException
 from littlehorse.worker import LHType
 
 class Local(sentry_sdk.transport.Transport):
@@ -40,32 +41,66 @@ class Local(sentry_sdk.transport.Transport):
 
 sentry_sdk.get_client().transport = Local()
 
-def fail(order: str, card: Annotated[str, LHType("card", masked=True)]) -> None:
-    raise LHTaskException("declined", "no money") if order == "poor" else LookupError(order)
+def fail(order: str, card: Annotated[str, LHType("card", masked=True)]) -> int:
+    if order == "result":
+        return object()
+    if order == "dies":
+        os._exit(1)
+    errors = {"poor": LHTaskException("declined", "no money"), "exit": SystemExit(1), "close": GeneratorExit()}
+    raise errors.get(order, LookupError(order))
 
-async def fail_in_loop(order: str, card: Annotated[str, LHType("card", masked=True)]) -> None:
-    fail(order, card)
+async def fail_in_loop(order: str, card: Annotated[str, LHType("card", masked=True)]) -> int:
+    await asyncio.sleep(60 if order == "slow" else 0)
+    return fail(order, card)
 
-TASKS = {"in-thread": fail, "in-process": fail, "in-loop": fail_in_loop}
+def late(order: str, card: Annotated[str, LHType("card", masked=True)]) -> None:
+    time.sleep(3)
+    raise LookupError(order)
+
+@task
+async def step(number: int) -> int:
+    return 1 // (number - 1)
+
+@workflow
+async def buggy(number: int) -> int:
+    return 1 // (await step(number) + 1)
+
+TASKS = {"in-thread": fail, "in-process": fail, "in-loop": fail_in_loop, "late": late}
+WORKFLOWS = [buggy]
 """
 
 
 def test_sentry_gets_each_error_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """09/E-1607: with its run and its arguments, but without secrets and business exceptions."""
+    """09/E-1607, E-1883: with its run and its arguments, but without secrets and business exceptions."""
     monkeypatch.delenv("SENTRY_DSN", raising=False)
     write(tmp_path, {"jobs.py": recipe("sentry_sdk") + SENTRY_TASKS})
     expected = []
+    subprocess.run([LH, "deploy", "jobs.py"], cwd=tmp_path, check=True, timeout=SECONDS)
     with lh_work(tmp_path, "jobs.py", "--in-processes=in-process"), Client() as client:
         for name in ("in-thread", "in-process", "in-loop"):
             assert client.run_task(name, "poor", "4242-4242").wait(SECONDS) == "EXCEPTION"
-            job = client.run_task(name, "lost", "4242-4242")
+        kinds = {"lost": "LookupError", "exit": "SystemExit", "close": "RuntimeError", "result": "SerdeException"}
+        cases = [(name, *kind) for name in ("in-thread", "in-process", "in-loop") for kind in kinds.items()]
+        cases += [
+            ("in-process", "dies", "BrokenProcessPool"),
+            ("late", "slow", "TimeoutError"),
+            ("in-loop", "slow", "TimeoutError"),
+        ]
+        for name, order, kind in cases:
+            job = client.run_task(name, order, "4242-4242", timeout=2 if order == "slow" else 600)
             assert job.wait(SECONDS) == "ERROR"
-            expected.append({"task": name, "run": job.id, "attempt": "0"})
+            expected.append(({"task": name, "run": job.id, "attempt": 0}, {"order": order, "card": "*****"}, kind))
+        for number, tags, arguments in (
+            (1, {"task": "step", "attempt": 0}, {"number": 1}),
+            (0, {"task": None, "attempt": None}, {}),
+        ):
+            run = client.start("buggy", inputs={"number": number})
+            assert run.wait(SECONDS) == "ERROR"
+            expected.append((tags | {"run": run.id}, arguments, "ZeroDivisionError"))
     text = (tmp_path / "events").read_text()
     events = [json.loads(line) for line in text.splitlines()]
-    assert [{name: str(value) for name, value in event["tags"].items()} for event in events] == expected
-    assert all(event["contexts"]["arguments"] == {"order": "lost", "card": "*****"} for event in events)
-    assert all(event["exception"]["values"][-1]["type"] == "LookupError" for event in events)
+    found = [(it["tags"], it["contexts"]["arguments"], it["exception"]["values"][-1]["type"]) for it in events]
+    assert found == expected
     assert "4242-4242" not in text
 
 

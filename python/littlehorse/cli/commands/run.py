@@ -250,7 +250,7 @@ def get_wf_spec(connection: Connection, name: str, major: int | None, revision: 
 def declaring_inputs(connection: Connection, arguments: argparse.Namespace) -> WfSpec:
     """Returns the WfSpec that declares the inputs. Without inputs, the caller needs no permission to read it.
 
-    Registers the WfSpec of a task that has had no job yet.
+    Registers the WfSpec of a task if it is missing or outdated.
     """
     if named_task(arguments.wf_spec) and arguments.major is None:
         from littlehorse.durable.job_workflow import register_if_missing  # slow to import

@@ -10,7 +10,7 @@ import grpc
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.commands.run import INPUT_HELP, add_input_arguments, declaring_inputs, get_wf_spec, read_inputs
+from littlehorse.cli.commands.run import INPUT_HELP, add_input_arguments, declaring_inputs, read_inputs
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult, FieldList, Table
 from littlehorse.cli.errors import CliError
@@ -31,7 +31,7 @@ from littlehorse.connection.admin.schedules import (
     start_now,
     timing_text,
 )
-from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, ignoring
+from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, find, ignoring
 from littlehorse.model import (
     DeleteScheduledWfRunRequest,
     ScheduledWfRun,
@@ -119,6 +119,9 @@ def schedule(connection: Connection, arguments: argparse.Namespace) -> CommandRe
         parent_wf_run_id=None if arguments.parent is None else parse_wf_run_id(arguments.parent),
         cron_expression=change.cron,
     )
+    is_known = (
+        is_plain and id and find(connection.call, "GetScheduledWfRun", ScheduledWfRunId(id=id), PERMISSION_DENIED)
+    )
     try:
         if is_plain:
             reply: ScheduledWfRun = connection.call("ScheduleWf", request)
@@ -133,7 +136,8 @@ def schedule(connection: Connection, arguments: argparse.Namespace) -> CommandRe
         raise_if_inputs_are_missing(connection, wf_spec, request.variables, error)
         raise
     blocks = _blocks(reply, _details(connection, reply))
-    return CommandResult(reply, blocks, f"To stop it: lh schedules delete {reply.id.id}")
+    remark = "The schedule already existed, and keeps its time zone and policies: --update resets them. "
+    return CommandResult(reply, blocks, f"{remark if is_known else ''}To stop it: lh schedules delete {reply.id.id}")
 
 
 def _change_request(id: str, when: list[str], arguments: argparse.Namespace) -> ChangeScheduleRequest:
@@ -157,7 +161,8 @@ def update(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     if arguments.var or arguments.input is not None:
         found: Schedule = connection.call_admin("GetSchedule", id)
         version = [getattr(found, name) if found.HasField(name) else None for name in ("major_version", "revision")]
-        wf_spec = get_wf_spec(connection, found.schedule.wf_spec_id.name, *version)
+        arguments.wf_spec, (arguments.major, arguments.revision) = found.schedule.wf_spec_id.name, version
+        wf_spec = declaring_inputs(connection, arguments)
         request.MergeFrom(ChangeScheduleRequest(inputs=read_inputs(connection, arguments, wf_spec)))
     if request == ChangeScheduleRequest(id=id.id):
         raise CliError("Name what to change: --when, --time-zone, --overlap, --catch-up or --var.", exit_code=2)

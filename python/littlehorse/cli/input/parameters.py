@@ -81,8 +81,11 @@ class Parameters:
 
     def _read(self, name: str, content: Any) -> VariableValue:
         workflow = self._workflow()
-        if content is None and self._task_schemas and workflow.schema["properties"][name].get("default") is not None:
-            raise CliError(f"Invalid value of {name}: it cannot be null here, because the job would use its default.")
+        if content is None and self._task_schemas:
+            from littlehorse.values.readers.schema_values import allows_null  # slow to import
+
+            if not allows_null(self.schema["properties"][name], self.schema):
+                raise CliError(f"Invalid value of {name}: it cannot be null. Omit it to get its default.")
         return workflow.read_input(name, workflow.unwrapped(name, content))
 
     def _type(self, name: str) -> TypeDefinition:

@@ -105,7 +105,7 @@ class AsyncBulkStart:
             elif isinstance(response, ClientError):
                 self._fail(item.position, response)
             else:
-                self._outcomes[item.position] = item.start._new_run(item.request)
+                self._outcomes[item.position] = item.start._new_run(item.request, response)
         await self._find_existing(refused)
         self._last_batch = time.monotonic()
 

@@ -7,6 +7,7 @@ from datetime import datetime, timedelta
 from functools import partial
 from types import TracebackType
 from typing import Any, Literal, ParamSpec, Self, TypeVar, TypeVarTuple, Unpack, overload
+from zoneinfo import ZoneInfo
 
 from littlehorse.client.asynchronous.bulk_start import CONCURRENCY_DEFAULT, AsyncBulkStart
 from littlehorse.client.asynchronous.completion import AsyncCompletionWait
@@ -34,7 +35,7 @@ from littlehorse.client.values import (
     to_scheduled_values,
 )
 from littlehorse.client.waiting import Status
-from littlehorse.client.workflow_call import AnyWorkflow, require_clear_options, workflow_name
+from littlehorse.client.workflow_call import AnyWorkflow, require_clear_options, scheduled_workflow, workflow_name
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest
 from littlehorse.connection.admin.schedules import CatchUp, Overlap
@@ -344,13 +345,13 @@ class AsyncClient:
 
     async def schedule(
         self,
-        workflow: AnyWorkflow,
+        workflow: AnyWorkflow | TaskDefinition[..., Any],
         cron: str | None = None,
         *,
         every: timedelta | None = None,
         key: Key | None = None,
         inputs: Mapping[str, Any] | None = None,
-        time_zone: str | None = None,
+        time_zone: str | ZoneInfo | None = None,
         overlap: Overlap = "allow",
         catch_up: CatchUp = "all",
         update: bool = False,
@@ -364,8 +365,8 @@ class AsyncClient:
         InvalidRequest for inputs that it does not take, an unknown time zone or an expression that never matches.
 
         Args:
-            workflow: The workflow or its name; each run uses the latest version at that time. `task-NAME` starts
-                jobs of the task NAME.
+            workflow: The workflow or its name; each run uses the latest version at that time. A task, or
+                `task-NAME`, starts jobs with the options of its decorator.
             cron: Minute, hour, day of month, month and day of week, as in a crontab.
             every: The time between two starts, instead of `cron`. The first one is that long from now.
             key: A string, integer or UUID that identifies the schedule. None creates a new schedule each time.
@@ -384,7 +385,7 @@ class AsyncClient:
         )
         options.keeps_existing = not update
         is_plain = (every, time_zone, overlap, catch_up, update) == (None, None, "allow", "all", False)
-        name = workflow_name(workflow)
+        name = workflow_name(workflow := scheduled_workflow(workflow))
         if named_task(name):
             await self._connection.fetch_with(lambda call: register_if_missing(call, name))
         request = ScheduleWfRequest(
@@ -409,9 +410,9 @@ class AsyncClient:
         id = ScheduledWfRunId(id=await schedule_id(self._connection, key_text(key)))
         return AsyncSchedule(self._connection, await self._connection.call(self._connection.rpcs.GetScheduledWfRun, id))
 
-    async def schedules(self, workflow: AnyWorkflow) -> AsyncIterator[AsyncSchedule]:
+    async def schedules(self, workflow: AnyWorkflow | TaskDefinition[..., Any]) -> AsyncIterator[AsyncSchedule]:
         """Finds the schedules of a workflow."""
-        request = SearchScheduledWfRunRequest(wf_spec_name=workflow_name(workflow))
+        request = SearchScheduledWfRunRequest(wf_spec_name=workflow_name(scheduled_workflow(workflow)))
         for id in (await self._connection.call(self._connection.rpcs.SearchScheduledWfRun, request)).results:
             scheduled = await self._connection.read(self._connection.rpcs.GetScheduledWfRun, id)
             if scheduled is not None:  # it may have been deleted meanwhile
@@ -478,7 +479,7 @@ class AsyncClient:
         while True:
             page = await self._connection.call(self._connection.rpcs.SearchWfRun, request)
             for id in page.results:
-                yield AsyncRun(self._connection, id)
+                yield AsyncRun(self._connection, id)._existing()
             if not page.HasField("bookmark"):
                 return
             request.bookmark = page.bookmark

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
 
 from littlehorse.client.asynchronous.follower import AsyncRunFollower
 from littlehorse.client.asynchronous.run_end import read_at_end, read_result
-from littlehorse.client.asynchronous.sending import follow_event, post_to_run, warn_if_lost
+from littlehorse.client.asynchronous.sending import post_to_run, send_to_run, warn_if_lost
 from littlehorse.client.asynchronous.user_task import AsyncForms, AsyncUserTask
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import (
@@ -113,6 +113,8 @@ class AsyncRun(Generic[R]):
         self._result_type = result_type
         self._completed: WfRun | None = None
         """What `as_completed` has read, while the body of its loop has this run. It spares `result` a call."""
+        self._started_ms: int | None = None
+        """The start of the run, or 0 if only its existence is known. Events are not for a later run with its id."""
         self.wf_run_id = id
         """The id as a message of the contract, for direct calls of RPCs."""
         self.is_new: bool = is_new
@@ -120,6 +122,10 @@ class AsyncRun(Generic[R]):
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.id}>"
+
+    def _existing(self, run: WfRun | None = None) -> AsyncRun[R]:
+        self._started_ms = 0 if run is None else run.start_time.ToMilliseconds()
+        return self
 
     @property
     def id(self) -> str:
@@ -244,8 +250,8 @@ class AsyncRun(Generic[R]):
                 repeated calls safe.
             wait: Maximum time to wait until the event is taken or lost, in seconds.
         """
-        event, is_new = await post_to_run(self._connection, self.wf_run_id, name, content, record_type(content), key)
-        return warn_if_lost(await follow_event(self._connection, event, is_new, wait), self.wf_run_id, name)
+        sent = await send_to_run(self._connection, (self.wf_run_id, self._started_ms), name, content, key, wait)
+        return warn_if_lost(sent, self.wf_run_id, name)
 
     @overload
     async def request(
@@ -493,7 +499,7 @@ class AsyncRun(Generic[R]):
                 type_def = declared[name].type_def if name in declared else TypeDefinition()
                 request.variables[name].CopyFrom(to_request_value(value, name, type_def))
         run = await self._connection.fetch_with(lambda call: call("RerunWfRun", request))
-        return AsyncRun(self._connection, run.id, result_type=self._result_type)
+        return AsyncRun(self._connection, run.id, result_type=self._result_type)._existing(run)
 
     async def migrate(self, *, renamed: Mapping[str, str] | None = None, rescue: bool = False) -> bool:
         """Moves the run to the latest version of its workflow; returns whether it is there now.

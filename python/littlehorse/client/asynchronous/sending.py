@@ -8,10 +8,10 @@ from typing import Any
 import grpc
 
 from littlehorse.client.connection import AsyncConnection
-from littlehorse.client.errors import ClientError, Conflict
+from littlehorse.client.errors import ClientError, Conflict, NotAllowed, NotFound
 from littlehorse.client.events import SentEvent
 from littlehorse.client.keys import Key, id_of_key
-from littlehorse.client.other_versions import Receiver
+from littlehorse.client.other_versions import Receiver, record_type
 from littlehorse.client.values import to_request_value
 from littlehorse.client.waiting import ENDS, deadline, poll_delay
 from littlehorse.connection.admin.admin_pb2 import WfRunHistory
@@ -60,6 +60,26 @@ async def post_to_run(
     except Conflict:  # PutExternalEvent returns this status for a duplicate key only (05/E-13)
         earlier = ExternalEventId(wf_run_id=id, external_event_def_id=definition, guid=guid)
         return await connection.read(rpcs.GetExternalEvent, earlier), False
+
+
+async def _is_deleted(connection: AsyncConnection, id: WfRunId, started_ms: int) -> bool:
+    """Returns whether the run that began then is gone, even if another has its id. 0 stands for an unknown time."""
+    try:
+        run = await connection.call(connection.rpcs.GetWfRun, id)
+    except (NotFound, NotAllowed) as error:  # sending needs no right to read
+        return isinstance(error, NotFound)
+    return started_ms not in (0, run.start_time.ToMilliseconds())
+
+
+async def send_to_run(
+    connection: AsyncConnection, run: tuple[WfRunId, int | None], name: str, content: Any, key: Key | None, wait: float
+) -> SentEvent:
+    """Sends an event to a run with its start time, which is None if the run may not exist yet (09/E-1881)."""
+    id, started_ms = run
+    if started_ms is not None and await _is_deleted(connection, id, started_ms):
+        return SentEvent(True, False, (), is_lost=True)
+    event, is_new = await post_to_run(connection, id, name, content, record_type(content), key)
+    return await follow_event(connection, event, is_new, wait)
 
 
 async def follow_event(

@@ -120,9 +120,6 @@ class Workflow:
         if not self.variables.keys() <= {*inputs["properties"], DELAY, EXPIRES, OPTIONS}:
             return {}
         properties = {name: inputs["properties"].get(name) or self.derived_schema(name) for name in self.variables}
-        for name, each in properties.items():  # the server puts a default in place of null
-            if "anyOf" in each and self.variables[name].var_def.default_value.WhichOneof("value"):
-                each["anyOf"] = [it for it in each["anyOf"] if it.get("type") != "null"]
         definitions = {
             name: {"additionalProperties": {}} | each if "properties" in each else each
             for name, each in inputs.get("$defs", {}).items()
@@ -262,6 +259,8 @@ class Workflow:
         if missing := [self.keys[name] for name in required if given.get(name) is None]:
             raise InvalidRequest(f"The workflow {self.name} requires a value for {', '.join(missing)}")
         for name, content in given.items():
+            if content is None and not self._described:  # assistants write null for the default
+                continue
             try:
                 values[name] = self.read_input(name, self.unwrapped(name, content))
             except ValueError as error:

@@ -108,7 +108,7 @@ class BulkStart:
             elif isinstance(response, ClientError):
                 self._fail(item.position, response)
             else:
-                self._outcomes[item.position] = item.start._new_run(item.request)
+                self._outcomes[item.position] = item.start._new_run(item.request, response)
         self._find_existing(refused)
         self._last_batch = time.monotonic()
 

@@ -10,6 +10,7 @@ from datetime import datetime, timedelta
 from functools import partial
 from types import TracebackType
 from typing import Any, Literal, ParamSpec, Self, TypeVar, TypeVarTuple, Unpack, overload
+from zoneinfo import ZoneInfo
 
 from littlehorse.client.connection import CALL_SECONDS, Connection
 from littlehorse.client.errors import Conflict, StartsFailed
@@ -37,7 +38,7 @@ from littlehorse.client.values import (
     to_scheduled_values,
 )
 from littlehorse.client.waiting import Status
-from littlehorse.client.workflow_call import AnyWorkflow, require_clear_options, workflow_name
+from littlehorse.client.workflow_call import AnyWorkflow, require_clear_options, scheduled_workflow, workflow_name
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest
 from littlehorse.connection.admin.schedules import CatchUp, Overlap
@@ -343,13 +344,13 @@ class Client:
 
     def schedule(
         self,
-        workflow: AnyWorkflow,
+        workflow: AnyWorkflow | TaskDefinition[..., Any],
         cron: str | None = None,
         *,
         every: timedelta | None = None,
         key: Key | None = None,
         inputs: Mapping[str, Any] | None = None,
-        time_zone: str | None = None,
+        time_zone: str | ZoneInfo | None = None,
         overlap: Overlap = "allow",
         catch_up: CatchUp = "all",
         update: bool = False,
@@ -363,8 +364,8 @@ class Client:
         InvalidRequest for inputs that it does not take, an unknown time zone or an expression that never matches.
 
         Args:
-            workflow: The workflow or its name; each run uses the latest version at that time. `task-NAME` starts
-                jobs of the task NAME.
+            workflow: The workflow or its name; each run uses the latest version at that time. A task, or
+                `task-NAME`, starts jobs with the options of its decorator.
             cron: Minute, hour, day of month, month and day of week, as in a crontab.
             every: The time between two starts, instead of `cron`. The first one is that long from now.
             key: A string, integer or UUID that identifies the schedule. None creates a new schedule each time.
@@ -381,7 +382,7 @@ class Client:
         options = change_request(schedule_id(self._connection, key), cron, every, time_zone or "", overlap, catch_up)
         options.keeps_existing = not update
         is_plain = (every, time_zone, overlap, catch_up, update) == (None, None, "allow", "all", False)
-        name = workflow_name(workflow)
+        name = workflow_name(workflow := scheduled_workflow(workflow))
         if named_task(name):
             self._connection.fetch_with(lambda call: register_if_missing(call, name))
         request = ScheduleWfRequest(
@@ -404,9 +405,9 @@ class Client:
         id = ScheduledWfRunId(id=schedule_id(self._connection, key_text(key)))
         return Schedule(self._connection, self._connection.call(self._connection.rpcs.GetScheduledWfRun, id))
 
-    def schedules(self, workflow: AnyWorkflow) -> Iterator[Schedule]:
+    def schedules(self, workflow: AnyWorkflow | TaskDefinition[..., Any]) -> Iterator[Schedule]:
         """Finds the schedules of a workflow."""
-        request = SearchScheduledWfRunRequest(wf_spec_name=workflow_name(workflow))
+        request = SearchScheduledWfRunRequest(wf_spec_name=workflow_name(scheduled_workflow(workflow)))
         for id in (self._connection.call(self._connection.rpcs.SearchScheduledWfRun, request)).results:
             scheduled = self._connection.read(self._connection.rpcs.GetScheduledWfRun, id)
             if scheduled is not None:  # it may have been deleted meanwhile
@@ -473,7 +474,7 @@ class Client:
         while True:
             page = self._connection.call(self._connection.rpcs.SearchWfRun, request)
             for id in page.results:
-                yield Run(self._connection, id)
+                yield Run(self._connection, id)._existing()
             if not page.HasField("bookmark"):
                 return
             request.bookmark = page.bookmark

@@ -144,22 +144,22 @@ class PreparedStart(ABC, Generic[R]):
 
     def _run_of(self, response: StartWfRunResponse) -> Run[R]:
         id = WfRunId(id=response.wf_run_id.id)
-        return Run(self._connection, id, is_new=response.is_new, result_type=self._result_type)
+        return Run(self._connection, id, response.is_new, self._result_type)._existing(response.wf_run)
 
     def _send(self, request: RunWfRequest) -> Run[R]:
         if self._options:
             return self._run_of(self._send_with_options(with_options(request, self._options)))
         connection = self._connection
         try:
-            connection.call(connection.rpcs.RunWf, request)
+            started = connection.call(connection.rpcs.RunWf, request)
         except Conflict as refused:
             existing = connection.read(connection.rpcs.GetWfRun, run_with_key(request, refused))
             return self._existing_run(request, refused, existing)
-        return self._new_run(request)
+        return self._new_run(request, started)
 
-    def _new_run(self, request: RunWfRequest) -> Run[R]:
+    def _new_run(self, request: RunWfRequest, started: WfRun) -> Run[R]:
         # Not the id of the response, which would keep the whole response in memory.
-        return Run(self._connection, WfRunId(id=request.id), is_new=True, result_type=self._result_type)
+        return Run(self._connection, WfRunId(id=request.id), True, self._result_type)._existing(started)
 
     def _existing_run(self, request: RunWfRequest, refused: Conflict, run: WfRun | None) -> Run[R]:
         """Returns the run with the key of a refused request. Raises Conflict for none, or one of another workflow."""
@@ -169,7 +169,7 @@ class PreparedStart(ABC, Generic[R]):
             raise Conflict(
                 f"The key {self.key!r} belongs to a run of {run.wf_spec_id.name}, not of {request.wf_spec_name}"
             ) from None
-        return Run(self._connection, WfRunId(id=run.id.id), result_type=self._result_type)
+        return Run(self._connection, WfRunId(id=run.id.id), result_type=self._result_type)._existing(run)
 
 
 class FunctionStart(PreparedStart[R]):

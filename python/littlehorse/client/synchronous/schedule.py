@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from datetime import timedelta
 from typing import Any
+from zoneinfo import ZoneInfo
 
 from littlehorse.client.connection import Connection
 from littlehorse.client.errors import Conflict, InvalidRequest
@@ -16,6 +17,7 @@ from littlehorse.client.schedule_status import ScheduleStart, ScheduleStatus, ch
 from littlehorse.client.values import inputs_as_declared, moment, to_scheduled_values
 from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest
 from littlehorse.connection.admin.schedules import CatchUp, Overlap, find_schedule_id, start_now
+from littlehorse.durable.job_workflow import register_if_missing
 from littlehorse.model import DeleteScheduledWfRunRequest, GetLatestWfSpecRequest, ScheduledWfRun, ScheduleWfRequest
 
 
@@ -50,7 +52,7 @@ class Schedule:
         *,
         every: timedelta | None = None,
         inputs: Mapping[str, Any] | None = None,
-        time_zone: str | None = None,
+        time_zone: str | ZoneInfo | None = None,
         overlap: Overlap | None = None,
         catch_up: CatchUp | None = None,
     ) -> ScheduleStatus:
@@ -60,6 +62,7 @@ class Schedule:
         """
         request = change_request(self.id, cron, every, time_zone, overlap, catch_up)
         if inputs:
+            self._connection.fetch_with(lambda call: register_if_missing(call, self.workflow, creates=False))
             request.MergeFrom(ChangeScheduleRequest(inputs=_declared(self._connection, self.workflow, inputs)))
         return self._call("ChangeSchedule", request)
 

@@ -38,6 +38,7 @@ from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.statements import leave_contexts
 from littlehorse.durable.state import tracebacks
 from littlehorse.durable.values.assignments import argument
+from littlehorse.logs import fields_of, log_failure
 from littlehorse.model import VariableValue
 from littlehorse.model.wf_spec_pb2 import ExitNode, Node
 from littlehorse.worker.calling.activations import CannotExecute
@@ -54,10 +55,14 @@ def activate(state: RunState, request: ActivationRequest, validated: Sequence[Pa
     `validated` has the parameters whose validators the inputs must pass first.
     """
     scope.reset()
+    activation = _Activation(state, request)
     try:
-        return contextvars.copy_context().run(_Activation(state, request).run, validated)
+        result = contextvars.copy_context().run(activation.run, validated)
     finally:
         scope.reset()
+    if activation.own_error is not None:
+        log_failure(activation.own_error, fields_of(None) | {"wf_run_id": request.run_id.rpartition("_")[2]}, {})
+    return result
 
 
 def catch_up(state: RunState, request: ActivationRequest) -> None:
@@ -76,6 +81,8 @@ class _Activation:
         self._shortcuts = Shortcuts(state, request, self._variables, self._masks)
         self._repairs = Repairs(state, request)
         self._delivery = Delivery(state, self._masks, self._repairs)
+        self.own_error: BaseException | None = None
+        """The exception of the workflow's own code that ends the run in ERROR."""
 
     def _enter(self) -> None:
         scope.host, scope.loop, self._borders.run_id = self._borders, self._loop, self._request.run_id
@@ -209,6 +216,7 @@ class _Activation:
     def _raising(self, error: BaseException) -> tuple[bytes, list[int]]:
         """Returns the arguments of the node that fails the run, and the operations that a rescue retries."""
         failure, operations = failures.failure_data(error, self._masks)
+        self.own_error = error if failures.is_rescuable(failure) and failures.is_own(error) else None
         content = argument(VariableValue(json_obj=json.dumps(failure)), self._masks.hides_error(error))
         return Node(exit={"failure_def": {"failure_name": RAISE, "content": content}}).SerializeToString(), operations
 

@@ -102,6 +102,13 @@ def failure_data(error: BaseException, masks: Masks | None = None) -> tuple[dict
     return failure, [operation for operation, _ in sources]
 
 
+def is_own(error: BaseException) -> bool:
+    """Returns whether the workflow has raised an exception itself, rather than passed on those of its operations."""
+    if _SOURCE in vars(error):
+        return False
+    return not isinstance(error, BaseExceptionGroup) or any(map(is_own, error.exceptions))
+
+
 def is_rescuable(failure: dict[str, Any]) -> bool:
     """Returns whether a failure ends a run in ERROR, rather than as a business exception."""
     return failure["name"] in _ERROR_NAMES

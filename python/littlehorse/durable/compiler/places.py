@@ -82,6 +82,7 @@ class Places:
             for node, function, statement in _walk(unit.tree, None, None):
                 if isinstance(node, ast.Call) and (kind := _kind_of_call(node)):
                     called.add(_callee(node))
+                    self._check_options(unit, node.func)
                     self._add_call(unit, node, kind, function, statement or node)
         self._add_unplaced(called)
 
@@ -92,6 +93,19 @@ class Places:
         line = getattr(statement, "lineno", 0)
         self.all.append(place := Place(len(self.all), unit, function, line, max(line, end or 0), **fields))
         return place
+
+    def _check_options(self, unit: Unit, callee: ast.expr) -> None:
+        """Refuses the keywords that `with_options` does not have."""
+        at = callee.value if isinstance(callee, ast.Attribute) else callee
+        keywords = []
+        while isinstance(at, ast.Call) and isinstance(at.func, ast.Attribute):
+            keywords += at.keywords
+            at = at.func.value
+        if keywords and isinstance(definition := static_value(at), (TaskDefinition, WorkflowDefinition)):
+            known = inspect.signature(definition.with_options).parameters
+            for each in (it for it in keywords if it.arg and it.arg not in known):
+                reason = f"with_options takes {', '.join(known)}, but not {each.arg}: see the options of the decorator"
+                self._freezer.refuse(reason, unit, each.lineno)
 
     def _add_call(self, unit: Unit, call: ast.Call, kind: str, function: Any, statement: Any) -> None:
         callee = static_value(_callee(call))

@@ -111,6 +111,8 @@ class Task:
     checkpoints: tuple[CheckpointLog, ...] = ()
     next_attempt: Timestamp | None = None
     """When the pause before a retry ends, if the server says so."""
+    deadline_ms: int = 0
+    """The deadline for its retries, if it has failed without using all of them."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,6 +9,7 @@ from typing import Any
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.connection.admin.retry_extensions_pb2 import NextAttempt
+from littlehorse.definitions.retry_policy import extension_of
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.model import (
     ExternalEvent,
@@ -227,7 +228,9 @@ def _task(run: TaskRun, workers: Mapping[str, TaskWorkerGroup | None]) -> Task:
     polling = _workers(workers[name]) if status == "TASK_SCHEDULED" and name in workers else None
     workflow = run.source.wf_spec_id.name if name == COMPUTING_TASK else ""
     due = _next_attempt(run) if status == "TASK_PENDING" else None
-    return Task(name, run.id.task_guid, status, inputs, tuple(attempts), polling, workflow=workflow, next_attempt=due)
+    task = Task(name, run.id.task_guid, status, inputs, tuple(attempts), polling, workflow=workflow, next_attempt=due)
+    has_retries = status in ("TASK_FAILED", "TASK_TIMEOUT") and len(attempts) < run.total_attempts
+    return replace(task, deadline_ms=extension_of(run.exponential_backoff).deadline_ms) if has_retries else task
 
 
 def _next_attempt(run: TaskRun) -> Timestamp | None:

@@ -227,7 +227,9 @@ def _failures(story: Story) -> Iterator[WaitReason]:
     if story.cancellation is not None:
         words = f"it was {story.cancellation.name} at {step.place}{story.cancellation.details}{_remaining_work(story)}"
     elif story.outcome.rerun:
-        words += f"; the rerun {story.outcome.rerun} has taken over"
+        words += f"; the run {story.outcome.rerun} has taken over"
+    elif isinstance(step.detail, Task) and (seconds := step.detail.deadline_ms / 1000):
+        words += f"; a retry would have begun after the deadline of {seconds:g} s, or the error allows none"
     yield WaitReason("failure", step.name, words, thread.number, step.position, story.ended)
 
 

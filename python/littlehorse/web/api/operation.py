@@ -16,7 +16,10 @@ from starlette.responses import Response
 
 from littlehorse.client.asynchronous.run_of_key import latest_of_key
 from littlehorse.client.catalog.readers import Reader, reader_of
+from littlehorse.client.errors import InvalidRequest
+from littlehorse.durable.job_workflow import register_if_missing
 from littlehorse.model import WfRunId
+from littlehorse.runs.fallback.names import named_task
 from littlehorse.text.keys import KEY_PREFIX, id_of_key
 from littlehorse.text.run_ids import run_id_of
 from littlehorse.values.converter import ValueMismatch
@@ -56,6 +59,18 @@ class Services:
         self.events = InterfaceCache(fetch_event_if_permitted)
         self.followers = 0
         """Number of open event streams."""
+
+    async def start_with(
+        self, connection: CallerConnection, name: str, start: Callable[[WorkflowInterface], Awaitable[T]]
+    ) -> T:
+        """Returns the result of a start. The workflow of a task first gets the inputs that only its TaskDef has."""
+        try:
+            return await self.workflows.use(connection, name, start)
+        except (ValueMismatch, InvalidRequest):
+            if not named_task(name):
+                raise
+        await connection.fetch_with(lambda call: register_if_missing(call, name, creates=False))
+        return await self.workflows.use(connection, name, start)
 
     def connect(self, credentials: Metadata, tenant: str) -> CallerConnection:
         """Returns a connection with these credentials; without a `tenant`, in that of the web process."""

@@ -98,7 +98,7 @@ async def _start(call: Call) -> Response:
             await _require_repetition(connection, workflow, request, run)
         return run, False
 
-    run, is_new = await call.services.workflows.use(connection, call.path["workflow"], start)
+    run, is_new = await call.services.start_with(connection, call.path["workflow"], start)
     state = summary(run)
     if "wait" in call.query:
         try:

@@ -26,6 +26,7 @@ from uuid import UUID
 
 from littlehorse.model.task_run_pb2 import Checkpoint
 from littlehorse.model.type_definition_pb2 import VariableValue
+from littlehorse.text.keys import Key, key_text
 from littlehorse.worker.attempt import current_attempt
 from littlehorse.worker.calling.checkpoint_values import Label
 
@@ -91,14 +92,14 @@ class Calls:
             self._ambiguous.add((_parent_of(place), label["code"], label["captured"]))
 
     @contextmanager
-    def calling(self, function: Callable[..., Any], key: str | None) -> Iterator[Call]:
+    def calling(self, function: Callable[..., Any], key: Key | None) -> Iterator[Call]:
         """Gives a call its place. Raises ValueError for a key that is in use."""
         enclosing, caller = _enclosing.get(), _caller()
         self._owner = self._owner or caller
         _, parent, owner = enclosing if enclosing and enclosing[0] is self else (self, "", self._owner)
         call = Call("", *_digests(function), None if caller is owner else caller)
         if key is not None:
-            call.place = "=" + key.replace("%", "%25").replace(".", "%2E")
+            call.place = "=" + key_text(key).replace("%", "%25").replace(".", "%2E")
             if self._keys[call.place]:
                 raise ValueError(f"This attempt already has a checkpoint with the key {key!r}")
             self._keys[call.place] += 1

@@ -107,6 +107,8 @@ def _within_lease(awaitable: Awaitable[Any], attempt: RunningAttempt) -> Generat
             awaited = next(steps) if thrown is None else steps.throw(thrown)
         except StopIteration as stop:
             return stop.value
+        except GeneratorExit as error:  # its callers would take it for the end of the event loop
+            raise RuntimeError("the task function raised GeneratorExit") from error
         thrown = None
         try:
             yield awaited
@@ -122,12 +124,12 @@ def _within_lease(awaitable: Awaitable[Any], attempt: RunningAttempt) -> Generat
 def _call_plain(function: Callable[..., Any], arguments: list[Any]) -> Any:
     """Calls a plain function. Converts StopIteration to RuntimeError, as coroutines do.
 
-    A Future rejects a StopIteration, so awaiting it would never end.
+    A Future rejects a StopIteration, so awaiting it would never end. A GeneratorExit would close those that await it.
     """
     try:
         return function(*arguments)
-    except StopIteration as error:
-        raise RuntimeError("the task function raised StopIteration") from error
+    except (StopIteration, GeneratorExit) as error:
+        raise RuntimeError(f"the task function raised {type(error).__name__}") from error
 
 
 def _call_with_keywords(function: Callable[..., Any], names: list[str], *arguments: Any) -> Any:

@@ -65,6 +65,7 @@ class RetryingWorker(LHTaskWorker):
         self._log = self._log.of(name, workflow)
         self._processes = processes
         self._liveness.notify_worker_failure()  # until the first successful heartbeat
+        self._problem = "it is starting, and has not reached its server yet"
 
     def _create_task(self, task_def: TaskDef) -> LHTask:
         task = LHTask(self._callable, task_def, self._hooks, self._processes, self._log_level)

@@ -116,10 +116,10 @@ pub(crate) fn set_taken_over(state: &mut State, tenant: &str, ids: &[pb::WfRunId
     }
 }
 
-/// Returns the rejection of a rescue whose work this rerun does.
+/// Returns the rejection of a rescue whose work this rerun, or this later run of its key, does.
 pub(crate) fn taken_over(rerun: &pb::WfRunId) -> Rejection {
     let id = &rerun.id;
-    failed_precondition(format!("The rerun {id} has taken over, so a rescue would execute its steps a second time."))
+    failed_precondition(format!("The run {id} has taken over, so a rescue would execute its steps a second time."))
 }
 
 fn failed_precondition(message: impl Into<String>) -> Rejection {

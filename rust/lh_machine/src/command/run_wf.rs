@@ -121,7 +121,9 @@ fn accept(
         inputs => entrances::inputs(&spec, inputs, &state.definitions, tenant, version)?,
     };
     let definitions = state.definitions.of(tenant);
-    let values = start::initial_values(&spec, &spec.wf_spec.entrypoint_thread_name, inputs, &definitions)?;
+    let job_defaults = entrances::job_defaults(&spec, &inputs, &state.definitions, tenant, version);
+    let mut values = start::initial_values(&spec, &spec.wf_spec.entrypoint_thread_name, inputs, &definitions)?;
+    values.extend(job_defaults);
     Ok(AcceptedStart { spec, id, values })
 }
 

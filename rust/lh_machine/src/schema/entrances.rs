@@ -16,7 +16,7 @@ use crate::{
     run::Run,
     spec::CompiledWfSpec,
     state::{Context, Definitions},
-    value::StructDefs,
+    value::{StructDefs, types::var_def_type},
     version::MachineVersion,
 };
 
@@ -141,6 +141,34 @@ pub fn with_defaults(
         }
     }
     Ok(values)
+}
+
+/// Returns the values that a job has in place of the defaults in its workflow, which may be outdated: the task's default
+/// for an omitted input, and a null that is given, unless the schema rules it out (03/E-1880).
+pub fn job_defaults(
+    spec: &CompiledWfSpec,
+    values: &Values,
+    definitions: &Definitions,
+    tenant: &str,
+    version: MachineVersion,
+) -> Values {
+    let Some(task) = task_of_jobs(spec).filter(|_| version.gives_jobs_task_defaults()) else { return Values::new() };
+    let Some(task_def) = definitions.task_def(tenant, task) else { return Values::new() };
+    let (null, schema) = (VariableValue::default(), definitions.task_schemas(tenant, task));
+    let allows_null = |name: &str| {
+        let rule = schema.and_then(|it| it.inputs.as_ref()?.rule_of(name));
+        rule.is_none_or(|rule| wire::read(rule, &null, None, Strictness::Strict, version).is_ok())
+    };
+    let default = |input: &pb::VariableDef| {
+        let declared = spec.variable_types.get(&input.name)?;
+        let value = match values.get(&input.name) {
+            Some(given) if given.value.is_some() => None,
+            Some(_) if allows_null(&input.name) => Some(null.clone()),
+            _ => input.default_value.clone().filter(|_| declared.defined_type == var_def_type(input).defined_type),
+        };
+        Some((input.name.clone(), value?))
+    };
+    task_def.input_vars.iter().filter_map(default).collect()
 }
 
 /// Checks the inputs that a Python workflow gives to a child. Their classes are free, as in a call (03/E-1355).

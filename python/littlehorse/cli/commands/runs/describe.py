@@ -101,7 +101,7 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
 def _advice(story: Story, plan: RescuePlan) -> str:
     """Returns the command that repairs a run in ERROR, after the reason if that is no rescue."""
     if plan.reason == plan.TAKEN_OVER:
-        return f"The rerun {run_name(plan.rerun)} has taken over, so this run needs no repair"
+        return f"The run {run_name(plan.rerun)} has taken over, so this run needs no repair"
     if plan.reason == plan.HANDLED:
         return f"It cannot be rescued. {plan.refusal}"
     root = run_name(story.id).partition("_")[0]

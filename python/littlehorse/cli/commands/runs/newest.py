@@ -83,7 +83,10 @@ def _reasons(stands: dict[str, Any] | None) -> tuple[str, str]:
     """Returns the error of a run, and what it waits for."""
     if stands is None:
         return "", ""
-    return (f"{stands['subject']}: {stands['text']}", "") if stands["kind"] == "failure" else ("", stands["words"])
+    if stands["kind"] == "failure":
+        return f"{stands['subject']}: {stands['text']}", ""
+    moment = stands.get("moment")
+    return "", f"{stands['words']} {second_text(_timestamp(moment))}" if moment else stands["words"]
 
 
 def _timestamp(milliseconds: int) -> Timestamp:

@@ -70,5 +70,6 @@ def run_task(connection: Connection, arguments: argparse.Namespace) -> CommandRe
         request.major_version,
         request.revision,
     )
-    arguments.var = [*arguments.var, *(f"{name}={extract_value(value)}" for name, value in request.variables.items())]
+    options = request.variables.keys() - {input.name for input in task_def.input_vars}
+    arguments.var = [*arguments.var, *(f"{name}={extract_value(request.variables[name])}" for name in options)]
     return run.run(connection, arguments)

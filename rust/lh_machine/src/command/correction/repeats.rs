@@ -34,7 +34,7 @@ pub(super) fn of_reruns(state: &State, run: &Run) -> Option<String> {
             }
             Some(_) => {}
             None => {
-                return Some(format!("The rerun {} has taken over, and another one would repeat its steps.", id.id));
+                return Some(format!("The run {} has taken over, and another one would repeat its steps.", id.id));
             }
         }
     }

@@ -23,6 +23,7 @@ use crate::{
         control::cancellation::{self, REPLACED},
         failure, history,
     },
+    value::compare,
 };
 
 /// Maximum delay, in milliseconds: ten years. A longer one is most likely a time, or has another unit.
@@ -68,7 +69,11 @@ impl CommandBehavior for StartWfRun {
             require_same_workflow(run, request)?;
             super::check_repeated(state, run, start, MachineVersion::from_stamp(stamp))?;
         }
-        if let Some(earlier) = earlier_arrival(state, &record_key, request) {
+        let earlier = earlier_arrival(state, &record_key, request);
+        if let Some(run) = earlier.map_or(current, |it| state.run(&key::run(tenant, &root(&it.wf_run_id)))) {
+            require_same_content(state, run, request, MachineVersion::from_stamp(stamp))?;
+        }
+        if let Some(earlier) = earlier {
             let found = response(state, tenant, request, root(&earlier.wf_run_id), (earlier.is_start, true));
             return Ok(Reply::Start(Box::new(found)));
         }
@@ -158,6 +163,25 @@ fn earlier_arrival<'a>(state: &'a State, record_key: &[u8], request: &StartWfRun
 
 fn posted_event<'a>(run: &'a Run, request: &StartWfRunRequest) -> Option<&'a pb::ExternalEvent> {
     request.event.as_ref().and_then(|event| run.events.external(event_name(event), event.guid()))
+}
+
+/// Refuses an event that the run has with other content. An earlier version of the run may have stored another form.
+fn require_same_content(
+    state: &State,
+    run: &Run,
+    request: &StartWfRunRequest,
+    version: MachineVersion,
+) -> Result<(), Rejection> {
+    let is_comparable = version.compares_start_events() && run.wf_run.old_wf_spec_versions.is_empty();
+    let stored = posted_event(run, request).and_then(|event| event.content.as_ref()).filter(|_| is_comparable);
+    let Some((stored, event)) = stored.zip(request.event.as_ref()) else { return Ok(()) };
+    let Some(definition) = state.definitions.external_event_def(&run.tenant, event_name(event)) else { return Ok(()) };
+    let sent = event.content.clone().unwrap_or_default();
+    let sent = put_external_event::content(state, &run.tenant, &definition, sent, Some(&run.spec), version)?;
+    if compare::same_data(stored, &sent) {
+        return Ok(());
+    }
+    Err(Rejection::invalid("This id has already sent an event with other content.").because("OTHER_CONTENT", &[]))
 }
 
 /// Returns the events that wait for any node of a run, the oldest first (03/E-1670).

@@ -44,6 +44,9 @@ impl CommandBehavior for ChangeSchedule {
         while let Some(due) = deadline::take_due(&mut record, stamp.now_ms).pop() {
             on_due(&mut record, due.due_ms, true, &mut context);
         }
+        if context.machine_version.keeps_waiting_starts() {
+            starts::keep_waiting(&mut record, new.options.unwrap_or_default().overlap());
+        }
         record.deadlines.clear();
         deadline::cancel_timer(&mut record, &mut context);
         if !new.options.unwrap_or_default().is_paused {

@@ -49,6 +49,9 @@ const REASON_BYTES_MAX: usize = 1000;
 
 const STILL_OPEN: &str = "the previous run is still open";
 
+/// The reason of a start that waits whatever the policy for overlaps is (07/E-1882).
+const KEPT: &str = "the previous run is still open, and the start was waiting when the policy changed";
+
 /// Returns whether a start has no run and will get none.
 pub(super) fn is_problem(start: &ScheduleStart) -> bool {
     !matches!(start.outcome(), Outcome::Started | Outcome::Waiting)
@@ -150,6 +153,11 @@ impl<'a, 'b> Scheduler<'a, 'b> {
         self.schedule.starts.iter().enumerate().filter(|(_, it)| waits(it)).map(|(index, _)| index).collect()
     }
 
+    /// Returns the positions of those to which the present policy for overlaps applies.
+    fn under_policy(&self) -> Vec<usize> {
+        self.waiting().into_iter().filter(|index| self.schedule.starts[*index].reason != KEPT).collect()
+    }
+
     fn take_waiting(&mut self) -> Option<ScheduleStart> {
         self.waiting().first().map(|index| self.schedule.starts.remove(*index))
     }
@@ -203,18 +211,21 @@ impl<'a, 'b> Scheduler<'a, 'b> {
     /// Applies the policy for overlaps to the waiting starts.
     fn on_open(&mut self, id: &pb::WfRunId) {
         let (skipped, reason) = match self.options.overlap() {
-            Overlap::Skip => (self.waiting().len(), STILL_OPEN),
-            Overlap::Replace => (self.waiting().len().saturating_sub(1), "a later start has replaced it"),
+            Overlap::Skip => (self.under_policy().len(), STILL_OPEN),
+            Overlap::Replace => (self.under_policy().len().saturating_sub(1), "a later start has replaced it"),
             Overlap::Allow | Overlap::Wait => (0, ""),
         };
         for _ in 0..skipped {
-            let Some(start) = self.take_waiting() else { break };
+            let Some(start) = self.under_policy().first().map(|index| self.schedule.starts.remove(*index)) else {
+                break;
+            };
             self.give_up(start, Outcome::Skipped, reason);
         }
-        for index in self.waiting() {
+        for index in self.under_policy() {
             STILL_OPEN.clone_into(&mut self.schedule.starts[index].reason);
         }
-        if self.options.overlap() == Overlap::Replace && !self.waiting().is_empty() {
+        let next_replaces = self.waiting().first().is_some_and(|index| self.schedule.starts[*index].reason != KEPT);
+        if self.options.overlap() == Overlap::Replace && next_replaces {
             let reason = "the next run of its schedule replaces it".to_owned();
             let cancel = CancelWfRun { wf_run_id: Some(id.clone()), reason, ..Default::default() };
             self.send_to_run(id, Message::CancelWfRun(cancel));
@@ -317,6 +328,15 @@ impl<'a, 'b> Scheduler<'a, 'b> {
 pub(crate) fn on_due(record: &mut Run, due_ms: i64, was_missed: bool, context: &mut Context<'_>) {
     if let Some(next_ms) = Scheduler::new(record, context).and_then(|mut it| it.on_due(due_ms, was_missed)) {
         schedule_start(record, next_ms);
+    }
+}
+
+/// Exempts the waiting starts from the policy for overlaps that the schedule is about to get (07/E-1882).
+pub(super) fn keep_waiting(record: &mut Run, new: Overlap) {
+    let Some(schedule) = record.kind.schedule_mut() else { return };
+    let old = schedule.options.unwrap_or_default().overlap();
+    for start in schedule.starts.iter_mut().filter(|it| old != new && it.outcome() == Outcome::Waiting) {
+        KEPT.clone_into(&mut start.reason);
     }
 }
 
