@@ -7,7 +7,6 @@ import uuid
 from collections.abc import Iterable, Mapping
 
 import grpc
-from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.run import INPUT_HELP, add_input_arguments, declaring_inputs, read_inputs
@@ -44,7 +43,7 @@ from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.text.keys import id_of_key
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.readers.durations import interval_ms, second_text
-from littlehorse.values.readers.timestamps import time_text
+from littlehorse.values.readers.timestamps import from_milliseconds, time_text
 
 _WHEN_HELP = f"minute, hour, day, month, weekday, e.g. {EXAMPLE}; or an interval, e.g. 'every 15m'"
 
@@ -234,8 +233,7 @@ def _blocks(scheduled: ScheduledWfRun, found: Schedule | None) -> list[Table | F
 def _next_text(row: Schedule) -> str:
     if row.HasField("next"):
         return local_text(row.next)
-    next_start = Timestamp()  # earlier releases report no zone
-    next_start.FromMilliseconds(row.next_ms)
+    next_start = from_milliseconds(row.next_ms)  # earlier releases report no zone
     return second_text(next_start) if row.next_ms else "paused" * row.options.is_paused
 
 
@@ -256,8 +254,7 @@ def _refused_start(metadata: Mapping[str, str | bytes]) -> str:
     reason, minute_ms = metadata.get("refused-start-bin"), metadata.get("refused-start-ms")
     if not isinstance(reason, bytes) or minute_ms is None:
         return ""
-    minute = Timestamp()
-    minute.FromMilliseconds(int(minute_ms))
+    minute = from_milliseconds(int(minute_ms))
     return f"It could not start a run at {time_text(minute)}: {reason.decode()}"
 
 

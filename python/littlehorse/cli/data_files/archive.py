@@ -7,8 +7,6 @@ import os
 import time
 from collections.abc import Iterable
 
-from google.protobuf.timestamp_pb2 import Timestamp
-
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display.output import CommandResult, FieldList, Table
 from littlehorse.cli.errors import CliError
@@ -21,7 +19,7 @@ from littlehorse.connection.admin.admin_pb2 import (
 )
 from littlehorse.runs.display.spelling import newest_first
 from littlehorse.values.readers.durations import duration_text
-from littlehorse.values.readers.timestamps import time_text
+from littlehorse.values.readers.timestamps import from_milliseconds, time_text
 
 # How long the command waits for the first copy of the stores. The servers go on without it.
 FIRST_COPY_SECONDS = 60.0
@@ -110,8 +108,4 @@ def _blocks(status: ArchiveStatus) -> list[Table | FieldList]:
 
 def _moment(ms: int) -> str:
     """Formats a time in ms since the epoch; 0 = unknown."""
-    if not ms:
-        return ""
-    moment = Timestamp()
-    moment.FromMilliseconds(ms)
-    return time_text(moment)
+    return time_text(from_milliseconds(ms)) if ms else ""

@@ -16,7 +16,7 @@ from littlehorse.model import COMPLETED, ERROR, EXCEPTION, HALTED, STARTING, Var
 from littlehorse.runs.display.spelling import word
 from littlehorse.runs.fallback.names import is_generated, node_title
 from littlehorse.text.run_ids import run_name
-from littlehorse.values.readers.timestamps import time_text
+from littlehorse.values.readers.timestamps import from_milliseconds, time_text
 from littlehorse.web.dashboard.json_view import value_text
 
 if TYPE_CHECKING:
@@ -39,8 +39,7 @@ def compare_moments(archive: Path | str, first: Timestamp, last: Timestamp | Non
     runs: list[dict[str, Any]] = []
     try:
         if last is None:
-            last = Timestamp()
-            last.FromMilliseconds(max(last_moment_ms(archive), first.ToMilliseconds()))
+            last = from_milliseconds(max(last_moment_ms(archive), first.ToMilliseconds()))
         if first.ToMilliseconds() > last.ToMilliseconds():
             raise CliError(f"--from {time_text(first)} is later than --until {time_text(last)}.", exit_code=2)
         for change in changes_between(archive, first.ToMilliseconds(), last.ToMilliseconds()):

@@ -8,14 +8,13 @@ from pathlib import Path
 from typing import Any
 
 from google.protobuf.struct_pb2 import Struct
-from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.data_files import buckets
 from littlehorse.cli.data_files.recovery import is_confirmed
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.errors import CliError
-from littlehorse.values.readers.timestamps import time_text
+from littlehorse.values.readers.timestamps import from_milliseconds, time_text
 
 CONSEQUENCES = """
 What these shards did after those times is lost. The other shards keep everything.
@@ -84,8 +83,7 @@ def describe(preview: dict[str, Any]) -> str:
     """Returns what a recovery does, and what it may lose."""
     lines = []
     for it in preview["shards"]:
-        moment = Timestamp()
-        moment.FromMilliseconds(it["asOfMs"])
+        moment = from_milliseconds(it["asOfMs"])
         source = f"its replica on server {it['server']}" if it["isReplica"] else "the backup"
         lines.append(f"Shard {it['shard']} continues from {source}, as of {time_text(moment)} (entry {it['entry']}).")
         if it["hasLostMessages"]:

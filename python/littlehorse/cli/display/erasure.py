@@ -7,12 +7,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from google.protobuf.struct_pb2 import Struct
-from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.cli.display.output import CommandResult, FieldList, Table
 from littlehorse.connection.admin.admin_pb2 import ListBackupsResponse
 from littlehorse.runs.display.spelling import word
 from littlehorse.values.readers.durations import second_text
+from littlehorse.values.readers.timestamps import from_milliseconds
 
 # Rows of the table of mentions. A short value can be in most runs.
 MENTIONS_SHOWN = 50
@@ -144,8 +144,4 @@ def _copies(found: PersonalData, value: str, has_backups: bool, webhooks: Sequen
 
 def _time(time_ms: int) -> str:
     """Formats a time in ms since the epoch; 0 = unknown."""
-    if not time_ms:
-        return "unknown"
-    moment = Timestamp()
-    moment.FromMilliseconds(time_ms)
-    return second_text(moment)
+    return second_text(from_milliseconds(time_ms)) if time_ms else "unknown"

@@ -5,8 +5,6 @@ See 07/M-9 to M-15. SumTaskMetrics is for pages that show all tasks, and no RPC 
 
 from __future__ import annotations
 
-from google.protobuf.timestamp_pb2 import Timestamp
-
 from littlehorse.connection.admin.admin_pb2 import SumTaskMetricsResponse
 from littlehorse.model import (
     QUOTA_USAGE_METRIC,
@@ -30,6 +28,7 @@ from littlehorse.server.search.paging import limit_of, start_of
 from littlehorse.server.search.run_index import time_range
 from littlehorse.server.services import Services
 from littlehorse.shard.scan import Position, TimeRange, encode_position
+from littlehorse.values.readers.timestamps import from_milliseconds
 
 # 07/M-10: the default range of a list.
 DEFAULT_RANGE_MS = 60 * MINUTE_MS
@@ -119,8 +118,8 @@ def _times(
     """Returns the range of the request, by default the last hour."""
     now_ms = services.clock_ms()
     return time_range(
-        request.window_start if request.HasField("window_start") else _timestamp(now_ms - DEFAULT_RANGE_MS),
-        request.window_end if request.HasField("window_end") else _timestamp(now_ms),
+        request.window_start if request.HasField("window_start") else from_milliseconds(now_ms - DEFAULT_RANGE_MS),
+        request.window_end if request.HasField("window_end") else from_milliseconds(now_ms),
     )
 
 
@@ -149,9 +148,3 @@ def search_workflows(services: Services, call: Call, request: SearchWfMetricWind
 def _position(id: MetricWindowId) -> Position:
     version = f"{id.wf_spec_id.major_version:010}/{id.wf_spec_id.revision:010}"
     return Position(id.window_start.ToMilliseconds(), version.encode())
-
-
-def _timestamp(milliseconds: int) -> Timestamp:
-    time = Timestamp()
-    time.FromMilliseconds(milliseconds)
-    return time

@@ -111,6 +111,11 @@ def latest(text: str) -> Timestamp:
     return _timestamp(_parse_bound(text).last_ns)
 
 
+def from_milliseconds(milliseconds: int) -> Timestamp:
+    """Converts a time in milliseconds since the epoch."""
+    return Timestamp(seconds=milliseconds // 1000, nanos=milliseconds % 1000 * 1_000_000)
+
+
 def time_text(moment: Timestamp) -> str:
     """Formats a moment as local time with milliseconds and UTC offset. `parse_time` accepts this format."""
     instant = _local(moment.ToDatetime(tzinfo=UTC))

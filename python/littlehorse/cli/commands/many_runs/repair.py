@@ -6,8 +6,6 @@ import argparse
 import time
 from dataclasses import replace
 
-from google.protobuf.timestamp_pb2 import Timestamp
-
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.many_runs.causes import present_causes
 from littlehorse.cli.commands.run import get_wf_spec, parse_assignment
@@ -29,7 +27,7 @@ from littlehorse.runs.display.spelling import status_word, word
 from littlehorse.runs.display.statuses import run_status, status_words
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.values.readers.durations import second_text
-from littlehorse.values.readers.timestamps import earliest, latest
+from littlehorse.values.readers.timestamps import earliest, from_milliseconds, latest
 
 # Maximum time that a command waits for the trial. A task may take longer.
 TRIAL_SECONDS = 30.0
@@ -321,6 +319,4 @@ def _advice_after_stop(repair: Repair) -> str:
 
 
 def _time(repair: Repair) -> str:
-    moment = Timestamp()
-    moment.FromMilliseconds(repair.created_ms)
-    return second_text(moment)
+    return second_text(from_milliseconds(repair.created_ms))

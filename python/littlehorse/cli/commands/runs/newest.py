@@ -6,7 +6,6 @@ import argparse
 from typing import Any
 
 from google.protobuf.struct_pb2 import Struct
-from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.cli.access.connection import Connection, credentials
 from littlehorse.cli.commands.runs.filters import add_filters, add_span, search_request
@@ -15,6 +14,7 @@ from littlehorse.cli.errors import CliError
 from littlehorse.cli.parser import whole_number
 from littlehorse.model import SearchWfRunRequest
 from littlehorse.values.readers.durations import second_text
+from littlehorse.values.readers.timestamps import from_milliseconds
 
 _PAGE_RUNS = 100
 """Runs per call. Each comes with its variables and current steps."""
@@ -40,11 +40,11 @@ def newest_runs(connection: Connection, arguments: argparse.Namespace) -> Comman
     table = Table(["RUN", "STATUS", "STARTED", "WORKFLOW", "TITLE", "ERROR OR WAIT"], complete=["RUN"])
     content: list[dict[str, Any]] = []
     for row in rows:
-        started, title = _timestamp(row["started"]), " · ".join(it["value"]["text"] for it in row["about"])
+        started, title = from_milliseconds(row["started"]), " · ".join(it["value"]["text"] for it in row["about"])
         error, wait = _reasons(row["stands"])
         workflow = f"{row['workflow']} {row['version']}"
         table.rows.append([row["id"], row["status"], second_text(started), workflow, title, error or wait])
-        ended = None if row["ended"] is None else _timestamp(row["ended"]).ToJsonString()
+        ended = None if row["ended"] is None else from_milliseconds(row["ended"]).ToJsonString()
         content.append(
             {name: row[name] for name in ("id", "status", "workflow", "version")}
             | {"started": started.ToJsonString(), "ended": ended, "title": title, "error": error, "wait": wait}
@@ -86,10 +86,4 @@ def _reasons(stands: dict[str, Any] | None) -> tuple[str, str]:
     if stands["kind"] == "failure":
         return f"{stands['subject']}: {stands['text']}", ""
     moment = stands.get("moment")
-    return "", f"{stands['words']} {second_text(_timestamp(moment))}" if moment else stands["words"]
-
-
-def _timestamp(milliseconds: int) -> Timestamp:
-    time = Timestamp()
-    time.FromMilliseconds(milliseconds)
-    return time
+    return "", f"{stands['words']} {second_text(from_milliseconds(moment))}" if moment else stands["words"]
