@@ -528,6 +528,18 @@ impl MachineVersion {
         self.0 >= 15
     }
 
+    /// Returns whether a rescue continues the child runs that the failure has cancelled. Before version 15, it was
+    /// refused (03/E-1820).
+    pub fn continues_cancelled_children(self) -> bool {
+        self.0 >= 15
+    }
+
+    /// Returns whether a timeout that has expired in an outage limits the retry of a task with rivals. Before version 15,
+    /// it began again only after that retry (03/E-1822).
+    pub fn limits_retries_with_rivals(self) -> bool {
+        self.0 >= 15
+    }
+
     /// Returns whether a worker can decline a task. Before version 12, it could only fail the attempt (04/E-1300).
     pub fn knows_misfits(self) -> bool {
         self.0 >= 12

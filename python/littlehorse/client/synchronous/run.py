@@ -77,7 +77,7 @@ from littlehorse.model import (
 )
 from littlehorse.runs.fallback.names import is_python, with_titles
 from littlehorse.runs.story import Story, WaitReason, describe_run, fetch_run_data, wait_reasons
-from littlehorse.runs.story.corrections import report_correction
+from littlehorse.runs.story.corrections import report_correction, report_rerun
 from littlehorse.runs.story.declared_variables import declared_variables
 from littlehorse.runs.story.failure_trace import failure_traceback
 from littlehorse.runs.story.find_step import find_step
@@ -454,7 +454,7 @@ class Run(Generic[R]):
 
         Later steps and attempts that no worker has yet use the new value, and a condition that waits for it is checked
         again. Returns the names of the tasks that workers are already executing with the old value. Logs a
-        warning if the value does not reach a wait for an event, or calls that `each` or `gather` has created.
+        warning if the value may not reach a wait for an event, a call that has begun, or an inner function.
 
         A failed run continues after `rescue`. The change appears in the history of the run, with the caller's name.
         Raises Conflict if the run has ended otherwise, and InvalidRequest if there is no such variable, if the value
@@ -478,9 +478,8 @@ class Run(Generic[R]):
             variables: New values to use from that step on.
             force: Whether to rerun a failed run although that repeats an earlier rerun, or the work of other branches.
         """
-        find = partial(find_step, wf_run_id=self.wf_run_id, step=str(step))
         try:
-            node = self._connection.fetch_with(find)
+            node = self._connection.fetch_with(partial(find_step, wf_run_id=self.wf_run_id, step=str(step)))
         except ValueError as error:
             raise InvalidRequest(str(error)) from error
         request = RerunWfRunRequest(
@@ -495,6 +494,7 @@ class Run(Generic[R]):
                 type_def = declared[name].type_def if name in declared else TypeDefinition()
                 request.variables[name].CopyFrom(to_request_value(value, name, type_def))
         run = self._connection.fetch_with(lambda call: call("RerunWfRun", request))
+        self._connection.fetch_with(partial(report_rerun, run=run, names=variables or ()))
         return Run(self._connection, run.id, result_type=self._result_type)._existing(run)
 
     def migrate(self, *, renamed: Mapping[str, str] | None = None, rescue: bool = False) -> bool:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import gc
 import json
 import logging
+import math
 from asyncio import CancelledError
-from collections.abc import Iterator, Sequence
-from types import NoneType
+from collections.abc import Collection, Iterator, Sequence
+from types import MethodType, NoneType
 from typing import Any
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, OperationOutcome
@@ -25,6 +27,9 @@ _FAILED = OperationOutcome.FAILED
 
 _CLOCK_STEP = 0.001
 """Resolution of the server's clock, in seconds."""
+
+_TIMEOUT_MAX = 1e10
+"""Duration from which a timer limits nothing, in seconds. Its end may have no timestamp."""
 
 _log = logging.getLogger("littlehorse.workflow")
 
@@ -54,10 +59,25 @@ def _may_limit_work(timer: Operation) -> bool:
     return any(not isinstance(it.waiter, Operation) or it.waiter.kind in (TASK, CHILD) for it in tasks)
 
 
-def _renew(timer: Operation) -> None:
-    """Gives a timer its whole duration again."""
+def _limiting(operations: Collection[Operation]) -> list[Operation]:
+    """Returns the timers among open operations that limit a task or a child run, or race with one."""
+    work = [it for it in operations if it.kind in (TASK, CHILD)]
+    timers = [it for it in operations if it.kind in (DEADLINE, SLEEP)] if work else []
+    races = set[int]().union(*map(_watchers, work)) if timers else set()
+    return [it for it in timers if _may_limit_work(it) or not races.isdisjoint(_watchers(it))]
+
+
+def _renew(timer: Operation, passed: float = 0) -> None:
+    """Gives a timer its whole duration again, of which some seconds may have passed."""
     due, began = timer.detail
-    touch(timer).detail = scope.now + due - began, scope.now
+    touch(timer).detail = scope.now - passed + due - began, scope.now - passed
+
+
+def _may_handle(frame: Frame) -> bool:
+    """Returns whether a frame is in a `try`, or in a `with` of anything but a lock. Each `with` has two blocks."""
+    exits = (it for name, cell in frame.cells().items() if name.startswith("_t") for it in gc.get_referents(cell))
+    locks = sum(isinstance(it, MethodType) and it.__qualname__ == "_Acquirable.__aexit__" for it in exits)
+    return len(frame.blocks) > 2 * locks
 
 
 def _request(operation: Operation, place: int | None = None) -> None:
@@ -85,10 +105,12 @@ class Repairs:
         failures = [it for it in request.outcomes[:] if it.kind == _FAILED]
         if failures and self._has_rivals():
             self._notes["rivalled"] = max(self._notes.get("rivalled", 0), *(it.operation for it in failures))
+            durations = (it.detail[0] - it.detail[1] for it in _limiting(self._loop.operations.values()))
+            self._notes["timeout_ms"] = math.ceil(1000 * min((it for it in durations if it < _TIMEOUT_MAX), default=0))
         for it in failures:
             if it.branch != MAIN_BRANCH and (failed := self._loop.operations.get(it.operation)):
                 failure = json.loads(it.value.json_obj)
-                if is_rescuable(failure) and not any(frame.blocks for frame in self._own_frames(failed)):
+                if is_rescuable(failure) and not any(map(_may_handle, self._own_frames(failed))):
                     self._unhandled[failed.number] = failure.get("classes"), self._catchers(failed)
 
     def _has_rivals(self) -> bool:
@@ -135,7 +157,10 @@ class Repairs:
         if operation not in failed:
             failed.append(operation)
         stopped = {*self._unhandled, *self._postponed}
-        if is_postponed := any(getattr(task.waiter, "number", None) not in stopped for task in busy):
+        waiters = [task.waiter for task in busy]
+        if any(frame.blocks for frame in self._own_frames(operation)):  # anything but a task may wait for its lock
+            waiters = [it for it in waiters if isinstance(it, Operation) and it.kind == TASK]
+        if is_postponed := any(getattr(it, "number", None) not in stopped for it in waiters):
             self._postponed += [operation.number] * (operation.number not in self._postponed)
         return is_postponed
 
@@ -184,14 +209,11 @@ class Repairs:
 
     def restart_timeouts(self) -> None:
         """Starts expired timers again that limit the work of a rescue, or race with it (03/E-1150, E-1417)."""
-        operations = self._loop.operations.values()
-        if self._request.is_rescued and (work := [each for each in operations if each.kind in (TASK, CHILD)]):
-            races = set[int]().union(*map(_watchers, work))
-            for timer in (it for it in operations if it.kind in (DEADLINE, SLEEP) and it.detail[0] <= scope.now):
-                if _may_limit_work(timer) or not races.isdisjoint(_watchers(timer)):
-                    _renew(timer)
-                    if timer.kind == SLEEP:
-                        self._notes["renewed"] = [*self._notes.get("renewed", ()), timer.number]
+        for timer in _limiting(self._loop.operations.values()) if self._request.is_rescued else ():
+            if timer.detail[0] <= scope.now:
+                _renew(timer, self._request.waited_ms / 1000)
+                if timer.kind == SLEEP:
+                    self._notes["renewed"] = [*self._notes.get("renewed", ()), timer.number]
 
     def has_renewed(self, timer: Operation) -> bool:
         """Returns whether a timer that the server has ended was started again, and has it wait for that if so."""
@@ -220,6 +242,7 @@ class Repairs:
             # An earlier race does not concern operations that began later. Earlier releases noted only `has_rivals`.
             is_rivalled = min(result.failure.operations, default=0) <= self._notes.get("rivalled", -1)
             result.failure.has_rivals = is_rivalled or "has_rivals" in self._notes
+            result.failure.timeout_ms = self._notes.get("timeout_ms", 0) * is_rivalled
         return result
 
     def still_postponed(self) -> list[int]:

@@ -36,7 +36,7 @@ def open_copies(call: Call, run: WfRun, variable: str) -> Iterator[Copy]:
         (thread_name, node_name): names
         for thread_name, thread in wf_spec.thread_specs.items()
         for node_name, node in thread.nodes.items()
-        if (names := sorted(name for name, source in _inputs(node).items() if _reads(source, variable)))
+        if (names := sorted(name for name, source in _inputs(node).items() if reads(source, variable)))
     }
     for step in list_node_runs(call, run.id) if passed else ():
         if copied := passed.get((step.thread_spec_name, step.node_name)):
@@ -48,17 +48,15 @@ def _inputs(node: Node) -> Mapping[str, VariableAssignment]:
     return node.run_child_wf.inputs or node.start_thread.variables or node.start_multiple_threads.variables
 
 
-def _reads(part: object, variable: str) -> bool:
+def reads(part: object, variable: str) -> bool:
     """Returns whether an assignment, or a part of it, reads the variable."""
     if isinstance(part, VariableAssignment) and part.variable_name == variable:
         return True
     if isinstance(part, Message):
-        return any(_reads(value, variable) for field, value in part.ListFields() if field.message_type is not None)
+        return any(reads(value, variable) for field, value in part.ListFields() if field.message_type is not None)
     if isinstance(part, Mapping):
-        return any(_reads(value, variable) for value in part.values())
-    return (
-        isinstance(part, Sequence) and not isinstance(part, (str, bytes)) and any(_reads(it, variable) for it in part)
-    )
+        return any(reads(value, variable) for value in part.values())
+    return isinstance(part, Sequence) and not isinstance(part, (str, bytes)) and any(reads(it, variable) for it in part)
 
 
 def _open_children(call: Call, run: WfRun, step: NodeRun) -> list[tuple[WfRunId, int]]:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Iterable
 
 from littlehorse.connection.admin.admin_pb2 import CorrectedTask, VariableCorrection, WfRunHistory
 from littlehorse.model import COMPLETED, NodeRun, NodeRunId, WfRun, WfRunId
 from littlehorse.runs.fallback.names import is_branch
+from littlehorse.runs.story.kept_values import kept_values
 from littlehorse.runs.story.run_data import THREADS_MAX, Call
 from littlehorse.text.run_ids import run_name
 
@@ -23,9 +25,18 @@ def latest_correction(call: Call, wf_run_id: WfRunId, name: str, thread: int = 0
 def report_correction(call: Call, wf_run_id: WfRunId, name: str) -> tuple[str, ...]:
     """Logs what the latest correction of a variable does not reach. Returns the running tasks with the old value."""
     correction = latest_correction(call, wf_run_id, name)
-    for sentence in unreached(wf_run_id, correction, call):
-        logging.getLogger("littlehorse.client").warning("Run %s: %s", run_name(wf_run_id), sentence)
+    _warn(wf_run_id, unreached(wf_run_id, correction, call))
     return tuple(task.task_def_name for task in correction.tasks if task.was_running)
+
+
+def report_rerun(call: Call, run: WfRun, names: Iterable[str]) -> None:
+    """Logs what the new values of a rerun may not reach."""
+    _warn(run.id, (sentence for name in names for sentence in kept_values(call, run.wf_spec_id, name)))
+
+
+def _warn(wf_run_id: WfRunId, sentences: Iterable[str]) -> None:
+    for sentence in sentences:
+        logging.getLogger("littlehorse.client").warning("Run %s: %s", run_name(wf_run_id), sentence)
 
 
 def describe_tasks(correction: VariableCorrection) -> list[str]:
@@ -41,7 +52,7 @@ def unreached(wf_run_id: WfRunId, correction: VariableCorrection, call: Call) ->
     run: WfRun = call("GetWfRun", wf_run_id)
     name, kind = correction.name, correction.before.WhichOneof("value")
     threads = [it for it in run.thread_runs if it.status != COMPLETED and kind != "bool"]
-    rerun, sentences = "A rerun from that step can use the new value", []
+    rerun, sentences = "A rerun from that step can use the new value", kept_values(call, run.wf_spec_id, name)
     for thread in threads[:THREADS_MAX]:
         id = NodeRunId(wf_run_id=run.id, thread_run_number=thread.number, position=thread.current_node_position)
         node: NodeRun = call("GetNodeRun", id)

@@ -1,7 +1,7 @@
 //! Executes ReceiveMessage: applies a message from another shard's outbox. Messages are never
 //! rejected, and take effect once (05/E-85).
 
-use super::{correlated_event, run_wf, scheduled_wf_run};
+use super::{correlated_event, rescue_thread_run, run_wf, scheduled_wf_run};
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
@@ -49,7 +49,9 @@ pub fn target(message: &internal::ReceiveMessage) -> Option<MessageTarget<'_>> {
         Message::ReturnPermit(message) => Some(MessageTarget::PermitPool(&message.pool)),
         Message::CountPermit(message) => Some(MessageTarget::PermitPool(&message.pool)),
         Message::CancelWfRun(message) => message.wf_run_id.as_ref().map(MessageTarget::Run),
-        Message::ContinueRescue(message) => message.wf_run_id.as_ref().map(MessageTarget::Run),
+        Message::ContinueRescue(message) | Message::ContinueCancelled(message) => {
+            message.wf_run_id.as_ref().map(MessageTarget::Run)
+        }
         Message::NodeRequest(message) => Some(match message.target.as_ref()? {
             Target::Start(start) => MessageTarget::Start(start),
             Target::Run(id) => MessageTarget::Run(id),
@@ -152,6 +154,9 @@ impl CommandBehavior for internal::ReceiveMessage {
             Some(Message::ContinueRescue(message)) => {
                 let Some(id) = &message.wf_run_id else { return Ok(Reply::Done) };
                 delayed_rescue::on_parent_decided(state, stamp, tenant, id, effects);
+            }
+            Some(Message::ContinueCancelled(it)) => {
+                rescue_thread_run::continue_child(state, stamp, tenant, it, effects)
             }
             Some(Message::PermitDecision(message)) => match message.holder.as_ref().map(Requester::of_holder) {
                 Some(Requester::Attempt { .. }) => attempt::on_granted(state, stamp, tenant, message, effects),

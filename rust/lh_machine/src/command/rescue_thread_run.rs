@@ -7,7 +7,7 @@ use super::stop_wf_run;
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
-    internal::{FailureOrigin, RescuedThread, deadline::Kind},
+    internal::{ContinueRescue, FailureOrigin, RescuedThread, deadline::Kind},
     key,
     limits::delayed_rescue,
     missing_records::{ancestor_records, family_records},
@@ -16,7 +16,7 @@ use crate::{
     read::public_wf_run,
     run::{
         NodeRunRef, Run,
-        activation::{self, rescue::ChildRescue},
+        activation::{self, cancelled_children, rescue::ChildRescue},
         advance, edge, halt, handler, history, is_terminal, milliseconds,
         related_runs::RelatedRuns,
     },
@@ -94,6 +94,35 @@ fn execute(
             Err(rejection)
         }
     }
+}
+
+/// Continues a cancelled run whose parent was rescued (03/E-1820). If that is impossible, the parent gets its end again.
+pub(super) fn continue_child(
+    state: &mut State,
+    stamp: &Stamp,
+    tenant: &str,
+    message: &ContinueRescue,
+    effects: &mut Effects,
+) {
+    let Some(id) = &message.wf_run_id else { return };
+    let Some(mut run) = state.take_run(&key::run(tenant, id)) else { return };
+    if run.is_being_deleted() {
+        return state.return_run(run);
+    }
+    let mut context = state.context_with_ancestors(tenant, id, stamp, effects);
+    let is_awaited = context.related_runs.parent(tenant, id).is_some_and(|parent| {
+        let is_open = history::child_result(parent, id).is_some_and(|child| child.status() == LhStatus::Running);
+        is_open && !parent.is_cancelled() && parent.history.cancellation.is_none()
+    });
+    if is_awaited && run.is_cancelled() && cancelled_children::may_continue(&run) {
+        let (failed, alone) =
+            (cancelled_children::as_failed(&run), RescuedThread { is_alone: true, ..Default::default() });
+        let delayed = delayed_rescue::delay(&failed, &alone, &mut context);
+        run = delayed.transpose().unwrap_or_else(|| rescue(&failed, &alone, &mut context)).unwrap_or(run);
+    }
+    let run = advance::advance(run, &mut context);
+    let related_runs = context.related_runs;
+    state.put_back(run, related_runs);
 }
 
 /// Returns the rerun that does the work of a run, or of one above it, since that has failed (03/E-1201).

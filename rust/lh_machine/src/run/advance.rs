@@ -86,6 +86,7 @@ fn advance_one(run: &mut Run, guard: &mut LoopGuard, context: &mut Context<'_>) 
     }
     super::deadline::update_timer(run, context);
     inherited_variables::notify_children(run, context);
+    activation::cancelled_children::report(run, &mut context.related_runs);
     related_runs::notify_parent(run, &mut context.related_runs);
 }
 

@@ -29,6 +29,7 @@ from littlehorse.runs.story.corrections import describe_tasks, latest_correction
 from littlehorse.runs.story.declared_variables import declared_variables
 from littlehorse.runs.story.event_schema import fetch_variable_schema
 from littlehorse.runs.story.find_step import find_step
+from littlehorse.runs.story.kept_values import kept_values
 from littlehorse.runs.story.rescue_target import rescue_plan
 from littlehorse.runs.story.run_data import fetch_program
 from littlehorse.text.run_ids import run_name
@@ -102,7 +103,8 @@ def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResul
             f"Run {arguments.wf_run} has not ended, so both runs can execute the same steps. "
             f"To end it: lh runs cancel {arguments.wf_run}\n{note}"
         )
-    return CommandResult(wf_run, show.wf_run(wf_run, obstacle(connection, wf_run, arguments)), note)
+    kept = [it for name in sorted(request.variables) for it in kept_values(connection.call, wf_run.wf_spec_id, name)]
+    return CommandResult(wf_run, show.wf_run(wf_run, obstacle(connection, wf_run, arguments)), "\n".join([*kept, note]))
 
 
 def set_variable(connection: Connection, arguments: argparse.Namespace) -> CommandResult:

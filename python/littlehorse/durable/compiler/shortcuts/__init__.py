@@ -84,6 +84,8 @@ class Shortcuts:
         bound += definition.signature.parameters
         bound += bound_names(it for it in nodes if isinstance(it, (ast.For, ast.AsyncFor, ast.While)))
         self._rebound = {name for name, count in Counter(bound).items() if count > 1}
+        self._changing: dict[ast.AST, set[str]] = {}
+        """The inner coroutine functions, each with the variables that may be assigned again once it exists."""
         self._shadowed: dict[ast.AST, set[str]] = {}
         """The inner coroutine functions, each with the names that may not mean a variable of the workflow there."""
         for outer in (it for it in nodes if isinstance(it, SCOPES)):
@@ -92,6 +94,8 @@ class Shortcuts:
             names.update(names_in(it.target for it in inner if isinstance(it, ast.comprehension)))
             for closure in (it for it in inner if isinstance(it, ast.AsyncFunctionDef)):
                 self._shadowed[closure], vars(closure)["closure_"] = names, True
+                later = next(tree.body[at:] for at, it in enumerate(tree.body) if outer in walk(it))
+                self._changing[closure] = self._rebound.intersection(bound_names(later))
         self._nonlocal = {name for it in walk(tree) if isinstance(it, ast.Nonlocal) for name in it.names}
 
     def add_to(self, graph: Graph, variables: dict[str, str], annotations: dict[str, Any]) -> dict[str, Any]:
@@ -223,7 +227,8 @@ class Shortcuts:
     def _add_closure_corrections(self, step: Step, variables: Locals) -> None:
         """Lets corrections reach a call in an inner function, through the variables that keep their values."""
         call, node = step.place.call, self._graph.thread.nodes[step.name]
-        outer, changing = variables.stored.keys() - self._shadowed[step.place.function], self._rebound | self._nonlocal
+        outer = variables.stored.keys() - self._shadowed[step.place.function]
+        changing = self._changing[step.place.function] | self._nonlocal
         site = next((it for it in step.place.function.blocks_.sites.values() if it.operand is call), None)
         is_repeatable = (
             site is not None and site.is_correctable and (outer & changing).isdisjoint(names_in([site.operand]))

@@ -3,8 +3,8 @@
 use prost::Message;
 
 use super::{
-    MAIN_BRANCH, SPARE_BRANCH, activations_mut, arguments, has_timed_out, migration, outcomes, position_of, request,
-    rerun, rescue, retries, steps, unfinished_events,
+    MAIN_BRANCH, SPARE_BRANCH, activations_mut, arguments, cancelled_children, has_timed_out, migration, outcomes,
+    position_of, request, rerun, rescue, retries, steps, unfinished_events,
 };
 use crate::{
     MachineVersion,
@@ -43,6 +43,9 @@ pub fn accept(
     check(run, node_ref, &result).map_err(|reason| format!("The result of the activation is invalid: {reason}."))?;
     if let Some(failure) = &mut result.failure {
         failure.has_rivals &= version.rescues_spare_other_work(); // an older replica would not store it
+        if !version.limits_retries_with_rivals() {
+            failure.timeout_ms = 0;
+        }
     }
     if !version.releases_unread_events() {
         (result.begun_events, result.finished_events, result.unread_events) = (Vec::new(), Vec::new(), Vec::new());
@@ -198,6 +201,9 @@ pub(super) fn store(run: &mut Run, node_ref: NodeRunRef, mut activation: Activat
     }
     activations.is_due = !activations.written.is_empty();
     activations.is_rescued &= activation.outcomes == 0 && activations.is_due;
+    if !activations.is_rescued {
+        activations.rescued_ms = 0;
+    }
     if activation.outcomes > 0 {
         activations.assignments.clear();
     }
@@ -243,6 +249,7 @@ pub(super) fn fail_run(run: &mut Run, context: &mut Context<'_>) -> bool {
         return false;
     }
     let Some(step) = activations_mut(run).failure.as_ref().map(raise_step) else { return false };
+    cancelled_children::before_failure(run);
     steps::apply(run, step, context);
     let Some(exit) = run.current_node_ref(0) else { return true };
     if let NodeProgress::Failed(failure) = node::progress(run, exit, context) {

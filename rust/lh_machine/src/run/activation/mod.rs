@@ -10,15 +10,17 @@
 //! `staging` takes large rows before the result · `resumption` orders what has happened during a stop ·
 //! `renewal` continues a run as new · `node_request` executes what a run requests of another one ·
 //! `early` takes an activation together with the report that causes it ·
-//! `shortcuts` continues without a worker · `order` lets retries precede other outcomes.
+//! `shortcuts` continues without a worker · `order` lets retries precede other outcomes ·
+//! `cancelled_children` lets a rescue continue child runs.
 
 pub mod arguments;
+pub mod cancelled_children;
 pub mod commit;
 pub mod control;
 pub mod early;
 pub mod migration;
 pub(crate) mod node_request;
-mod order;
+pub(super) mod order;
 pub mod outcomes;
 pub mod renewal;
 pub mod request;
@@ -187,7 +189,7 @@ pub(super) fn schedule(run: &mut Run, context: &mut Context<'_>) -> bool {
         steps::end(run, SPARE_BRANCH, context);
         return spare.is_some();
     }
-    if !migration::is_due(run) && order::is_waiting(run) {
+    if !migration::is_due(run) && order::is_waiting(run, context.now_ms) {
         return false;
     }
     let waiting = activations.inbox.first().and_then(|pending| Some(pending.outcome.as_ref()?.thread_run_number));

@@ -40,6 +40,11 @@ pub(super) fn without_changes(run: &Run, activations: &Activations, thread: i32,
         run_id: crate::key::path(&run.id()).join("_"),
         scheduled: run.history.scheduled.as_deref().cloned(),
         is_rescued: activations.is_rescued,
+        waited_ms: if activations.is_rescued && activations.rescued_ms > 0 {
+            now_ms - activations.rescued_ms
+        } else {
+            0
+        },
         assignments: activations.assignments.clone(),
         ..Default::default()
     };

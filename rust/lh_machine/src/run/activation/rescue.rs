@@ -5,7 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{activations_mut, branch, branch_mut, has_mark, node_type, order, outcomes, rerun, retries, steps};
+use super::{
+    activations_mut, branch, branch_mut, cancelled_children, has_mark, node_type, order, outcomes, rerun, retries,
+    steps,
+};
 use crate::{
     admin::{ActivationResult, ActivationVariable, BranchStep, OperationOutcome, operation_outcome::Kind},
     extensions::{RENEWING, title_of},
@@ -34,7 +37,7 @@ fn failure_of(pending: &PendingOutcome) -> Option<&OperationOutcome> {
 }
 
 /// Returns the savepoint, which is the current state if there was none.
-fn savepoint_now(run: &mut Run) -> &mut Savepoint {
+pub(super) fn savepoint_now(run: &mut Run) -> &mut Savepoint {
     let greatest_thread = run.wf_run.greatest_threadrun_number;
     let Activations { state, savepoint, .. } = activations_mut(run);
     savepoint.get_or_insert_with(|| Savepoint { state: state.clone(), greatest_thread, ..Default::default() })
@@ -125,7 +128,8 @@ pub fn applies(run: &Run) -> bool {
 /// Returns the outcomes that the workflow has not got, or will not have got after a rescue.
 fn undone(run: &Run) -> impl Iterator<Item = &PendingOutcome> {
     run.history.activations.as_deref().into_iter().flat_map(move |activations| {
-        let saved = activations.savepoint.iter().filter(move |_| applies(run)).flat_map(|it| &it.outcomes);
+        let saved = activations.savepoint.iter().filter(move |it| applies(run) || it.precedes_cancellation);
+        let saved = saved.flat_map(|it| &it.outcomes);
         saved.chain(&activations.inbox).chain(&activations.postponed)
     })
 }
@@ -146,9 +150,11 @@ pub fn causing_child(run: &Run) -> Option<pb::WfRunId> {
 
 /// Returns the child runs for which a failed run waits again after its rescue.
 pub fn awaited_children(run: &Run) -> Vec<pb::WfRunId> {
-    if !applies(run) {
-        return Vec::new();
-    }
+    if applies(run) { children_of_waits(run) } else { Vec::new() }
+}
+
+/// Returns the child runs whose waits are open, or have failed without the workflow having got that for good.
+pub(super) fn children_of_waits(run: &Run) -> Vec<pb::WfRunId> {
     let current = run.wf_run.thread_runs.iter().filter_map(|thread| run.node_run(NodeRunRef::current(thread)));
     let open = current.filter(|node_run| !is_terminal(node_run.status())).filter_map(|it| match &it.node_type {
         Some(NodeType::WaitForChildWf(waiting)) => waiting.child_wf_run_id.clone(),
@@ -191,6 +197,9 @@ pub fn of_child(run: &Run, waiting: NodeRunRef) -> ChildRescue {
 /// Why it would not.
 pub fn check(run: &Run) -> Result<(), String> {
     let Some(activations) = run.history.activations.as_deref() else { return Ok(()) };
+    if let Some(step) = cancelled_children::deleted(run).map(title_of) {
+        return Err(format!("The cancelled child WfRun of {step} has been deleted. Start a rerun instead."));
+    }
     if causes(run).all(|outcome| outcome.is_some()) {
         return Ok(());
     }
@@ -235,6 +244,8 @@ pub fn child_is_gone(node_name: &str) -> String {
 /// Returns to the savepoint, and retries or skips the failed operations. Thread 0 must have been revived.
 pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
     let (main, arrivals) = (run.current_node_ref(0).unwrap_or_default(), run.history.arrivals);
+    let skipped: Vec<_> = causes(run).flatten().filter(|_| skips).filter_map(retries::awaited_child).collect();
+    let was_cancelled = cancelled_children::is_prepared(run);
     let failure = activations_mut(run).failure.take().unwrap_or_default();
     // The workflow function has ended, so only the renewal remains (03/E-1167).
     if has_mark(run, main, RENEWING) {
@@ -242,7 +253,7 @@ pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
         return steps::enter(run, step, false, context);
     }
     let is_from_worker = matches!(node_type(run, main), Some(NodeType::Exit(_))) && !failure.is_from_shortcut;
-    let savepoint = activations_mut(run).savepoint.take().filter(|_| is_from_worker);
+    let savepoint = activations_mut(run).savepoint.take().filter(|_| is_from_worker || was_cancelled);
     // Otherwise the code that has failed may not be executed again.
     if !failure.operations.is_empty() || savepoint.as_ref().is_some_and(|it| it.outcomes.iter().any(was_delivered)) {
         activations_mut(run).assignments.clear();
@@ -251,10 +262,11 @@ pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
     // Without a correction or another version, only an error that the code has caught can turn out differently.
     let retries_caught = is_complete
         && is_from_worker
+        && !was_cancelled
         && failure.operations.is_empty()
         && whole::pending(run).is_none()
         && !activations_mut(run).written.values().any(|is_corrected| *is_corrected);
-    let mut undone = savepoint.map(|savepoint| return_to(run, savepoint, context)).unwrap_or_default();
+    let mut undone = savepoint.map(|savepoint| return_to(run, savepoint, &skipped, context)).unwrap_or_default();
     let activations = activations_mut(run);
     undone.append(&mut activations.inbox);
     activations.later_nodes.clear();
@@ -271,6 +283,7 @@ pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
         let is_cause = failure.operations.contains(&outcome.operation);
         let is_further = !skips && failure.further_operations.contains(&outcome.operation);
         match outcome.kind() {
+            Kind::RunCancelled if was_cancelled => {}
             Kind::Finished if is_cause => retries::set_outdated(run, outcome.clone()),
             Kind::Failed if is_cause && skips => skip(run, pending, context),
             Kind::Failed | Kind::Skipped if !skips && (is_cause || is_further) => match whole::pending(run) {
@@ -288,6 +301,9 @@ pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
         }
     }
     retried.into_iter().for_each(|pending| retries::retry(run, pending, context));
+    order::limit(run, failure.timeout_ms, context.now_ms);
+    // An operation of a shortcut has no number, and may have ended despite the cancellation.
+    activations_mut(run).uncancelled.retain(|operation| *operation != 0 || !was_cancelled);
     activations_mut(run).earlier_failures.clear();
     if is_complete {
         retries::record_earlier_failures(run);
@@ -314,8 +330,16 @@ fn was_delivered(pending: &PendingOutcome) -> bool {
     pending.outcome.as_ref().is_some_and(|outcome| outcome.kind() != Kind::Cancelled)
 }
 
-/// Makes the state of a savepoint the current one, and returns the outcomes since then.
-fn return_to(run: &mut Run, savepoint: Savepoint, context: &mut Context<'_>) -> Vec<PendingOutcome> {
+/// Makes the state of a savepoint the current one, and returns the outcomes since then. The children that it has
+/// cancelled continue, unless they are `skipped`.
+fn return_to(
+    run: &mut Run,
+    mut savepoint: Savepoint,
+    skipped: &[pb::WfRunId],
+    context: &mut Context<'_>,
+) -> Vec<PendingOutcome> {
+    savepoint.cancelled_children.retain(|child| !skipped.iter().any(|id| id.id == *child));
+    cancelled_children::continue_all(run, savepoint.cancelled_children, context);
     let activations = activations_mut(run);
     activations.state = savepoint.state;
     activations.uncancelled.extend(savepoint.cancelled);

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{MAIN_BRANCH, activations_mut, arguments, branch, branch_mut, is_parked, operation_mut, outcomes, rescue};
+use super::{
+    MAIN_BRANCH, activations_mut, arguments, branch, branch_mut, cancelled_children, is_parked, operation_mut,
+    outcomes, rescue,
+};
 use crate::{
     admin::{BranchStep, branch_step::Action, operation_outcome::Kind},
     extensions::END_NODE,
@@ -66,9 +69,9 @@ pub(super) fn end(run: &mut Run, branch: u64, context: &mut Context<'_>) {
 /// Asks the operation at a NodeRun to stop.
 pub(super) fn cancel(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
     let Some(node_run) = run.node_run(node_ref).filter(|node_run| !is_terminal(node_run.status())) else { return };
-    if matches!(node_run.node_type, Some(NodeType::WaitForChildWf(_))) {
-        // A cancelled run cannot continue.
-        rescue::record_effect(run, &node_run.node_name.clone());
+    if let Some(NodeType::WaitForChildWf(wait)) = &node_run.node_type {
+        let child = wait.child_wf_run_id.as_ref().map(|id| id.id.clone()).unwrap_or_default();
+        cancelled_children::on_cancelling(run, child, &node_run.node_name.clone(), context);
     }
     rescue::keep_user_task(run, node_ref, context);
     abandonment::abandon(run, node_ref, None, context);

@@ -15,7 +15,12 @@ use crate::{
     key,
     node::{self, NodeProgress, task, user_task},
     pb::{self, LhStatus, TaskStatus, node::Node, node_run::NodeType, variable_value::Value},
-    run::{NodeRunRef, Run, TaskRunRef, activation::shortcuts, deadline, failure, halt, is_terminal, scope::RunScope},
+    run::{
+        NodeRunRef, Run, TaskRunRef,
+        activation::{order, shortcuts},
+        deadline, failure, halt, is_terminal,
+        scope::RunScope,
+    },
     state::Context,
     value::Scope,
 };
@@ -169,17 +174,18 @@ fn has_live_children(run: &Run, number: i32) -> bool {
     run.thread(number).is_some_and(|thread| run.unarchived_children(thread).any(is_live))
 }
 
-/// Sets the deadline for the earliest time at which a variable cancels a node.
+/// Sets the deadline for the earliest time at which a variable cancels a node, or a retry is no longer waited for.
 pub fn update_deadline(run: &mut Run, context: &Context<'_>) {
     let is_compiled = run.spec.has_python_rules && (!run.spec.is_resumable || run.spec.is_standalone);
-    if !is_compiled && run.migration.is_none() || !context.machine_version.knows_extensions() {
+    let until_ms = order::until_ms(run);
+    if !is_compiled && run.migration.is_none() && until_ms.is_none() || !context.machine_version.knows_extensions() {
         return;
     }
     run.deadlines.retain(|deadline| !matches!(deadline.kind, Some(Kind::Abandon(_))));
     let running = run.wf_run.thread_runs.iter().filter(|thread| thread.status() == LhStatus::Running);
     let times =
         running.flat_map(|thread| due_times(run, NodeRunRef::current(thread), context)).map(|(_, due_ms)| due_ms);
-    if let Some(due_ms) = times.filter(|due_ms| *due_ms > context.now_ms).min() {
+    if let Some(due_ms) = times.chain(until_ms).filter(|due_ms| *due_ms > context.now_ms).min() {
         deadline::add(run, deadline::RUN_LEVEL, due_ms, Kind::Abandon(Abandon {}));
     }
 }

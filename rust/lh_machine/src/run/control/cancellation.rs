@@ -8,7 +8,11 @@ use crate::{
     missing_records::descendants,
     mutants::{self, Mutant},
     pb::{self, LhStatus, thread_halt_reason::Reason},
-    run::{NodeRunRef, Run, TaskRunRef, activation, advance, failure, halt, handler, is_terminal},
+    run::{
+        NodeRunRef, Run, TaskRunRef,
+        activation::{self, cancelled_children},
+        advance, failure, halt, handler, is_terminal,
+    },
     state::Context,
 };
 
@@ -78,7 +82,11 @@ pub(crate) fn cancel_tree(
         let is_affected = state.run(&run_key).is_some_and(can_continue);
         let Some(mut run) = is_affected.then(|| state.take_run(&run_key)).flatten() else { continue };
         let mut context = state.context_with_ancestors(tenant, &id, stamp, effects);
-        if is_forced || run.history.cancellation.is_none() && !needs_cleanup(&run, &context) {
+        let has_cleanup = run.history.cancellation.is_some() || needs_cleanup(&run, &context);
+        if !is_forced && run.history.cancellation.is_none() {
+            cancelled_children::prepare(&mut run, has_cleanup, &context);
+        }
+        if is_forced || !has_cleanup {
             let failure = run.history.cancellation.take().map_or(failure, |first| *first);
             cancel(&mut run, failure, &mut context);
         } else if run.history.cancellation.is_none() {
@@ -162,6 +170,7 @@ pub(in crate::run) fn finish_cleanup(run: &mut Run, ending: Option<&pb::Failure>
 
 /// Ends thread 0 without a handler, unless the run has ended for good, and halts all other threads.
 pub(in crate::run) fn cancel(run: &mut Run, failure: pb::Failure, context: &mut Context<'_>) {
+    cancelled_children::before_end(run, context);
     run.history.is_cancelled = true;
     run.history.delayed_until_ms = 0;
     if !has_ended_for_good(run) {

@@ -7,7 +7,10 @@ use crate::{
     pb::{self, LhStatus, node::Node},
     run::{
         NodeRunRef, Run,
-        activation::rescue::{self, ChildRescue},
+        activation::{
+            cancelled_children,
+            rescue::{self, ChildRescue},
+        },
         deadline, history, is_terminal, milliseconds, related_runs,
     },
     state::Context,
@@ -38,6 +41,7 @@ pub(crate) fn is_needed(state: &State, run: &Run, version: MachineVersion) -> bo
     is_unread
         || may_be_raised && version.spares_failed_children()
         || is_rescuable && has_failed
+        || cancelled_children::is_listed(parent, &id.id)
         || parent.spec.is_resumable && !matches!(rescue::of_child(parent, waiting), ChildRescue::TooLate)
 }
 
