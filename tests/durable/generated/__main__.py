@@ -43,7 +43,7 @@ def main() -> int:
     given.server |= given.repairs
     seeds, size = (
         range(given.first, given.first + given.seeds),
-        PROGRAMS_PER_SERVER if given.server else PROGRAMS_PER_PROCESS,
+        PROGRAMS_PER_SERVER if given.server and not given.repairs else PROGRAMS_PER_PROCESS,
     )
     counts, faults = Counter[Verdict](), list[Finding]()
     with ProcessPoolExecutor(given.processes, max_tasks_per_child=1) as pool:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import random
 from dataclasses import replace
+from functools import partial
 
 from tests.durable.generated.expressions import Expressions, Function, Scope, Variable
 from tests.durable.generated.forms import FREQUENT, TYPES
@@ -33,16 +34,18 @@ class Concurrency:
             self._gather, self._gather, self._failing_gather, self._collecting_gather, self._fan_out, self._fan_out,
             self._task_group, self._failing_group, self._timeout, self._expiry,
         ]  # fmt: skip
-        self.groups: list[Rule] = [self._gather, self._gather, self._task_group, self._task_group, self._fan_out]
+        with_child = partial(self._task_group, has_child=True)
+        self.groups: list[Rule] = [self._gather, self._gather, self._task_group, with_child, with_child, self._fan_out]
 
     def _lane(self, scope: Scope, suffix: str = "") -> str:
         return f"lane + '/{self._make.site(scope)}{suffix}'"
 
-    def _branch(self, scope: Scope) -> tuple[Node, str]:
+    def _branch(self, scope: Scope, is_child: bool = False) -> tuple[Node, str]:
         """Returns a call that never fails, and the type of its result."""
         scope = replace(scope, can_await=False)
-        if scope.functions and self._draw.random() < 0.6:
-            function = self._guarded(self._draw.choice(scope.functions))
+        children = [it for it in scope.functions if is_child and it.name.startswith("child_")]
+        if children or (scope.functions and self._draw.random() < 0.6):
+            function = self._guarded(self._draw.choice(children or scope.functions))
             return self._make.function_call(function, scope, 1, self._lane(scope)), function.result
         kind = self._draw.choice(FREQUENT)
         return self._make.fill("call", f"pass_{kind}({self._lane(scope)}, -1, ${kind})", scope, 1)[0], kind
@@ -110,10 +113,10 @@ class Concurrency:
         items = self._make.value("ints", scope, 1, is_stored=False)
         return statement(form, items, f"){closing}"), scope.plus(Variable(result, "ints"))
 
-    def _task_group(self, scope: Scope) -> Result:
+    def _task_group(self, scope: Scope, has_child: bool = False) -> Result:
         group, starts, readings, variables = self._make.name(), [], [], []
-        for _ in range(self._draw.randint(1, 3)):
-            (call, kind), handle = self._branch(scope), self._make.name()
+        for index in range(self._draw.randint(1 + has_child, 3)):
+            (call, kind), handle = self._branch(scope, has_child and not index), self._make.name()
             variables.append(Variable(self._make.name(), kind))
             starts.append(statement(f"{handle} = {group}.create_task(", call, ")"))
             readings.append(clause(f"\n{variables[-1].name} = {handle}.result()"))

@@ -29,8 +29,8 @@ class _Calls:
     def clear(self) -> None:
         self.by_lane = defaultdict[str, list[tuple[int, str]]](list)
         self.ordered: list[tuple[str, int, str]] = []
-        self.failed = set[str]()
-        """The lanes in which a call has failed by itself."""
+        self.failed = set[tuple[str, int]]()
+        """The calls that have failed by themselves, by lane and index."""
         self.outages: dict[tuple[str, int], list[str]] = {}
         """The calls that fail without an effect, by lane and index. Each lists what its execution has done since."""
 
@@ -218,7 +218,6 @@ def _record(lane: str, site: int, value: object) -> None:
     if (lane, len(calls)) in CALLS.outages and not (events := CALLS.outages[lane, len(calls)]):
         events.append("outage")
         raise ConnectionAbortedError(OUTAGE)
-    later = [it for (down, _), it in CALLS.outages.items() if it and down.split("/")[0] == lane.split("/")[0]]
     for (down, _), events in CALLS.outages.items():
         if events and f"{down}/".startswith(f"{lane}/"):  # in the branch of the outage, or in one around it
             events.append("call")
@@ -228,9 +227,7 @@ def _record(lane: str, site: int, value: object) -> None:
         raise RuntimeError("too many calls")
     draw = zlib.crc32(f"{lane.partition(':')[2]} {site} {sum(call[0] == site for call in calls)}".encode())
     if site >= 0 and draw % 100 < (50 if site >= RISKY_SITE_MIN else FAILURE_PERCENT):
-        CALLS.failed.add(lane)
-        for events in later:
-            events.append("failure")
+        CALLS.failed.add((lane, len(calls) - 1))
         raise FAILURES[draw // 100 % len(FAILURES)](("no", f"at site {site}: é", "", QUOTED)[draw // 1000 % 4])
 
 

@@ -1,7 +1,10 @@
 """Fails a random call of a program on a real server, and repairs the run in a random way.
 
 The run must then have the ending and the effects that CPython has without the failure, unless the rescue is refused
-because the program has started further operations. After a rerun, no rescue is accepted.
+and names an operation that the handling of the failure has started. After a rerun, no rescue is accepted.
+
+A rescue also retries a call that has failed by itself, if that has ended the run or a child (03/E-1202). CPython has no
+counterpart of such an execution, so it is only counted.
 """
 
 from __future__ import annotations
@@ -10,28 +13,29 @@ import asyncio
 import contextlib
 import os
 import random
-import re
 import sys
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from functools import partial
+from functools import cache, partial
 from typing import Any
 from unittest import mock
 
 import grpc
 
+from littlehorse.cli.command_table import build_parser
 from littlehorse.cli.main import main as lh
 from littlehorse.client import AsyncClient, AsyncRun, ClientError, Conflict, RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import RescuePlan
 from littlehorse.connection.admin.client import rpc_on
-from littlehorse.runs.story.outcome import outcome_of
+from littlehorse.model import NodeRun, WfRunId
+from littlehorse.runs.story.run_data import fetch_program, list_node_runs
 from littlehorse.web.in_process import serve
 from tests.dashboard.conftest import Browser
 from tests.durable.generated import comparison
-from tests.durable.generated.comparison import Finding, Verdict
+from tests.durable.generated.comparison import Calls, Finding, Verdict
 from tests.durable.generated.library import CALLS, OUTAGE
 from tests.durable.generated.on_server import RUN_SECONDS_MAX, observe
 from tests.durable.generated.programs import Program
@@ -46,7 +50,6 @@ TRIES = 3
 
 _LOAD_CHECK = "littlehorse.durable.deployment._Registration.check"
 """Loads the stored code a second time, which has nothing to do with repairs. `--server` does it."""
-_HANDLERS = re.compile(r"try:|suppress|leased|Ledger|ExitStack|aclosing|return_exceptions")
 
 Call = tuple[str, int]
 """A lane, and the number of earlier calls in it."""
@@ -62,18 +65,17 @@ class _Failure:
     events: list[list[str]]
     is_in_branch: bool
 
-    def has(self, event: str) -> bool:
-        return any(event in it for it in self.events)
-
 
 class Operator:
     """Repairs runs through the client, `lh` and the dashboard."""
 
     def __init__(self, config: LHConfig, browser: Browser) -> None:
-        self._browser, self._history = browser, rpc_on(config.channel(), "GetWfRunHistory")
-        self._get_run = config.stub().GetWfRun
+        self._browser, self._config = browser, config
         self.counts = Counter[str]()
         """Numbers of the executions, by what has happened to them."""
+
+    def _call(self, rpc: str, request: Any) -> Any:
+        return (getattr(self._config.stub(), rpc, None) or rpc_on(self._config.channel(), rpc))(request)
 
     async def check(self, program: Program, workflow: Any, names: dict[str, Any], client: AsyncClient) -> Finding:
         """Returns the finding of a program, and prints it if it is a fault."""
@@ -114,27 +116,25 @@ class Operator:
         with _outages(lane := new_lane(), calls) as events:
             run = await client.start(flow, lane, *eval(inputs, names), key=lane)
             failure = _Failure(run, partial(client.run, of=flow), draw, events, is_in_branch=bool(calls[0][0]))
-            verdict, details = await self._repair(failure, may_handle=bool(_HANDLERS.search(str(program))))
+            verdict, details = await self._repair(failure)
         ending = failure.run.result(timeout=RUN_SECONDS_MAX) if verdict is Verdict.EQUAL else asyncio.sleep(0)
         if expected != (found := await observe(lane, ending)) and verdict is Verdict.EQUAL:
-            if calls[0][0] and "await child_" in str(program) and any(it.startswith(f"{lane}/") for it in CALLS.failed):
-                self.counts["beside a failed child"] += 1  # a rescue continues all of them (03/E-1202)
+            if _retries_own_failure(lane, expected[1], found[1]):
+                self.counts["with another failure retried"] += 1
                 return Finding(program, Verdict.HANDLED)
             verdict, details = Verdict.DIFFERENT, comparison.difference(expected, found)[1]
         return Finding(program, verdict, "repair", f"with ({inputs}), after outages at {calls}: {details}")
 
-    async def _repair(self, failure: _Failure, may_handle: bool) -> tuple[Verdict, str]:
+    async def _repair(self, failure: _Failure) -> tuple[Verdict, str]:
         """Repairs a run after each outage. Returns EQUAL if it must now equal CPython."""
         run, draw, rescues = failure.run, failure.draw, 0
         while rescues < len(failure.events) and await _fails_by_outage(run):
-            if failure.has("failure"):  # a handler has failed itself, or a call beside the outage
-                return Verdict.HANDLED, ""
             plan = await self._plan(run)
             is_in_child = plan.origin_wf_run_id != run.wf_run_id
             self.counts.update({"in a child": is_in_child, "in a branch": failure.is_in_branch, "again": rescues > 0})
-            # Calls in other branches may be cancelled before they record themselves.
-            has_begun = failure.has("call") or (failure.is_in_branch and may_handle)
-            if plan.refusal and not any(has_begun or not it.endswith("-TASK") for it in plan.later_steps):
+            is_read = plan.refusal or failure.is_in_branch
+            nodes = await asyncio.to_thread(self._nodes, run.wf_run_id) if is_read else []
+            if plan.refusal and not await asyncio.to_thread(self._names_handling, plan, nodes, failure):
                 return Verdict.DIFFERENT, plan.refusal
             if not rescues and draw.random() < RERUN_SHARE and (rerun := await self._rerun(run, draw)):
                 self.counts["rerun"] += 1
@@ -142,11 +142,13 @@ class Operator:
                 if await self._rescue(run, draw):
                     return Verdict.DIFFERENT, "it was rescued after a rerun"
                 failure.run = new
-                # A rerun repeats a whole child, the branches that began after its step, and what handlers have done.
-                return Verdict.HANDLED if is_in_child or failure.is_in_branch or plan.refusal else Verdict.EQUAL, ""
+                # A rerun is asked to repeat a whole child. It neither undoes handlers nor ends other outages.
+                is_exact = not (is_in_child or plan.refusal or len(failure.events) > 1)
+                return Verdict.EQUAL if is_exact else Verdict.HANDLED, ""
             if await self._rescue(run, draw) == bool(plan.refusal):
                 return Verdict.DIFFERENT, f"the rescue contradicts the plan: {plan}"
-            self.counts["refused" if plan.refusal else "rescued"] += 1
+            self.counts[result := "refused" if plan.refusal else "rescued"] += 1
+            self.counts[f"{result} with a cancelled child"] += any(map(_is_cancelled_child, nodes))
             if plan.refusal:
                 return Verdict.HANDLED if await run.status() == "ERROR" else Verdict.DIFFERENT, "after a refusal"
             rescues += 1
@@ -155,8 +157,41 @@ class Operator:
         self.counts.update({"caught": not rescues, "with several": len(failure.events) > 1})
         return Verdict.EQUAL if rescues else Verdict.HANDLED, ""
 
+    def _nodes(self, id: WfRunId) -> list[NodeRun]:
+        """Returns the NodeRuns of a run and of the runs below it."""
+        own = list_node_runs(self._call, id)
+        children = (it.run_child_wf.child_wf_run_id for it in own if it.run_child_wf.HasField("child_wf_run_id"))
+        return [*own, *(node for child in children for node in self._nodes(child))]
+
+    def _names_handling(self, plan: RescuePlan, nodes: list[NodeRun], failure: _Failure) -> bool:
+        """Returns whether a refusal names a step that began after an outage, in reaction to it.
+
+        The branch of the outage reacts with any further call. Other branches react only in their cleanup, or when
+        the failure releases the only slot of a semaphore.
+        """
+        first = min(it.end_time.ToNanoseconds() for it in filter(_has_outage, nodes))
+        later = [it for it in nodes if it.node_name in plan.later_steps and it.arrival_time.ToNanoseconds() >= first]
+        return any(any("call" in it for it in failure.events) or self._is_cleanup(node) for node in later)
+
+    def _is_cleanup(self, node: NodeRun) -> bool:
+        program = fetch_program(self._call, node.wf_spec_id)
+        assert program is not None
+        lines, frames = [line.strip() for it in program.functions for line in it.lines], program.frames_of_step(node)
+        may_swallow = "except:" in lines  # a cancellation, after which all further steps follow from it
+        has_one_slot = any(it.endswith("Semaphore(1)") for it in lines)
+        was_released = has_one_slot and any("async with slots:" in program.blocks_around(it) for it in frames)
+        return (
+            may_swallow
+            or was_released
+            or any(
+                frame.text.startswith("async with")
+                or any(it.startswith(("except", "finally")) for it in program.blocks_around(frame))
+                for frame in frames
+            )
+        )
+
     async def _plan(self, run: AsyncRun[Any]) -> RescuePlan:
-        plan: RescuePlan = (await asyncio.to_thread(self._history, run.wf_run_id)).rescue
+        plan: RescuePlan = (await asyncio.to_thread(self._call, "GetWfRunHistory", run.wf_run_id)).rescue
         return plan
 
     async def _rescue(self, run: AsyncRun[Any], draw: random.Random) -> bool:
@@ -172,14 +207,16 @@ class Operator:
 
     async def _rerun(self, run: AsyncRun[Any], draw: random.Random) -> str:
         """Reruns from the failed step, and returns the id of the new run; nothing if that was refused."""
-        step = outcome_of(await asyncio.to_thread(self._get_run, run.wf_run_id)).path[-1]
+        nodes = await asyncio.to_thread(list_node_runs, self._call, run.wf_run_id)
+        failed = [it for it in nodes if it.failures]
+        # A child may have failed with another exception, and a TaskGroup raises a group.
+        step = min(failed, key=lambda it: (not _has_outage(it), it.end_time.ToNanoseconds())).id
         thread, position = step.thread_run_number, step.position
         if (way := draw.choice(("client", "lh", "page"))) == "lh":
             await asyncio.to_thread(lh, ["runs", "rerun", run.id, "--from", f"{thread}:{position}", "-o", "json"])
         elif way == "page":
-            await self._press(
-                "RerunWfRun", {"wfRunId": {"id": run.id}, "threadRunNumber": thread, "position": position}
-            )
+            request = {"wfRunId": {"id": run.id}, "threadRunNumber": thread, "position": position}
+            await self._press("RerunWfRun", request | {"avoidsRepeats": True})
         else:
             with contextlib.suppress(Conflict):  # a child run may not have ended
                 await run.rerun(f"{thread}:{position}")
@@ -187,6 +224,25 @@ class Operator:
 
     async def _press(self, rpc: str, request: dict[str, Any]) -> bool:
         return (await asyncio.to_thread(self._browser.change, rpc, request)).status == 200
+
+
+def _has_outage(node: NodeRun) -> bool:
+    return any(OUTAGE in it.message for it in node.failures)
+
+
+def _is_cancelled_child(node: NodeRun) -> bool:
+    return node.HasField("wait_for_child_wf") and any(it.failure_name == "cancelled" for it in node.failures)
+
+
+def _retries_own_failure(lane: str, expected: Calls, found: Calls) -> bool:
+    """Returns whether a call that has failed by itself was made again at once, which CPython has not done."""
+
+    def is_repeated(calls: Calls, branch: str, index: int) -> bool:
+        pair = [it for it in calls if it[0] == branch][index : index + 2]
+        return len(pair) == 2 and pair[0] == pair[1]
+
+    own = ((name.removeprefix(lane), index) for name, index in list(CALLS.failed) if name.partition("/")[0] == lane)
+    return any(is_repeated(found, *it) and not is_repeated(expected, *it) for it in own)
 
 
 async def _fails_by_outage(run: AsyncRun[Any]) -> bool:
@@ -218,10 +274,11 @@ def operator_of(config: LHConfig) -> Iterator[Operator]:
     with (
         contextlib.closing(dashboard),
         mock.patch(_LOAD_CHECK),
+        mock.patch("littlehorse.cli.main.build_parser", cache(build_parser)),
         mock.patch.dict(os.environ, LHC_API_HOST=host, LHC_API_PORT=port),
         open(os.devnull, "w", encoding="utf-8") as nowhere,
         contextlib.redirect_stdout(nowhere),
         contextlib.redirect_stderr(nowhere),
     ):
         yield (operator := Operator(config, Browser(dashboard.url)))
-    print("executions:", ", ".join(f"{count} {kind}" for kind, count in sorted(operator.counts.items())), flush=True)
+    print("executions:", ", ".join(f"{count:d} {kind}" for kind, count in sorted(operator.counts.items())), flush=True)
