@@ -16,7 +16,7 @@ _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
 def kept_values(call: Call, id: WfSpecId, name: str) -> list[str]:
     """Returns a sentence, without a full stop, if inner functions or calls of tasks may keep the old value."""
     program = fetch_program(call, id)
-    wf_spec: WfSpec | None = program and find(call, "GetWfSpec", id, *ABSENT_CODES)
+    wf_spec: WfSpec | None = find(call, "GetWfSpec", id, *ABSENT_CODES) if program else None
     if program is None or wf_spec is None or (tree := program.functions[0].parsed()) is None:
         return []
     shown, nodes = program.variables.get(name, name), wf_spec.thread_specs[wf_spec.entrypoint_thread_name].nodes
