@@ -13,6 +13,7 @@ from littlehorse.client import AsyncClient, ClientError
 from littlehorse.client.asynchronous.sending import adapt_to_waiters
 from littlehorse.durable import on, receive, task, workflow
 from littlehorse.model import CorrelatedEventId, VariableValue
+from littlehorse.runs.story import wait_reasons
 from littlehorse.testing import Server, async_until
 
 outages = [1]
@@ -67,6 +68,9 @@ def test_an_event_stays_unfinished_when_it_is_passed_on(lh_server: Server) -> No
             async with lh_server.workers(courier):
                 await async_until(lambda: renewed.waits_for("go"))
                 fates = {"waiting": await fate(renewed)}
+                # A step of the earlier generation may be gone between two reads.
+                (stale := await renewed._fetch()).thread_runs[0].current_node_position = 99
+                assert not wait_reasons(await renewed._current_story(stale))
                 for run in runs:
                     await run.send_event("go", 0)
                 assert [await run.wait(timeout=30) for run in runs] == ["COMPLETED", "COMPLETED", "ERROR"]

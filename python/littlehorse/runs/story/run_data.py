@@ -270,12 +270,14 @@ def fetch_current_steps(call: Call, run: WfRun) -> RunData:
         threads[THREADS_MAX - 1] = max(threads[THREADS_MAX - 1 :], key=lambda it: it.current_node_position)
     for thread in threads[:THREADS_MAX]:
         position = NodeRunId(wf_run_id=run.id, thread_run_number=thread.number, position=thread.current_node_position)
-        node: NodeRun = call("GetNodeRun", position)
-        data.nodes.append(node)
-        if node.task.HasField("task_run_id"):
-            data.tasks += _list_if_permitted(call, "GetTaskRun", node.task.task_run_id)
-        if node.user_task.HasField("user_task_run_id"):
-            data.user_tasks += _list_if_permitted(call, "GetUserTaskRun", node.user_task.user_task_run_id)
+        # A run that continues as new deletes its steps.
+        with ignoring(*[grpc.StatusCode.NOT_FOUND] if run.status == RUNNING else []):
+            node: NodeRun = call("GetNodeRun", position)
+            if node.task.HasField("task_run_id"):
+                data.tasks += _list_if_permitted(call, "GetTaskRun", node.task.task_run_id)
+            if node.user_task.HasField("user_task_run_id"):
+                data.user_tasks += _list_if_permitted(call, "GetUserTaskRun", node.user_task.user_task_run_id)
+            data.nodes.append(node)
     _add_origin(call, data)
     _fetch_workers(call, data)
     fetch_permit_waits(call, data)
