@@ -48,7 +48,7 @@ CANCELLED_HANDLER = (
 class _DirectContext(WorkerContext):
     """The context of a direct call, which has one attempt and therefore stores no checkpoints."""
 
-    async def execute_and_checkpoint(self, callable: Callable[[CheckpointContext], Any], key: str | None = None) -> Any:
+    async def execute_and_checkpoint(self, callable: Callable[[CheckpointContext], Any], key: Key | None = None) -> Any:
         result = callable(CheckpointContext())
         self._checkpoints += 1
         return await result if inspect.isawaitable(result) else result

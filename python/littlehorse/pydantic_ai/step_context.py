@@ -10,6 +10,7 @@ from typing import Any
 
 from littlehorse.model import TypeDefinition, VariableValue
 from littlehorse.pydantic_ai.steps import Step, Steps
+from littlehorse.text.keys import Key
 from littlehorse.values.converter.type_hints import from_typed_value, to_typed_value
 from littlehorse.worker import CheckpointContext, WorkerContext
 from littlehorse.worker.calling.checkpoint_values import return_annotation
@@ -45,7 +46,7 @@ class StepContext(WorkerContext):
         run_id = self._steps.journal.records["run"]["id"]
         return hashlib.sha256(f"{run_id}/{self._step.key}".encode(errors="replace")).hexdigest()[:20]
 
-    async def execute_and_checkpoint(self, callable: Callable[[CheckpointContext], Any], key: str | None = None) -> Any:
+    async def execute_and_checkpoint(self, callable: Callable[[CheckpointContext], Any], key: Key | None = None) -> Any:
         """Returns the result of `callable`, which is executed at most once over all attempts of this tool call."""
         self._checkpoints += key is None
         key = f"{self._step.key}/checkpoint/{self._checkpoints if key is None else f'={key}'}"
