@@ -17,7 +17,7 @@ from littlehorse import create_workflow_spec
 from littlehorse.client import AsyncClient, Client, TimedOut, Unreachable
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import ShardStatus
-from littlehorse.model import LittleHorseStub, PollTaskRequest, PutTaskDefRequest, TaskDefId
+from littlehorse.model import LittleHorseStub, PollTaskRequest, PutTaskDefRequest, RunWfRequest, TaskDefId
 from littlehorse.worker import Workers
 from littlehorse.workflow import Workflow
 from tests.cluster.growth.calls import Caller
@@ -25,6 +25,7 @@ from tests.cluster.growth.load import start_request
 from tests.cluster.growth.servers import status_at
 from tests.cluster.links import Links
 from tests.cluster.nemesis.customers import connect
+from tests.cluster.nemesis.overload import BALANCED, count_up
 from tests.cluster.probe import ALONE
 from tests.cluster.servers import cluster
 from tests.sdk.worker.runs import SECONDS, attempts, start, until
@@ -134,3 +135,23 @@ def test_a_thousand_workers_reconnect_after_a_failover(tmp_path: Path) -> None:
             config.stub().PutTaskDef(PutTaskDefRequest(name="job"))
             create_workflow_spec(Workflow("job", lambda thread: thread.execute("job")), config)
         asyncio.run(scenario(leader, [server.address for server in servers.servers if server is not leader]))
+
+
+def test_costly_commands_change_no_leader(tmp_path: Path) -> None:
+    """03/E-1840, E-1841, fault 43: applying this burst takes a development build several election timeouts."""
+    with cluster(tmp_path) as servers, grpc.insecure_channel(servers.servers[0].address, options=ALONE) as channel:
+        servers.start_first()
+        servers.grow()
+        stub = LittleHorseStub(channel)
+        stub.PutWfSpec(Workflow("count-up", count_up).compile(), wait_for_ready=True)
+
+        def unplanned_terms() -> int:
+            servers.wait_for_voters()
+            terms = sum(int(shard["term"]) for shard in servers.shards().values())
+            return terms - sum(server.log().count(BALANCED) for server in servers.servers)
+
+        before = unplanned_terms()
+        calls = [stub.RunWf.future(RunWfRequest(wf_spec_name="count-up")) for _ in range(400)]
+        codes = {call.code() for call in calls}
+        assert unplanned_terms() <= before
+        assert codes - {grpc.StatusCode.RESOURCE_EXHAUSTED, grpc.StatusCode.DEADLINE_EXCEEDED} == {grpc.StatusCode.OK}

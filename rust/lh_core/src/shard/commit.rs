@@ -190,7 +190,7 @@ impl BatchEffects {
 
 impl Leader {
     /// Applies the committed batch in flight, executes its effects and sends the replies.
-    pub fn commit<C: Consensus>(&mut self, core: &mut ReplicaCore<C>, entry_id: EntryId) {
+    pub async fn commit<C: Consensus>(&mut self, core: &mut ReplicaCore<C>, entry_id: EntryId) {
         let Some(in_flight) = self.in_flight.take().filter(|in_flight| in_flight.entry_id == entry_id) else {
             return core.fail(&format!("log entry {} is not the one that was proposed", entry_id.index));
         };
@@ -200,16 +200,23 @@ impl Leader {
         }
         core.parts.metrics.commands.add(&in_flight.batch.commands);
         sample_slot(&core.parts, entry_id.index, &in_flight.batch.commands);
-        self.apply(core, &in_flight.batch, in_flight.replies);
+        let began_ns = core.parts.clock.monotonic_ns();
+        self.apply(core, &in_flight.batch, in_flight.replies).await;
         core.unpin(&in_flight.pins);
         let now_ns = core.parts.clock.monotonic_ns();
+        self.pacer.on_batch_applied(in_flight.batch.commands.len(), now_ns.saturating_sub(began_ns));
         let took_ns = now_ns.saturating_sub(in_flight.closed_ns);
         self.overload.on_batch_applied(took_ns);
         core.parts.new_runs.close_until(self.overload.closed_until_ns(now_ns));
         self.heavy.on_batch_applied(now_ns, took_ns);
     }
 
-    fn apply<C: Consensus>(&mut self, core: &mut ReplicaCore<C>, batch: &Batch, senders: Vec<Option<ReplySender>>) {
+    async fn apply<C: Consensus>(
+        &mut self,
+        core: &mut ReplicaCore<C>,
+        batch: &Batch,
+        senders: Vec<Option<ReplySender>>,
+    ) {
         let stamp = batch.stamp.unwrap_or_default();
         let replies = Vec::with_capacity(batch.commands.len());
         let mut batch_effects = BatchEffects { replies, ..BatchEffects::default() };
@@ -235,6 +242,7 @@ impl Leader {
                 effects.looping_specs.iter().for_each(|wf_spec| self.heavy.on_run_looped(wf_spec.clone(), now_ns));
             }
             batch_effects.add(effects);
+            core.share_thread().await;
         }
         batch_effects.perform(core.parts.shard, core.parts.effector.as_ref());
         if !changed_runs.is_empty() {

@@ -95,7 +95,7 @@ impl Follower {
 
     /// Applies the next entry without those effects that only the leader executes. Returns `None` if there is no entry,
     /// or if its records are being fetched.
-    pub fn apply_next<C>(&mut self, core: &mut ReplicaCore<C>) -> Option<EntryId> {
+    pub async fn apply_next<C: Consensus>(&mut self, core: &mut ReplicaCore<C>) -> Option<EntryId> {
         if self.fetching.is_some() || core.has_failed {
             return None;
         }
@@ -150,6 +150,7 @@ impl Follower {
                 None => core.parts.effector.publish_events(effects.thrown_events),
             }
             applying.applied_commands += 1;
+            core.share_thread().await;
         }
         core.is_amid_entry = false;
         let PartlyAppliedBatch { entry_id, batch, in_flight, .. } = self.applying.take()?;
@@ -278,9 +279,9 @@ impl Follower {
     }
 
     /// Loads fetched records. Replies to fetches that this replica started as a leader are ignored.
-    pub fn on_fetched<C>(&mut self, core: &mut ReplicaCore<C>, ticket: u64, values: &FetchReply) {
+    pub async fn on_fetched<C: Consensus>(&mut self, core: &mut ReplicaCore<C>, ticket: u64, values: &FetchReply) {
         // Nothing is evicted while an entry is partly applied, so the fetched values are still current.
-        if self.fetching == Some(ticket) && core.insert(values) {
+        if self.fetching == Some(ticket) && core.insert(values).await {
             self.fetching = None;
         }
     }

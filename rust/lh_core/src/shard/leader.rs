@@ -311,7 +311,7 @@ impl Leader {
     }
 
     /// Continues with the purpose of a fetch.
-    pub fn on_fetched<C: Consensus>(&mut self, core: &mut ReplicaCore<C>, ticket: u64, values: FetchReply) {
+    pub async fn on_fetched<C: Consensus>(&mut self, core: &mut ReplicaCore<C>, ticket: u64, values: FetchReply) {
         let Some(RunningFetch { purpose, generation, .. }) = self.fetching.remove(&ticket) else { return };
         self.fetching_commands -= usize::from(matches!(purpose, FetchPurpose::Command(_)));
         let stale = generation != core.flush_generation;
@@ -320,11 +320,11 @@ impl Leader {
             // Runs may have changed and been evicted since the fetch started.
             purpose if stale => self.start_fetch(core, values.into_iter().map(|(key, _)| key).collect(), purpose, true),
             FetchPurpose::Claims(queue) => {
-                core.insert_pinned(&values, &mut self.claim_pins);
+                core.insert_pinned(&values, &mut self.claim_pins).await;
                 self.claims.on_fetched(queue);
             }
             FetchPurpose::Command(mut pending) => {
-                core.insert_pinned(&values, &mut pending.pins);
+                core.insert_pinned(&values, &mut pending.pins).await;
                 // Later commands may have overtaken it.
                 if pending.is_abandoned() {
                     let evicted = self.retry_cache.insert(std::mem::take(&mut pending.pins), &values);

@@ -30,8 +30,19 @@ pub const RETIRED_SEGMENTS: usize = 3;
 /// Size in bytes at which a batch is closed even if more commands wait: keeps log entries far below a segment.
 pub const BATCH_BYTES: usize = 1 << 20;
 
-/// Commands per batch: bounds the time that one apply delays the frontend (they may share a thread).
+/// Commands per batch: bounds the time for which reads wait until it is applied.
 pub const BATCH_COMMANDS: usize = 4096;
+
+/// Time in ns that applying a batch should take at most, if commands are so costly that fewer fit. Heartbeats of workers
+/// are reads, so this is well below their shortest timeout.
+pub const BATCH_APPLY_NS: f64 = 250e6;
+
+/// Time in ns after which a busy replica lets the other tasks of its thread run: other shards, the frontend, and the
+/// streams between servers. Most batches take less.
+pub const TURN_NS: u64 = 5_000_000;
+
+/// Interval in ns at which a busy replica shows its group that it works: that of the heartbeats.
+pub const KEEP_ALIVE_NS: u64 = 200_000_000;
 
 /// Claims from one queue that a batch may add to those for its own commands: finding the k-th entry costs k steps.
 pub const CLAIMS_PER_QUEUE: usize = 1024;

@@ -10,7 +10,7 @@
 //! One batch is in flight at a time. Runs are evicted only between two batches, so that the records that a batch was
 //! closed with are still in memory when it is applied.
 
-use std::sync::atomic::Ordering::Relaxed;
+use std::{collections::VecDeque, sync::atomic::Ordering::Relaxed};
 
 use lh_machine::{
     internal::command::Kind,
@@ -23,6 +23,7 @@ use tokio::{
 
 use super::{
     event::ShardEvent,
+    fetch::FetchReply,
     follower::Follower,
     former_leaders::FormerLeaders,
     leader::Leader,
@@ -60,6 +61,8 @@ pub struct Replica<C> {
     next_tick: Instant,
     former_leaders: FormerLeaders,
     disk_watch: DiskWatch,
+    /// Results of fetches that are not loaded yet, with their tickets.
+    fetched: VecDeque<(u64, FetchReply)>,
     /// Set once the replica closes while its server continues.
     closing: Option<PendingClose>,
 }
@@ -96,6 +99,7 @@ impl<C: Consensus> Replica<C> {
             stopping: None,
             former_leaders: FormerLeaders::default(),
             disk_watch: DiskWatch::default(),
+            fetched: VecDeque::new(),
             closing: None,
         }
     }
@@ -123,24 +127,25 @@ impl<C: Consensus> Replica<C> {
         }
         self.core.publish_metadata();
         while !self.core.has_failed {
-            let began_ns = self.core.parts.clock.monotonic_ns();
-            self.process_events();
+            self.core.turn_began_ns = self.core.parts.clock.monotonic_ns();
+            self.process_events().await;
             // Evicting first avoids that commands which are found ready are checked a second time.
             if self.may_release() {
                 self.core.release_memory(|| matches!(&self.role, Role::Leader(leader) if leader.has_repeated_fetch()));
             }
-            self.process_messages();
+            self.process_messages().await;
             if let Role::Leader(leader) = &mut self.role {
                 leader.release_held(&mut self.core);
                 leader.close_batch(&mut self.core);
             }
-            self.process_ready();
+            self.process_ready().await;
             self.serve_confirmed_reads();
             self.core.flush_if_due();
             if self.is_finished() {
                 break;
             }
-            self.count_busy_time(began_ns);
+            self.core.share_thread().await;
+            self.count_busy_time();
             self.wait(&mut timer).await;
         }
         self.core.parts.leader.set_disk_hanging(false);
@@ -158,12 +163,12 @@ impl<C: Consensus> Replica<C> {
         }
     }
 
-    /// Adds the time since `began_ns` to the metrics. A shard that only spins for its sync is not busy.
-    fn count_busy_time(&self, began_ns: u64) {
+    /// Adds the time of this turn to the metrics. A shard that only spins for its sync is not busy.
+    fn count_busy_time(&self) {
         let now_ns = self.core.parts.clock.monotonic_ns();
         let is_spinning = matches!(&self.role, Role::Leader(leader) if leader.in_flight.is_some() && leader.pacer.should_spin(now_ns));
         if !is_spinning {
-            self.core.parts.metrics.busy_ns.fetch_add(now_ns.saturating_sub(began_ns), Relaxed);
+            self.core.parts.metrics.busy_ns.fetch_add(now_ns.saturating_sub(self.core.turn_began_ns), Relaxed);
         }
     }
 
@@ -180,22 +185,45 @@ impl<C: Consensus> Replica<C> {
         self.closing.is_none() && !matches!(&self.role, Role::Follower(follower) if follower.is_opening)
     }
 
-    /// Handles the events of background jobs and peers that have arrived.
-    fn process_events(&mut self) {
-        while let Ok(event) = self.core.parts.events.1.try_recv() {
+    /// Handles the events of background jobs and peers that have arrived, and a tick if one is due.
+    async fn process_events(&mut self) {
+        for _ in 0..limits::BATCH_COMMANDS {
+            let Ok(event) = self.core.parts.events.1.try_recv() else { break };
             self.handle_event(event);
+            self.core.share_thread().await;
         }
-        self.process_ready();
+        // After the events, which may be heartbeats, and before the messages, which may never end.
+        self.tick();
+        self.process_fetched().await;
+        self.process_ready().await;
+    }
+
+    /// Loads fetched records for one turn. A new leader may fetch thousands of runs, and other requests must not wait
+    /// for all of them.
+    async fn process_fetched(&mut self) {
+        let turn_began_ns = self.core.turn_began_ns;
+        while self.core.turn_began_ns == turn_began_ns
+            && let Some((ticket, values)) = self.fetched.pop_front()
+        {
+            self.core.open_fetches -= 1;
+            match &mut self.role {
+                Role::Leader(leader) => leader.on_fetched(&mut self.core, ticket, values).await,
+                Role::Follower(follower) => follower.on_fetched(&mut self.core, ticket, &values).await,
+            }
+            self.core.share_thread().await;
+        }
+        self.apply_as_follower().await;
     }
 
     /// Handles the messages that have arrived, up to one batch.
-    fn process_messages(&mut self) {
+    async fn process_messages(&mut self) {
         if self.is_open() {
             for _ in 0..limits::BATCH_COMMANDS {
                 match self.core.parts.inbox.try_recv() {
                     Ok(message) => self.handle_message(message),
                     Err(_) => break,
                 }
+                self.core.share_thread().await;
             }
         }
     }
@@ -217,6 +245,7 @@ impl<C: Consensus> Replica<C> {
         let wake_at =
             pending_since.map_or(self.next_tick, |pending_since| (pending_since + flush_after).min(self.next_tick));
         let stays_runnable = self.core.flushes.is_encoding()
+            || !self.fetched.is_empty()
             || self.may_release() && self.core.parts.state.has_deferred_drops()
             || matches!(self.core.parts.timer_precision, TimerPrecision::SubMillisecond)
                 && has_batch
@@ -234,7 +263,7 @@ impl<C: Consensus> Replica<C> {
                     self.core.fail(&format!("timer: {error}"));
                 }
             }
-            () = tokio::time::sleep_until(wake_at) => self.tick(),
+            () = tokio::time::sleep_until(wake_at) => {}
             // Other tasks of this thread run first, then the loop continues.
             () = tokio::task::yield_now(), if stays_runnable => {}
         }
@@ -304,16 +333,7 @@ impl<C: Consensus> Replica<C> {
                 Role::Follower(follower) if self.stopping.is_none() => follower.hold_request(message),
                 _ => self.retry_returned(message),
             },
-            ShardEvent::Fetched(results) => {
-                self.core.open_fetches -= results.len();
-                for (ticket, values) in results {
-                    match &mut self.role {
-                        Role::Leader(leader) => leader.on_fetched(&mut self.core, ticket, values),
-                        Role::Follower(follower) => follower.on_fetched(&mut self.core, ticket, &values),
-                    }
-                }
-                self.apply_as_follower();
-            }
+            ShardEvent::Fetched(results) => self.fetched.extend(results),
             ShardEvent::Flushed => self.core.flushes.on_flushed(),
             ShardEvent::DiskFull => self.core.flushes.fail_waiters(),
             ShardEvent::Failed(message) => self.core.fail(&message),
@@ -385,13 +405,13 @@ impl<C: Consensus> Replica<C> {
     }
 
     /// Processes the outputs of the consensus: messages and records to sync, then entries to apply.
-    fn process_ready(&mut self) {
+    async fn process_ready(&mut self) {
         while !self.core.has_failed {
             self.update_role();
             let Some(mut ready) = self.core.parts.consensus.ready() else { return };
             self.core.sync_and_send(&mut ready);
             for entry in ready.committed_entries {
-                self.commit(entry);
+                self.commit(entry).await;
             }
             let read_index = match &mut self.role {
                 Role::Leader(leader) => &mut leader.read_index,
@@ -442,7 +462,7 @@ impl<C: Consensus> Replica<C> {
         }
     }
 
-    fn commit(&mut self, entry: CommittedEntry) {
+    async fn commit(&mut self, entry: CommittedEntry) {
         if self.core.has_failed {
             return;
         }
@@ -450,10 +470,10 @@ impl<C: Consensus> Replica<C> {
         match (entry, &mut self.role) {
             (entry, Role::Follower(follower)) => {
                 follower.push_committed(entry);
-                return self.apply_as_follower();
+                return self.apply_as_follower().await;
             }
             (CommittedEntry { payload: EntryPayload::Batch(_), .. }, Role::Leader(leader)) => {
-                leader.commit(&mut self.core, entry_id);
+                leader.commit(&mut self.core, entry_id).await;
             }
             (CommittedEntry { payload: EntryPayload::Membership(members), .. }, _) => {
                 membership::on_membership_changed(&mut self.core, members)
@@ -464,11 +484,11 @@ impl<C: Consensus> Replica<C> {
     }
 
     /// Applies committed entries as long as their records are in memory.
-    fn apply_as_follower(&mut self) {
+    async fn apply_as_follower(&mut self) {
         // A stopping replica leaves the remaining entries to its next start.
         while self.stopping.is_none()
             && let Role::Follower(follower) = &mut self.role
-            && let Some(entry_id) = follower.apply_next(&mut self.core)
+            && let Some(entry_id) = follower.apply_next(&mut self.core).await
         {
             self.on_applied(entry_id);
         }

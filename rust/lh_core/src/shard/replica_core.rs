@@ -26,6 +26,7 @@ use super::{
     fetch::{FetchReply, Fetcher},
     flush::Flusher,
     flush_scheduler::FlushScheduler,
+    limits,
     log::LogHandle,
 };
 use crate::ports::{
@@ -123,6 +124,10 @@ pub struct ReplicaCore<C> {
     /// Metadata was written but not yet published on this server.
     pub(super) has_new_metadata: bool,
     pub(super) has_failed: bool,
+    /// When the replica has last resumed its work, on the monotonic clock.
+    pub(super) turn_began_ns: u64,
+    /// When it has last sent [`Consensus::keep_alive`].
+    kept_alive_ns: u64,
 }
 
 impl<C> ReplicaCore<C> {
@@ -141,6 +146,8 @@ impl<C> ReplicaCore<C> {
             last_read_token: parts.entropy.next_u64(),
             has_new_metadata: true,
             has_failed: false,
+            turn_began_ns: 0,
+            kept_alive_ns: 0,
             parts,
         }
     }
@@ -159,27 +166,6 @@ impl<C> ReplicaCore<C> {
         self.open_fetches += 1;
         self.parts.fetcher.fetch(self.last_ticket, keys);
         self.last_ticket
-    }
-
-    /// Loads stored records into memory. Returns false if they cannot be decoded.
-    pub(super) fn insert(&mut self, values: &FetchReply) -> bool {
-        for (key, value) in values {
-            if let Err(corrupt) = self.parts.state.insert(key, value.as_deref()) {
-                self.fail(&format!("the store is damaged: {}", corrupt.0));
-                return false;
-            }
-        }
-        true
-    }
-
-    /// Loads stored records into memory, pins them, and adds their keys to `pins`.
-    pub(super) fn insert_pinned(&mut self, values: &FetchReply, pins: &mut Vec<Vec<u8>>) {
-        if self.insert(values) {
-            for (key, _) in values {
-                self.parts.state.pin(key);
-                pins.push(key.clone());
-            }
-        }
     }
 
     /// Unpins fetched records. Commands that were found ready because of them are checked again.
@@ -219,12 +205,53 @@ impl<C> ReplicaCore<C> {
         let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
         let text = text.or_else(|| panic.downcast_ref::<String>().cloned());
         let kind = command.kind.as_ref().map_or("an empty command", |kind| properties(kind).name);
-        self.fail(&format!("the machine panicked at {kind}: {}", text.as_deref().unwrap_or("no message")));
+        let (entry, text) = (self.parts.state.applied().index + 1, text.as_deref().unwrap_or("no message"));
+        // `server/storage/panics.py` recognises these words.
+        self.fail(&format!("the machine panicked at log entry {entry} ({kind}): {text}"));
         None
     }
 }
 
 impl<C: Consensus> ReplicaCore<C> {
+    /// Lets the other tasks of the thread run if the replica has had its turn, and keeps its group from taking it for
+    /// dead (03/E-1840). The replica handles nothing meanwhile, so a batch is still applied as one step.
+    pub(super) async fn share_thread(&mut self) {
+        let now_ns = self.parts.clock.monotonic_ns();
+        let turn_ns = now_ns.saturating_sub(self.turn_began_ns);
+        if turn_ns < limits::TURN_NS {
+            return;
+        }
+        self.parts.metrics.busy_ns.fetch_add(turn_ns, Ordering::Relaxed);
+        if now_ns.saturating_sub(self.kept_alive_ns) >= limits::KEEP_ALIVE_NS {
+            self.kept_alive_ns = now_ns;
+            self.send(self.parts.consensus.keep_alive());
+        }
+        tokio::task::yield_now().await;
+        self.turn_began_ns = self.parts.clock.monotonic_ns();
+    }
+
+    /// Loads stored records into memory. Returns false if they cannot be decoded.
+    pub(super) async fn insert(&mut self, values: &FetchReply) -> bool {
+        for (key, value) in values {
+            if let Err(corrupt) = self.parts.state.insert(key, value.as_deref()) {
+                self.fail(&format!("the store is damaged: {}", corrupt.0));
+                return false;
+            }
+            self.share_thread().await;
+        }
+        true
+    }
+
+    /// Loads stored records into memory, pins them, and adds their keys to `pins`.
+    pub(super) async fn insert_pinned(&mut self, values: &FetchReply, pins: &mut Vec<Vec<u8>>) {
+        if self.insert(values).await {
+            for (key, _) in values {
+                self.parts.state.pin(key);
+                pins.push(key.clone());
+            }
+        }
+    }
+
     /// Sends the messages that need no sync, and has the log sync what the other messages promise: votes, and that this
     /// replica has the entries (I1).
     pub(super) fn sync_and_send(&mut self, ready: &mut Ready) {

@@ -71,7 +71,8 @@ impl Leader {
         let (commands, replies) = (Vec::with_capacity(expected), Vec::with_capacity(expected));
         let mut draft = BatchDraft { commands, replies, ..BatchDraft::default() };
         // Even a short command may enlarge its run by a long value, so the capacity counts commands.
-        let limit = core.free_run_capacity().clamp(limits::COMMANDS_IN_FLIGHT_WHILE_OVERSIZE, limits::BATCH_COMMANDS);
+        let limit =
+            core.free_run_capacity().max(limits::COMMANDS_IN_FLIGHT_WHILE_OVERSIZE).min(self.pacer.commands_max());
         let mut bytes = 0;
         while draft.commands.len() < limit && bytes < limits::BATCH_BYTES {
             let Some(pending) = self.ready.pop_front() else { break };

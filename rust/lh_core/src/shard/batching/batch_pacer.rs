@@ -1,4 +1,5 @@
-//! Decides when a batch is closed: at once on an idle shard, at most every half millisecond on a busy one.
+//! Decides when a batch is closed: at once on an idle shard, at most every half millisecond on a busy one. Also limits
+//! its commands by what recent ones have cost.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -32,6 +33,9 @@ pub struct BatchPacer {
     commands: Rate,
     /// Whether another shard has closed a batch shortly before the latest one of this shard.
     has_busy_neighbour: bool,
+    /// Smoothed number of commands in a batch, and the time in ns that applying them took.
+    applied_commands: f64,
+    apply_ns: f64,
 }
 
 impl BatchPacer {
@@ -49,6 +53,20 @@ impl BatchPacer {
         !self.has_busy_neighbour
             && self.commands.per_ms < limits::SPIN_COMMANDS_PER_MS
             && now_ns.saturating_sub(self.commands.last_ns) < limits::SPIN_NS
+    }
+
+    /// Returns how many commands a batch may have (03/E-1841).
+    pub fn commands_max(&self) -> usize {
+        if self.apply_ns < 1.0 {
+            return limits::BATCH_COMMANDS;
+        }
+        ((limits::BATCH_APPLY_NS * self.applied_commands / self.apply_ns) as usize).clamp(1, limits::BATCH_COMMANDS)
+    }
+
+    /// Records how long it took to apply a batch with this many commands.
+    pub fn on_batch_applied(&mut self, commands: usize, took_ns: u64) {
+        self.applied_commands += (commands as f64 - self.applied_commands) * limits::BATCH_WEIGHT;
+        self.apply_ns += (took_ns as f64 - self.apply_ns) * limits::BATCH_WEIGHT;
     }
 
     /// Records that a batch with this many commands was closed. All shards of a server share `latest_batch_ns`.
@@ -78,6 +96,22 @@ mod tests {
         now_ns += 1_000_000_000;
         pacer.on_batch_closed(now_ns, 1, &latest);
         assert_eq!(pacer.wait_ns(now_ns), 0);
+    }
+
+    /// 03/E-1841
+    #[test]
+    fn costly_commands_make_batches_short_until_cheap_ones_follow() {
+        let mut pacer = BatchPacer::default();
+        assert_eq!(pacer.commands_max(), limits::BATCH_COMMANDS);
+        pacer.on_batch_applied(100, 2_400_000_000);
+        assert_eq!(pacer.commands_max(), 10);
+        pacer.on_batch_applied(1, 10_000);
+        assert_eq!(pacer.commands_max(), 10, "one cheap command proves nothing");
+        for _ in 0..30 {
+            let commands = pacer.commands_max();
+            pacer.on_batch_applied(commands, 10_000 * commands as u64);
+        }
+        assert_eq!(pacer.commands_max(), limits::BATCH_COMMANDS);
     }
 
     #[test]

@@ -114,6 +114,9 @@ pub trait Consensus {
     fn report_disconnected(&mut self, server: u64);
     /// Advances the logical clock by one tick.
     fn tick(&mut self);
+    /// Returns messages that show the group that this peer works, although it is too busy for ticks and for messages of
+    /// others. They promise nothing, so they may be sent at once.
+    fn keep_alive(&self) -> Vec<RaftMessage>;
     /// Requests a read index, at a leader or a follower. `token` is returned in [`Ready::read_states`], and must be
     /// unique among all peers.
     fn read_index(&mut self, token: u64) -> ReadIndexOutcome;

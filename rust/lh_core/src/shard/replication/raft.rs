@@ -321,6 +321,22 @@ impl Consensus for Raft {
         }
     }
 
+    fn keep_alive(&self) -> Vec<RaftMessage> {
+        // Without a commit index and a context, these messages commit no entry and confirm no read.
+        let raft = &self.node.raft;
+        let message = |kind: MessageType, to| {
+            encode_message(&Message { msg_type: kind as i32, from: raft.id, to, term: raft.term, ..Message::default() })
+        };
+        match raft.leader_id {
+            0 => Vec::new(),
+            leader if leader != raft.id => vec![message(MessageType::MsgHeartbeatResponse, leader)],
+            _ => {
+                let others = raft.prs().iter().map(|(peer, _)| *peer).filter(|peer| *peer != raft.id);
+                others.map(|peer| message(MessageType::MsgHeartbeat, peer)).collect()
+            }
+        }
+    }
+
     fn read_index(&mut self, token: u64) -> ReadIndexOutcome {
         let lacks_commit_index = self.is_leader() && !self.node.raft.commit_to_current_term();
         if lacks_commit_index || self.leader_id() == 0 {

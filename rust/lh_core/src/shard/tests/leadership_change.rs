@@ -16,7 +16,7 @@ use super::server::{Setup, TENANT, definitions, run_wf, wf_run_id};
 use crate::{
     ports::{GroupRequest, GroupStatus, ReplySender, ShardError, ShardMessage},
     shard::replication::{
-        consensus::{Consensus, ConsensusError, EntryId, MemberChange, ReadIndexOutcome, Ready},
+        consensus::{Consensus, ConsensusError, EntryId, MemberChange, RaftMessage, ReadIndexOutcome, Ready},
         raft::{Raft, heartbeat},
     },
 };
@@ -94,6 +94,10 @@ impl Consensus for SwitchableRaft {
             }
         }
         self.update_leading();
+    }
+
+    fn keep_alive(&self) -> Vec<RaftMessage> {
+        self.raft.keep_alive()
     }
 
     fn read_index(&mut self, token: u64) -> ReadIndexOutcome {
