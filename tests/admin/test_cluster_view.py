@@ -321,3 +321,10 @@ def test_servers_store_different_shards() -> None:
     assert [cluster.lag(server) for server in cluster.servers] == [0, 0, 0, 0]
     assert [cluster.stored(server) for server in (1, 2)] == [["0", "2"], ["0", "1"]]
     assert texts(cluster) == "1 of 4 servers may fail."
+
+
+def test_a_failure_replaces_the_advice_to_start_a_server() -> None:
+    """03/E-1842: the reason of a server that reports again is outdated."""
+    members = [member(1), member(2, failure="old"), member(3, failure="its log is damaged")]
+    found = advice(view({1: group(1, others=peers(3)), 2: group(1)}, members))
+    assert [it.text for it in found] == ["Server 3 has stopped, and reported: its log is damaged."]

@@ -13,6 +13,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from typing import NoReturn, TextIO
 
 from littlehorse.server.cluster.bootstrap import configured_servers
+from littlehorse.server.cluster.membership.failure_report import report_failure
 from littlehorse.server.cluster.resync import Resync
 from littlehorse.server.errors import EngineFailed, ServerExpelled, StartError
 from littlehorse.server.monitoring.audit import AuditLog
@@ -23,7 +24,7 @@ from littlehorse.server.monitoring.server_status import ServerLifecycle, State
 from littlehorse.server.server import Server, describe_error, health_handlers
 from littlehorse.server.settings.config import ServerConfig, resolve_settings
 from littlehorse.server.settings.setting_sources import InvalidSetting
-from littlehorse.server.storage import damage, file_permissions
+from littlehorse.server.storage import damage, file_permissions, panics
 from littlehorse.server.web_supervisor import supervising
 
 logger = logging.getLogger(__name__)
@@ -76,6 +77,11 @@ def main(arguments: Sequence[str], program: str = "lh server start") -> int:
     except Exception:  # a bug; threads of the engine would keep the process alive, which no supervisor could notice
         logger.exception("the server failed during its start and must be restarted")
         os._exit(1)
+    if failure is not None and (cause := panics.cause_of(failure)):
+        is_repeated = panics.record(config.data_dir, cause)
+        sentence = f"{cause}. {panics.HOPELESS if is_repeated else panics.RESTART}"
+        report_failure(config.data_dir, sentence)
+        _exit_now(log, f"{program}: {sentence}.", EXIT_CONFIG if is_repeated else 1)
     if failure is not None and damage.is_damage(failure):
         os._exit(_on_damage(config, log, program, failure, is_stopping=resync.is_cancelled))
     if failure is not None:
@@ -166,14 +172,17 @@ def _on_damage(config: ServerConfig, log: Log, program: str, failure: str, *, is
         log.write_exit_reason(f"{program}: {cause}. That cannot be recorded: {describe_error(error)}")
         return EXIT_CONFIG
     if not can_replace:
-        log.write_exit_reason(f"{program}: {damage.with_advice(data_dir, failure)}.")
+        report_failure(data_dir, sentence := damage.with_advice(data_dir, failure))
+        log.write_exit_reason(f"{program}: {sentence}.")
         return EXIT_CONFIG
     # An operator has put an older copy there, perhaps to restore all servers, and decides whether it is discarded.
     if not is_stopping and damage.OLDER_COPY not in cause:
-        logger.error("%s: this server restarts to replace itself", cause)
+        logger.error("%s", sentence := f"{cause}: this server restarts to replace itself")
+        report_failure(data_dir, sentence)
         os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
-    advice = "At its next start, this server sets this data aside and gets a new copy from the others."
-    log.write_exit_reason(f"{program}: {cause}. {advice}")
+    sentence = f"{cause}. At its next start, this server sets this data aside and gets a new copy from the others"
+    report_failure(data_dir, sentence)
+    log.write_exit_reason(f"{program}: {sentence}.")
     return 0 if is_stopping else EXIT_CONFIG
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import contextlib
 import os
+import re
 import shutil
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -168,7 +169,7 @@ def test_a_member_with_a_share_of_the_shards_heals(tmp_path: Path) -> None:
 
 
 def test_an_older_directory_stops_and_waits_for_a_majority(servers: Cluster, tmp_path: Path) -> None:
-    """03/E-1494, fault 36: with its vote, the first server would be a majority."""
+    """03/E-1494, E-1842, fault 36: with its vote, the first server would be a majority."""
     _, second, third = servers.servers
     take_snapshot(servers, 2, older := tmp_path / "older")
     shutil.rmtree(third.data_dir)
@@ -178,6 +179,7 @@ def test_an_older_directory_stops_and_waits_for_a_majority(servers: Cluster, tmp
     wait_expelled(third)
     assert "is an older copy or has lost files. At its next start" in third.log()
     assert "panicked" not in third.log()
+    assert re.search("Server 3 has stopped, .* is an older copy", servers.command(second, "status"))
     third.kill()
     second.kill()
     eventually(lambda: not servers.shards(), "the first server loses its majority")

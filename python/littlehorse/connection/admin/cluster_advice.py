@@ -63,6 +63,7 @@ def summary(cluster: ClusterView) -> Advice:
 def advice(cluster: ClusterView) -> list[Advice]:
     """Returns what else needs attention, most urgent first."""
     found = [
+        *_about_failed_servers(cluster),
         *_about_silent_servers(cluster),
         *_about_links(cluster),
         *_about_stopped_shards(cluster),
@@ -158,13 +159,20 @@ def _about_stopped_shards(cluster: ClusterView) -> Iterator[Advice]:
     )
 
 
+def _about_failed_servers(cluster: ClusterView) -> Iterator[Advice]:
+    for server in cluster.servers_without_details:
+        if failure := cluster.servers[server].failure:
+            yield Advice("bad", f"Server {server} has stopped, and reported: {failure}.")
+
+
 def _about_silent_servers(cluster: ClusterView) -> Iterator[Advice]:
     seconds_left = {
         it.server: it.seconds for report in cluster.reports.values() for it in report.delays.silent
     }  # fmt: skip
     for server in cluster.silent_servers:
         state = cluster.servers[server].state
-        if state == SERVER_JOINING:
+        # A server that has failed has given its own advice.
+        if state == SERVER_JOINING or cluster.servers[server].failure:
             continue
         if needing := [shard for shard in cluster.stopped_shards if server in cluster.voters[shard]]:
             yield Advice(

@@ -84,8 +84,15 @@ def remove_server(services: Services, _call: Call, request: RemoveServerRequest)
 
 
 def drain_server(services: Services, _call: Call, request: DrainServerRequest) -> Empty:
-    """Makes `server` lead no shard until it restarts, or until this RPC is called with `ends`."""
-    services.require_cluster().drain(request.server, ends=request.ends)
+    """Makes `server` lead no shard until it restarts, or until this RPC is called with `ends`.
+
+    A server with a `failure` is stopping, and leads nothing anyway.
+    """
+    cluster = services.require_cluster()
+    if not request.failure:
+        cluster.drain(request.server, ends=request.ends)
+    elif not cluster.members.set_failure(request.server, request.failure):
+        raise RpcError(Code.NOT_FOUND, f"There is no server {request.server} in the cluster.")
     return Empty()
 
 

@@ -24,6 +24,8 @@ FIRST_SERVER = 1
 """Number of the server that started the cluster, or was never in one."""
 PROTOCOL_VERSION = 2
 """Version of the procedures between servers; `compat/` has what earlier versions need."""
+FAILURE_LENGTH_MAX = 1_000
+"""Characters that are stored of the reason why a server has stopped: every status has them."""
 LEAVING_STATES = (SERVER_LEAVING, SERVER_REMOVED)
 """States from which a server never becomes a member again."""
 STATE_BY_ENTRY = {
@@ -59,6 +61,7 @@ class ServerDescription:
         entry.zone = self.zone
         entry.protocol_version = self.protocol_version
         entry.machine_version = self.machine_version
+        entry.ClearField("failure")
 
 
 class MemberRegistry:
@@ -125,6 +128,18 @@ class MemberRegistry:
             if entry.state == state:
                 return MetadataChange(True)
             entry.state = state
+            return self._put(MetadataChange(True), entry, stored)
+
+        return self._definitions.change_unread(evaluate)
+
+    def set_failure(self, server: int, failure: str) -> bool:
+        """Stores why a server stops; returns False if there is none with this number."""
+
+        def evaluate() -> MetadataChange[bool]:
+            stored = self._stored()
+            if (entry := self._of(stored).get(server)) is None:
+                return MetadataChange(False)
+            entry.failure = failure[:FAILURE_LENGTH_MAX]
             return self._put(MetadataChange(True), entry, stored)
 
         return self._definitions.change_unread(evaluate)

@@ -1,0 +1,58 @@
+"""Tells the cluster why this server stops, so that `lh cluster status` can name the cause (03/E-1842)."""
+
+from __future__ import annotations
+
+import logging
+import queue
+import random
+import threading
+import time
+from pathlib import Path
+
+from littlehorse.connection.admin.admin_pb2 import ClusterStatusRequest, DrainServerRequest
+from littlehorse.server import engine
+from littlehorse.server.cluster.transfer.copy_client import CopySource
+from littlehorse.server.errors import StartError
+from littlehorse.server.storage.damage import stored_members
+
+logger = logging.getLogger(__name__)
+
+REPORT_SECONDS = 4.0
+"""How long a report may delay the end of the process. The others may first have to elect a leader of the metadata."""
+ASKED_MAX = 3
+"""Members that get the report at the same time: any of them may be sick as well."""
+
+
+def report_failure(data_dir: Path, failure: str) -> None:
+    """Sends a sentence without its full stop to other members, if there are any. Errors are only logged."""
+    try:
+        members = stored_members(data_dir)
+        identity = engine.stored_identity(str(data_dir)) if members else None
+    except OSError as error:
+        logger.warning("the cluster is not told why this server stops: %s", error)
+        return
+    if identity is None:
+        return
+    request, errors = DrainServerRequest(server=identity.server, failure=failure), queue.SimpleQueue[str | None]()
+
+    def send(address: str) -> None:
+        try:
+            with CopySource(address, is_awaited=False, timeout=REPORT_SECONDS) as member:
+                if member.call("ClusterStatus", ClusterStatusRequest()).cluster != identity.cluster.hex():
+                    raise StartError(f"{address} belongs to another cluster")
+                member.call("DrainServer", request)
+            errors.put(None)
+        except (StartError, OSError, ValueError) as error:  # the last two come from invalid LHC_ settings
+            errors.put(str(error))
+
+    asked, deadline = random.sample(members, min(len(members), ASKED_MAX)), time.monotonic() + REPORT_SECONDS
+    for addresses in asked:
+        threading.Thread(target=send, args=(addresses.partition(",")[0],), name="failure-report", daemon=True).start()
+    reason: str | None
+    for _ in asked:
+        try:
+            if (reason := errors.get(timeout=max(0, deadline - time.monotonic()))) is None:
+                return
+        except queue.Empty:
+            reason = "no other server answers"
+    logger.warning("the cluster is not told why this server stops: %s", reason)
