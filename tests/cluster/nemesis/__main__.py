@@ -8,10 +8,13 @@ scene.py     servers and status
 """
 
 import argparse
+import contextlib
 import dataclasses
 import logging
+import math
 import os
 import shutil
+import subprocess
 import sys
 import tempfile
 from pathlib import Path
@@ -30,7 +33,10 @@ def main() -> int:
     parser.add_argument("--flood", type=int, default=600, help="concurrent starts of the overload (%(default)s)")
     parser.add_argument("--busy", type=int, default=2 * (os.cpu_count() or 1), help="processes beside the overload")
     parser.add_argument("--checker", type=Path, default=ROOT / "target/sim/lh_sim", help="the built history checker")
+    parser.add_argument("--together", type=int, default=1, help="clusters that share the faults, with the next seeds")
     chosen = vars(parser.parse_args())
+    if (together := chosen.pop("together")) > 1:
+        return run_together(together, Settings(faults=chosen["faults"], seed=chosen["seed"]))
     seconds, flood, busy, checker = map(chosen.pop, ("overload", "flood", "busy", "checker"))
     # Clients warn of every server that they leave.
     logging.disable(logging.WARNING)
@@ -46,6 +52,26 @@ def main() -> int:
     if not soak.violations:
         shutil.rmtree(folder)
     return int(bool(soak.violations))
+
+
+def run_together(count: int, settings: Settings) -> int:
+    """Runs soaks side by side, because one of them mostly waits, and prints their output. Returns the exit code."""
+    folder = Path(tempfile.mkdtemp(prefix="lh-nemesis-"))
+    print(f"the progress is in {folder}", flush=True)
+    logs = {seed: folder / f"seed-{seed}.log" for seed in range(settings.seed, settings.seed + count)}
+    with contextlib.ExitStack() as stack:
+        soaks = []
+        for seed, log in logs.items():
+            own = ["--together", "1", "--seed", str(seed), "--faults", str(math.ceil(settings.faults / count))]
+            command = [sys.executable, "-m", "tests.cluster.nemesis", *sys.argv[1:], *own]
+            output = stack.enter_context(log.open("w"))
+            soaks.append(stack.enter_context(subprocess.Popen(command, stdout=output, stderr=output, cwd=ROOT)))
+    for seed, log in logs.items():
+        print(f"--- seed {seed}\n{log.read_text()}")
+    shutil.rmtree(folder)
+    failed = [seed for seed, soak in zip(logs, soaks, strict=True) if soak.returncode]
+    print(f"the seeds {failed} have failed" if failed else "all seeds have passed")
+    return int(bool(failed))
 
 
 if __name__ == "__main__":

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import itertools
 import os
 import random
 import subprocess
@@ -24,7 +23,7 @@ from tests.cluster.servers import JOIN_SECONDS
 from tests.support.driver import LH, eventually
 
 T = TypeVar("T")
-PACE_SECONDS = 1.0
+PACE_SECONDS = 0.75
 """Mean time between two payments of one customer."""
 CHARGE_SECONDS_MAX = 3.0
 """Long enough that each fault meets running functions, and far below their heartbeat timeout."""
@@ -53,7 +52,9 @@ class Customers:
         self._bank, self._log = folder / "bank", folder / "worker.log"
         self._seed = seed
         self._stopping = threading.Event()
-        self._answered = dict.fromkeys(range(len(addresses.split(","))), 0.0)
+        self._round = 0
+        self._served: list[list[tuple[float, str]]] = [[] for _ in addresses.split(",")]
+        """By customer: the orders that were started and found, each with the time at which it was sent."""
         self._customers: list[Future[None]] = []
 
     @contextlib.contextmanager
@@ -65,7 +66,7 @@ class Customers:
                 for at in range(len(addresses)):
                     self._customers.append(threads.submit(self._pay, at, ",".join(addresses[at:] + addresses[:at])))
                 self.await_calls()
-                eventually(lambda: self._bank.stat().st_size, "the first payment begins")
+                eventually(lambda: self._bank.stat().st_size, "the first payment begins", JOIN_SECONDS, RETRY_SECONDS)
                 yield
             finally:
                 self._stopping.set()
@@ -74,15 +75,23 @@ class Customers:
             self._compare()
 
     def await_calls(self) -> None:
-        """Waits until the calls that are under way have ended. Raises the error of a customer that has failed."""
-        moment = time.monotonic()
+        """Waits until the calls that are under way have ended, and has the customers connect anew. Raises the error of
+        a customer that has failed."""
+        before = list(map(len, self._served))
+        self._round += 1
 
         def have_ended() -> bool:
             for customer in filter(Future.done, self._customers):
                 customer.result()
-            return min(self._answered.values()) > moment
+            return all(len(served) > count for served, count in zip(self._served, before, strict=True))
 
         eventually(have_ended, "all customers get answers", JOIN_SECONDS, RETRY_SECONDS)
+
+    def have_paid_since(self, moment: float) -> bool:
+        """Returns whether each customer has started and found a later payment, and one of these was charged."""
+        later = [[order for sent, order in served if sent > moment] for served in self._served]
+        notes = self._bank.read_text()
+        return all(later) and any(f"{order} returned " in notes for orders in later for order in orders)
 
     @contextlib.contextmanager
     def _working(self) -> Iterator[None]:
@@ -98,21 +107,23 @@ class Customers:
                 worker.kill()
 
     def _pay(self, customer: int, addresses: str) -> None:
-        """Each batch has a new client, because one that has left a server does not return to it."""
-        rng = random.Random(f"{self._seed}-{customer}")
-        for number in itertools.count():
-            batch, orders = f"{customer}-{number}", list[str]()
+        """Each round has a new client, because one that has left a server does not return to it."""
+        rng, orders = random.Random(f"{self._seed}-{customer}"), list[str]()
+        while True:
             with connect(addresses) as config, Client(config) as client:
-                while len(orders) < BATCH_SIZE:
+                round = self._round
+                while round == self._round:
                     if self._stopping.wait(rng.uniform(0, 2 * PACE_SECONDS)):
                         return
-                    orders.append(order := f"order-{batch}-{len(orders)}")
+                    number, position = divmod(len(orders), BATCH_SIZE)
+                    batch, sent = f"{customer}-{number}", time.monotonic()
+                    orders.append(order := f"order-{batch}-{position}")
                     inputs = {"order": order, "batch": batch, "seconds": rng.uniform(0, CHARGE_SECONDS_MAX)}
                     self._repeat("start", config, partial(client.start, "pay", key=order, inputs=inputs))
                     self.acknowledged.append(order)
                     found = self._repeat("search", config, partial(search, client, batch=batch))
-                    self.violations += faults_of_search(found, orders)
-                    self._answered[customer] = time.monotonic()
+                    self.violations += faults_of_search(found, orders[number * BATCH_SIZE :])
+                    self._served[customer].append((sent, order))
 
     def _repeat(self, what: str, config: LHConfig, call: Callable[[], T]) -> T:
         """Repeats a call after the errors that allow it, and records the whole wait."""

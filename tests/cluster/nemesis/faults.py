@@ -16,7 +16,7 @@ from pathlib import Path
 
 import grpc
 
-from littlehorse.server.storage.damage import SET_ASIDE, recorded
+from littlehorse.server.storage.damage import OLDER_COPY, SET_ASIDE, recorded
 from tests.cluster.growth.servers import status_at
 from tests.cluster.nemesis.scene import STATUS_PAUSE, Scene
 from tests.cluster.servers import EXIT_CONFIG, JOIN_SECONDS, is_running
@@ -160,11 +160,16 @@ def _healing(server: ServerProcess, is_harmless: Callable[[], bool]) -> Iterator
 
     with ThreadPoolExecutor(1) as thread:
         is_replaced = thread.submit(supervise)
-        yield lambda status: "damaged" in status or (is_replaced.done() and not is_replaced.result())
+        yield (
+            lambda status: (
+                "damaged" in status or OLDER_COPY in status or (is_replaced.done() and not is_replaced.result())
+            )
+        )
         if is_replaced.result():
             shutil.rmtree(aside)
 
 
+DISKS = {"hanging-disk", "slow-disk"}
 DAMAGES: dict[str, Fault] = {"flip-log": flip_in_log, "flip-table": flip_in_table, "old-disk": roll_back}
 FAULTS: dict[str, Fault] = DAMAGES | {
     "freeze": freeze,

@@ -13,8 +13,10 @@ from typing import Any
 
 import grpc
 
+from littlehorse.connection.reads import ignoring
 from littlehorse.model import LittleHorseStub, RunWfRequest, SearchWfRunRequest, WorkflowRetentionPolicy
 from littlehorse.workflow import Workflow, WorkflowThread
+from tests.cluster.growth.calls import REPEATED
 from tests.cluster.nemesis.customers import Customers
 from tests.cluster.nemesis.scene import STATUS_PAUSE
 from tests.cluster.nemesis.soak import SHARDS, Nemesis, Settings
@@ -33,6 +35,12 @@ def count_up(thread: WorkflowThread) -> None:
     """A loop that needs no worker."""
     number = thread.declare_int("number", 0)
     thread.do_while(number.is_less_than(STEPS), lambda _body: number.assign(number.add(1)))
+
+
+def _is_deleted(stub: LittleHorseStub) -> bool:
+    with ignoring(*REPEATED):
+        return not stub.SearchWfRun(SearchWfRunRequest(wf_spec_name="count-up", limit=1)).results
+    return False
 
 
 class Overload(Nemesis):
@@ -56,10 +64,7 @@ class Overload(Nemesis):
             stubs[0].PutWfSpec(Workflow("count-up", count_up).with_retention_policy(retention).compile())
             with self._competing():
                 self._flood(stubs)
-            left = SearchWfRunRequest(wf_spec_name="count-up", limit=1)
-            eventually(
-                lambda: not stubs[0].SearchWfRun(left).results, "the flood is deleted", JOIN_SECONDS, STATUS_PAUSE
-            )
+            eventually(lambda: _is_deleted(stubs[0]), "the flood is deleted", JOIN_SECONDS, STATUS_PAUSE)
         after = self._handovers()
         after.subtract(before)
         self.counts.update(after)

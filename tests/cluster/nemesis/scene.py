@@ -46,8 +46,9 @@ class Scene:
         view = self.view()
         return "" if view is None else "\n".join(it.text for it in (summary(view), *_findings(view)))
 
-    def await_health(self) -> ClusterView:
-        """Waits until all servers answer, nothing moves, and the status has no complaint."""
+    def await_health(self, *, may_remember_disks: bool = False) -> ClusterView:
+        """Waits until all servers answer, nothing moves, and the status has no complaint. A disk is called slow for
+        15 seconds after it has recovered, which `may_remember_disks` accepts."""
 
         def healthy_view() -> ClusterView | None:
             for server in self.servers.servers:
@@ -56,7 +57,8 @@ class Scene:
                 return None
             self._remove_abandoned_joins(view)
             is_whole = summary(view).tone == "good" and view.servers.keys() == view.reports.keys()
-            return view if is_whole and not _findings(view) and not view.moves else None
+            findings = [it for it in _findings(view) if not (may_remember_disks and "the disk is slow" in it.text)]
+            return view if is_whole and not findings and not view.moves else None
 
         try:
             view = eventually(healthy_view, "the cluster is healthy", JOIN_SECONDS, STATUS_PAUSE)

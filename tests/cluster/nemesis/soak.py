@@ -19,7 +19,7 @@ from tests.cluster.faults import OF_NETWORK
 from tests.cluster.growth.servers import BUG_IN_LOG, COPIES
 from tests.cluster.nemesis.changes import CHANGES
 from tests.cluster.nemesis.customers import Customers
-from tests.cluster.nemesis.faults import DAMAGES, FAULTS, IsNamed, can_coincide
+from tests.cluster.nemesis.faults import DAMAGES, DISKS, FAULTS, IsNamed, can_coincide
 from tests.cluster.nemesis.scene import SIZE, STATUS_PAUSE, Scene
 from tests.cluster.servers import Cluster
 from tests.cluster.trial import Trial
@@ -30,6 +30,8 @@ NAMING_SECONDS_MAX = 15.0
 """With one sick server: the limits of a client's wait, and of the time until the status names the cause."""
 NAMING_DEADLINE = 60.0
 """Time after which a cause counts as never named. Two faults may hide each other, so they are not waited for."""
+PAIR_SECONDS = (5.0, 8.0)
+"""Duration of two faults that are not long: more than it takes until connections count as broken."""
 SHARDS = 2
 
 
@@ -44,8 +46,11 @@ class Settings:
     changes: str = ",".join(CHANGES)
     pairs: float = 0.3
     """Share of the rounds with two faults."""
+    long: float = 0.25
+    """Share of the rounds whose faults outlast the timeouts of attempts and of queued calls. Any other single fault
+    ends once the status has named it, and all customers and the worker have got past it."""
     longest: float = 20.0
-    """A fault lasts between half of this time and all of it, and at least until the status names it."""
+    """A long fault lasts between three quarters of this time and all of it."""
     splits: int = 8
     """At most, spread over the soak."""
     runs: int = 4
@@ -58,6 +63,8 @@ class Round:
 
     faults: tuple[str, ...]
     change: str
+    seconds: float
+    """The least duration of the faults."""
     wait: float = 0.0
     """The longest call of a client."""
     naming: float = math.inf
@@ -87,8 +94,11 @@ def schedule(settings: Settings) -> Iterator[Round]:
         if (change := next(changes)) == "split" and splits * settings.faults > done * settings.splits:
             change = next(changes)
         done, splits = done + len(faults), splits + (change == "split")
+        seconds = rng.uniform(*PAIR_SECONDS) if faults[1:] else 0
+        if rng.random() < settings.long:
+            seconds = rng.uniform(0.75, 1) * settings.longest
         # A damaged server heals only after the other fault has ended, so it is the outer one.
-        yield Round(tuple(sorted(faults, key=lambda kind: kind not in DAMAGES)), change)
+        yield Round(tuple(sorted(faults, key=lambda kind: kind not in DAMAGES)), change, seconds)
 
 
 class Nemesis(Trial):
@@ -113,27 +123,32 @@ class Nemesis(Trial):
         self.violations += customers.violations
         for log in self._folder.glob("server-*.log"):
             self.violations += [f"{log.name}: {it}" for it in log.read_text().splitlines() if BUG_IN_LOG.search(it)]
-        servers.request_shards(len(self._scene.await_health().shards) - 1)
+        servers.request_shards(len(self._scene.await_health(may_remember_disks=True).shards) - 1)
 
     def _disturb(self, customers: Customers) -> None:
         self._scene.await_health()
-        for number, round in enumerate(schedule(self._settings)):
+        rounds = list(schedule(self._settings))
+        for number, round in enumerate(rounds):
             began = time.monotonic()
             self._play(round, customers, random.Random(f"{self._settings.seed}-{number}"))
-            self._scene.await_health()
+            played = time.monotonic()
+            # An old complaint about a disk must not count for the next fault.
+            is_disk_next = any(DISKS.intersection(it.faults) for it in rounds[number + 1 : number + 2])
+            self._scene.await_health(may_remember_disks=not is_disk_next)
             customers.await_calls()
             longest = max((it for it in customers.waits if it.ended > began), key=lambda it: it.ended - it.sent)
             round.wait = longest.ended - longest.sent
             self.rounds.append(round)
             self.counts.update(faults=len(round.faults), **{f"{round.change}s": 1})
-            self._report(f"{time.strftime('%X')} fault {self.counts['faults']}, {round}")
+            took = f"took {played - began:.0f} s, and {time.monotonic() - played:.0f} s to recover"
+            self._report(f"{time.strftime('%X')} fault {self.counts['faults']}, {round}; {took}")
             if round.is_too_slow:
                 self._report(f"the longest wait was a {longest.rpc} at {longest.address} after {longest.errors}")
             for process in self._load_processes:
                 process.check()
 
     def _play(self, round: Round, customers: Customers, rng: random.Random) -> None:
-        scene, seconds = self._scene, rng.uniform(0.5, 1) * self._settings.longest
+        scene = self._scene
         victims = rng.sample(range(SIZE), len(round.faults))
         if rng.random() < 1 / 2 and (leader := scene.servers.leader(str(rng.randrange(SHARDS)))) < SIZE:
             victims = [leader, *(at for at in victims if at != leader)]
@@ -147,10 +162,14 @@ class Nemesis(Trial):
                     self._report(f"{time.strftime('%X')} {kind} of server {scene.numbers[at]} begins")
                     tests.append(faults.enter_context(FAULTS[kind](scene, at, rng)))
                 began = time.monotonic()
-                status = self._watch(round, tests, NAMING_DEADLINE if len(tests) == 1 else seconds)
-                if len(tests) == 1 and round.naming == math.inf:
-                    self.violations.append(f"the status does not name {round.faults[0]}: {status}")
-                time.sleep(max(0, began + seconds - time.monotonic()))
+                status = self._watch(round, tests, NAMING_DEADLINE if len(tests) == 1 else round.seconds)
+                if len(tests) == 1:
+                    if round.naming == math.inf:
+                        self.violations.append(f"the status does not name {round.faults[0]}: {status}")
+                    # The end of the fault must not release a call before it has exceeded the limit.
+                    while not customers.have_paid_since(began) and time.monotonic() < began + self._settings.longest:
+                        time.sleep(STATUS_PAUSE)
+                time.sleep(max(0, began + round.seconds - time.monotonic()))
             change.result()
 
     def _watch(self, round: Round, tests: list[IsNamed], seconds: float) -> str:

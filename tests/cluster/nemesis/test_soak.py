@@ -21,7 +21,7 @@ FAILED = RunFailed("timed out", "ERROR", "TIMEOUT", None)
 def test_sick_servers_lose_and_repeat_nothing(tmp_path: Path) -> None:
     """Faults 5 and 12 at the same time, during a split."""
     programs.build("lh_sim")
-    soak = Nemesis(tmp_path, Settings(faults=2, only="freeze,flip-table", pairs=1, longest=6))
+    soak = Nemesis(tmp_path, Settings(faults=2, only="freeze,flip-table", pairs=1, long=0))
     soak.run()
     soak.check_history(CHECKER)
     print(soak.summary())
@@ -35,6 +35,8 @@ def test_a_seed_has_every_fault_and_change() -> None:
     assert rounds == list(schedule(Settings(faults=300))) != list(schedule(Settings(faults=300, seed=2)))
     assert sum(len(it.faults) for it in rounds) == 300
     assert {it.faults for it in rounds} > {(kind,) for kind in FAULTS}
+    assert {(it.faults[0], it.change) for it in rounds} >= {(kind, it) for kind in FAULTS for it in ("move", "backup")}
+    assert {kind for it in rounds if it.seconds > 15 for kind in it.faults} == FAULTS.keys()
     splits = [number for number, it in enumerate(rounds) if it.change == "split"]
     assert (len(splits), splits[-1] > 0.8 * len(rounds)) == (Settings.splits, True)
 
