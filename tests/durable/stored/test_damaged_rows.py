@@ -172,3 +172,21 @@ def test_a_row_chooses_neither_code_nor_a_size(row: list[Any]) -> None:
     assert next(loading.load(Heap(program), {1: ["iterator", ["range", 0, 10**18, 1], False, 10**17]})) == 10**17
     with pytest.raises(DamagedRows):
         loading.load(Heap(program), {1: row})
+
+
+def test_a_worker_hands_back_only_what_is_too_new(monkeypatch: pytest.MonkeyPatch) -> None:
+    code = compiled(varied).code
+    assert code is not None
+    program = Program(code.bundle, code)
+
+    def stored(*event: str) -> list[StateChange]:
+        state = RunState(program)
+        state.loop.unread = (event,)
+        return [state.change(state.write())]
+
+    without_id, with_id = stored("paid", "key", "content"), stored("paid", "key", "content", "paid/guid")
+    assert RunState.load(program, with_id).loop.unread[0][3] == "paid/guid"
+    monkeypatch.setattr(run_state, "STATE_VERSION", 1)
+    assert RunState.load(program, without_id).loop.unread == (("paid", "key", "content"),)
+    with pytest.raises(CannotExecute, match="newer release"):
+        RunState.load(program, with_id)

@@ -12,12 +12,15 @@ from typing import Any
 
 from littlehorse.connection.admin.workflow_activation_pb2 import StateChange
 from littlehorse.durable.activation.program import Program
-from littlehorse.durable.machine import runtime
 from littlehorse.durable.machine.loop import Loop
 from littlehorse.durable.machine.scope import Fault
 from littlehorse.durable.state import loading
 from littlehorse.durable.state.heap import Heap, Rows
 from littlehorse.worker.calling.activations import CannotExecute
+
+STATE_VERSION = 2
+"""The latest stored form of rows; 2 has added the ids of unread events. A change names the lowest that it needs, so
+that older workers serve what they can read, and hand back the rest."""
 
 STATE_BYTES_MAX = 64 << 20
 """Maximum size of the rows of a run as JSON, which is that of about 700,000 small records (03/E-1122)."""
@@ -62,7 +65,7 @@ def _decoded(change: StateChange) -> tuple[dict[str, Any], Rows, int]:
         if change.rows[:1] == _COMPRESSED:
             text = zlib.decompressobj().decompress(text, STATE_BYTES_MAX)
         header, rows = json.loads(text)
-        if header["machine"] > runtime.VERSION:
+        if header["machine"] > STATE_VERSION:
             raise CannotExecute("A worker with a newer release of littlehorse has stored this run: upgrade this one")
         if type(header["count"]) is not int or type(header["notes"]) is not dict:
             raise TypeError("its header is invalid")
@@ -145,7 +148,8 @@ class RunState:
         return StateChange(id=self.id, base=base, rows=_stored(text))
 
     def _text(self, rows: Rows) -> bytes:
-        return _encode([{"machine": runtime.VERSION, "count": self.heap.count, "notes": self.notes}, rows]).encode()
+        version = 2 if any(len(event) > 3 for event in self.loop.unread) else 1
+        return _encode([{"machine": version, "count": self.heap.count, "notes": self.notes}, rows]).encode()
 
     def _is_whole_due(self, change_bytes: int) -> bool:
         """Returns whether the changes outweigh the state twice, or may have taken it well beyond its limit."""

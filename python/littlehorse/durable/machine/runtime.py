@@ -19,7 +19,7 @@ from littlehorse.durable.machine.statements import Star, entered, exit_method, i
 from littlehorse.durable.machine.tracking import holder, inspected, receiver, touch, view
 
 VERSION = 1
-"""Increases when this list or a stored form is extended. A worker hands back a version that needs a higher one."""
+"""Increases when this list is extended. A worker hands back a version that needs a higher one."""
 
 __all__ = [
     "END",
