@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import random
 import shlex
 import time
@@ -23,7 +24,11 @@ from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.runs.story.outcome import outcome_of, root_failure
 from littlehorse.runs.story.run_data import list_node_runs
 from littlehorse.testing import Server
+from littlehorse.web.dashboard import ServerTarget
 from littlehorse.web.dashboard.incidents import incidents_of
+from littlehorse.web.dashboard.query import Query
+from littlehorse.web.dashboard.server_client import ServerClient
+from littlehorse.web.dashboard.views import steps
 from littlehorse.workflow import SpawnedThreads, Workflow, WorkflowThread
 from tests.cli.conftest import Result, lh
 from tests.story import failing
@@ -195,6 +200,19 @@ def test_a_run_is_found_by_its_key_and_does_not_wait_for_a_handler(client: Clien
     assert lh(f"runs cancel {shlex.quote(key)} --reason 'Child WfRun failed: no'").exit_code == 0
     assert run.wait(DEADLINE_SECONDS) == "EXCEPTION"
     assert "it was cancelled at until" in lh(f"runs describe {shlex.quote(key)}").out
+
+
+def test_a_handler_has_no_share_in_the_duration_of_a_workflow(client: Client) -> None:
+    """So it is never the slowest step, although it lasts as long as its run."""
+    run = client.start(failing.claim)
+    eventually(lambda: run.waits_for("withdraw"), "the handler listens")
+    run.send_event("withdraw")
+    run.result(timeout=DEADLINE_SECONDS)
+    with contextlib.closing(ServerClient(ServerTarget(LHConfig().bootstrap_server))) as pages:
+        shown = eventually(
+            lambda: (it := steps.view(pages, Query({"name": ["claim"]})))["runs"] and it, "it is counted"
+        )
+    assert not [it for it in shown["steps"] if "withdraw" in it["node"]]
 
 
 def test_an_error_that_a_table_has_cut_matches() -> None:
