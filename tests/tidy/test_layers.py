@@ -69,7 +69,7 @@ LAYERS: dict[str, Sequence[str]] = {
     ),
     "server.cluster.": (
         "stopped_shards replacement",
-        "resharding bootstrap resync cluster_status unsafe_recovery",
+        "resharding bootstrap resync cluster_status unsafe_recovery failure_report",
         "local_member",
         "placement",
         "transfer compat",

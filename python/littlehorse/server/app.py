@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from typing import NoReturn, TextIO
 
 from littlehorse.server.cluster.bootstrap import configured_servers
-from littlehorse.server.cluster.membership.failure_report import report_failure
+from littlehorse.server.cluster.failure_report import report_failure
 from littlehorse.server.cluster.resync import Resync
 from littlehorse.server.errors import EngineFailed, ServerExpelled, StartError
 from littlehorse.server.monitoring.audit import AuditLog

@@ -75,7 +75,7 @@ class Customers:
             self._compare()
 
     def await_calls(self) -> None:
-        """Waits until the calls that are under way have ended, and has the customers connect anew. Raises the error of
+        """Waits until the calls that are under way have ended, and has the customers connect again. Raises the error of
         a customer that has failed."""
         before = list(map(len, self._served))
         self._round += 1

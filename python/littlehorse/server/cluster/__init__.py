@@ -6,7 +6,7 @@ Each part imports only from the rows below its own:
 stopped_shards.py    shards without a majority          replacement.py       replaces a damaged member
 resharding/          gives runs more shards             cluster_status.py    describes servers and shards
 bootstrap.py         joins or begins a cluster          resync.py            replaces outdated metadata by a copy
-unsafe_recovery.py   continues without a majority
+unsafe_recovery.py   continues without a majority       failure_report.py    says why this server stops
 local_member.py      this server as a member
 placement/           which servers store and lead each shard
 transfer/            copies and reads between servers   compat/              serves members of older releases
