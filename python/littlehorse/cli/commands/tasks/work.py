@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import contextlib
+import gc
 import logging
 import os
 import signal
@@ -123,6 +124,8 @@ def _work_once(connection: Connection, arguments: argparse.Namespace, reloader: 
         else:
             workers, names = _create_workers(connection, arguments, module, functions)
             greeting = f"Working on {names} for the server at {connection.settings.address}. Press Ctrl-C to stop."
+            if _is_own_program():
+                gc.freeze()  # otherwise each full collection visits all the modules
             must_restart = asyncio.run(_work_and_exit(workers, greeting, reloader))
     except CliError as error:
         if reloader is None or not _exists(arguments.source):
