@@ -83,7 +83,7 @@ class LHConnection:
         self._may_prefetch = concurrency is None and self._concurrency == WORKER_THREADS_DEFAULT
         self._prefetch: Prefetch | None = None
         self._slots = Slots(self._concurrency)
-        self._work: set[asyncio.Task[None]] = set()
+        self._work: dict[asyncio.Task[None], ActivationPreview | None] = {}
         self._running: dict[asyncio.Task[None], RunningAttempt] = {}
         self._progress: ProgressSender | None = None
         self._watch = AttemptWatch(server, config, f"watch {task.task_name}", self._running, others)
@@ -237,7 +237,7 @@ class LHConnection:
             self._log.about(attempt.task).warning("it did not stop; the worker waits until it ends or times out")
         while self._awaited_attempts():
             await asyncio.wait(self._running, timeout=settings.WATCH_INTERVAL_SECONDS)
-        if reporting := self._work - self._running.keys():
+        if reporting := self._work.keys() - self._running.keys():
             await asyncio.wait(reporting, timeout=settings.HAND_BACK_SECONDS)
 
     def _awaited_attempts(self) -> list[RunningAttempt]:
@@ -286,9 +286,7 @@ class LHConnection:
         if session and session.activation_hosts and self._task.has_checked_result and settings.USE_EARLY_ACTIVATIONS:
             preview = preview_of(attempt, session.activation_hosts)
         work = self._loop.create_task(self._work_on(attempt, len(self._running) >= self._concurrency, preview))
-        if preview is not None:
-            work.add_done_callback(lambda _: preview.discard())
-        self._work.add(work)  # asyncio holds only weak references to its tasks
+        self._work[work] = preview  # asyncio holds only weak references to its tasks
         self._running[work] = attempt
         self._watch.on_received(attempt, polled)
         if self._heartbeats and self._session_transport and self._session_transport.is_in_session:
@@ -296,7 +294,8 @@ class LHConnection:
         work.add_done_callback(self._forget)
 
     def _forget(self, work: asyncio.Task[None]) -> None:
-        self._work.discard(work)
+        if (preview := self._work.pop(work, None)) is not None:
+            preview.discard()
         self._running.pop(work, None)  # still contained if it was cancelled before it started
         if self._heartbeats is not None:
             self._heartbeats.remove(work)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import hmac
 import json
 import logging
@@ -38,7 +39,7 @@ class Trust:
     @classmethod
     def of(cls, config: LHConfig, workflow: str) -> Trust:
         """Raises ValueError for an invalid key."""
-        return cls(config.tenant_id or "default", workflow, config.code_keys)
+        return _shared_trust(config.tenant_id or "default", workflow, config.code_keys)
 
     def _signature(self, key: str, *subject: str, rows: bytes = b"") -> bytes:
         return hmac.digest(key.encode(), json.dumps([self.tenant, self.workflow, *subject]).encode() + rows, "sha256")
@@ -87,6 +88,10 @@ class Trust:
             if hmac.compare_digest(signature, self._rows_signature(key, digest, change, rows)):
                 return key
         return None
+
+
+_shared_trust = functools.lru_cache(maxsize=256)(Trust)
+"""Each activation looks up its program by one, and the same object needs no comparison."""
 
 
 def _key_file() -> Path:

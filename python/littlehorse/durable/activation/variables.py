@@ -72,6 +72,12 @@ def _log_description(cls: str, error: str, is_data: bool) -> None:
     _log.log(logging.WARNING if is_data else logging.DEBUG, text, cls, error)
 
 
+@functools.lru_cache(maxsize=1024)
+def _is_described(cls: Any) -> bool:
+    module = getattr(sys.modules.get(cls.__module__), FROZEN_MODULE, cls.__module__)
+    return issubclass(cls, (Tracked, Lost, ModuleType)) or module.startswith(_DESCRIBED)
+
+
 class _Rendering:
     """Turns one object into JSON data, with a description in place of what has no such form."""
 
@@ -107,11 +113,10 @@ class _Rendering:
 
     def _simpler(self, value: Any) -> Any:
         """Returns the fields, the text or the description of an object."""
-        cls = type(value)
-        module = getattr(sys.modules.get(cls.__module__), FROZEN_MODULE, cls.__module__)
+        cls: Any = type(value)
         if issubclass(cls, BaseException):
             return f"{cls.__name__}: {text_of(value)}"
-        if callable(value) or issubclass(cls, (Tracked, Lost, ModuleType)) or module.startswith(_DESCRIBED):
+        if callable(value) or _is_described(cls):
             return f"<function {value.__name__}>" if cls is FunctionType else f"<{cls.__name__}>"
         for base in () if issubclass(cls, enum.Enum) else (str, int, float):
             if issubclass(cls, base):

@@ -108,12 +108,10 @@ class Activations:
         if state.is_program_changed:
             self.versions.forget(state.program)
         elif result.HasField("change"):
-            if call.config.code_keys:
-                _trust(call).sign_rows(state.program.bundle.code_digest, result.change)
-            key = call.run_key
+            _trust(call).sign_rows(state.program.bundle.code_digest, result.change)
             if self._may_resume(state, result):
-                self.cache.put(key, state)
-            self._previews.on_activated(key, request.state, state.id)
+                self.cache.put(call.run_key, state)
+            self._previews.on_activated(call.run_key, request.state, state.id)
 
     def _may_resume(self, state: RunState, result: ActivationResult) -> bool:
         """Returns whether a state is worth its memory. Shortcuts may end its run, of which no worker learns."""

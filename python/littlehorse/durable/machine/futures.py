@@ -71,7 +71,8 @@ class Future(Tracked):
         if self.state != PENDING:
             raise InvalidStateError("invalid state")
         touch(self).state, self.value, self.error = state, value, error
-        scope.ready.extend((callback, (self,)) for callback in self.callbacks)
+        for callback in self.callbacks:
+            scope.ready.append((callback, (self,)))
         self.callbacks = ()
 
     def set_result(self, result: Any) -> None:

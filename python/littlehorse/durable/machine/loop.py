@@ -169,7 +169,8 @@ class Loop(Tracked):
                     _log.exception("Exception in callback %r", callback)
                 if scope.fault is not None:
                     raise scope.fault
-            self._test_conditions()
+            if self.conditions:
+                self._test_conditions()
             if not scope.ready:
                 return
 

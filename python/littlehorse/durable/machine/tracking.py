@@ -46,11 +46,15 @@ def holder(value: T, name: str, is_updated: bool = False) -> T:
     """Returns an object whose attribute is about to be used. The caller touches that, unless it `is_updated`."""
     cls: Any = type(value)
     is_plain = cls.__getattribute__ is object.__getattribute__ and cls.__dictoffset__
-    if is_plain and name in value.__dict__ and not hasattr(getattr(cls, name, None), "__set__"):
-        (scope.changed if cls.__setattr__ is object.__setattr__ else scope.touched).add(id(value))
-        touch(value.__dict__[name] if is_updated else None)
-        return value
-    return touch(value)
+    if not (is_plain and name in value.__dict__):
+        return touch(value)
+    for base in cls.__mro__:  # `getattr` is slow for a name that the class of a model lacks
+        if name in base.__dict__ and hasattr(base.__dict__[name], "__set__"):
+            return touch(value)
+    (scope.changed if cls.__setattr__ is object.__setattr__ else scope.touched).add(id(value))
+    if is_updated:
+        touch(value.__dict__[name])
+    return value
 
 
 def receiver(value: Any, name: str) -> Any:

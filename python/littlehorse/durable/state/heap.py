@@ -19,7 +19,7 @@ from typing import Any
 from littlehorse.durable.machine.frames import Coroutine
 from littlehorse.durable.machine.futures import Task
 from littlehorse.durable.machine.loop import Loop
-from littlehorse.durable.machine.operations import Operation
+from littlehorse.durable.machine.operations import Call, Operation
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import Tracked, reports_receiver
 from littlehorse.durable.state.instances import INSTANCE, instance_reader
@@ -29,6 +29,7 @@ from littlehorse.durable.state.table import RUNTIME_NAMES, Table
 Rows = dict[int, list[Any]]
 
 LOST, PATCH = "lost", "~"
+_UNCHANGING = frozenset((LOST, "tuple"))
 
 CHECKED_ROWS_MAX = 200
 """Number of rows up to which all are compared after an activation, whatever it has touched."""
@@ -41,7 +42,7 @@ _ATOMS = _SCALARS | {int, str}
 _CONSTANT_PARTS = {id(()): ["tuple"]} | {key: ["@", name] for key, name in RUNTIME_NAMES.items()}
 """The parts for the empty tuple and the objects of the machine, by their ids."""
 _NAMELESS = {CellType: BY_CLASS[CellType]} | {
-    cls: INSTANCE._replace(parts=instance_reader(cls)) for cls in (Loop, Task, Operation, Coroutine)
+    cls: INSTANCE._replace(parts=instance_reader(cls)) for cls in (Loop, Task, Operation, Coroutine, Call)
 }
 """Classes of which every run has instances, and a table has none, with their forms."""
 
@@ -90,6 +91,8 @@ LOST_SHAPE = Shape(LOST, lambda it: [it.description], Lost)
 
 def _is_inline(value: Any, depth: int = 3) -> bool:
     cls = type(value)
+    if cls in _NAMELESS:
+        return False
     if cls is str or cls is bytes:
         return len(value) <= _INLINE_TEXT_MAX
     if cls is tuple:
@@ -142,8 +145,9 @@ class Heap:
         # An object that gets its row below may have the id of a container that was edited and then freed.
         edited = {key: keys for key, keys in scope.edited.items() if key in self.by_id}
         for entry in list(self.by_number.values()) if len(self.by_number) <= CHECKED_ROWS_MAX else self._candidates():
-            edited.pop(id(entry.value), None)
-            if entry.shape.tag not in (LOST, "tuple") and (row := self._changed_row(entry)):
+            if edited:
+                edited.pop(id(entry.value), None)
+            if entry.shape.tag not in _UNCHANGING and (row := self._changed_row(entry)):
                 rows[entry.number] = row
         for entry in [self.by_id[key] for key in edited]:
             if row := self._edited_row(entry, edited[id(entry.value)]):
@@ -180,13 +184,15 @@ class Heap:
 
     def _changed_row(self, entry: Entry) -> list[Any] | None:
         old, new = entry.parts, entry.shape.parts(entry.value)
+        if (is_as_long := len(old) == len(new)) and all(map(operator.is_, old, new)):
+            return None
         differs = bytes(map(operator.is_not, old, new))
         start = differs.find(1)
-        if len(old) != len(new):
+        if not is_as_long:
             start = len(differs) if start < 0 else start
             end = bytes(map(operator.is_not, reversed(old[start:]), reversed(new[start:]))).find(1)
             end = len(differs) - start if end < 0 else end
-        elif start < 0 or all(map(_is_same, old[start:], new[start:])):
+        elif all(map(_is_same, old[start:], new[start:])):
             return None
         else:
             end = len(differs) - 1 - differs.rfind(1)
@@ -219,10 +225,10 @@ class Heap:
     def _row(self, start: list[Any], parts: list[Any]) -> list[Any]:
         for it in parts:
             cls = type(it)
-            if (cls is str and len(it) <= _INLINE_TEXT_MAX) or cls in _SCALARS:
+            if len(it) <= _INLINE_TEXT_MAX if cls is str else it.bit_length() < 64 if cls is int else cls in _SCALARS:
                 start.append(it)
             else:
-                start.append(self.encode(it))
+                start.append(self._reference(it))
         return start
 
     def _write_new(self, rows: Rows) -> Rows:
@@ -261,15 +267,17 @@ class Heap:
     def encode(self, value: Any) -> Any:
         """Returns the part that stands for a value."""
         cls = type(value)
-        if cls is int:
-            if value.bit_length() < 64:
-                return value
-        elif cls in _SCALARS or (cls is str and len(value) <= _INLINE_TEXT_MAX):
+        if len(value) <= _INLINE_TEXT_MAX if cls is str else value.bit_length() < 64 if cls is int else cls in _SCALARS:
             return value
-        if (entry := self.by_id.get(id(value))) is not None:
-            return [entry.number]
-        if (part := _CONSTANT_PARTS.get(id(value))) is not None:
-            return part
+        return self._reference(value)
+
+    def _reference(self, value: Any) -> Any:
+        """Does the same for a value that is no JSON scalar."""
+        cls, key = type(value), id(value)
+        if key in self.by_id:
+            return [self.by_id[key].number]
+        if key in _CONSTANT_PARTS:
+            return _CONSTANT_PARTS[key]
         if cls in _NAMELESS:
             return [self._register(value).number]
         try:

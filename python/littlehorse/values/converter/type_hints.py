@@ -5,9 +5,10 @@ supported. Call it when something is registered, not after a task has done its w
 """
 
 from collections.abc import Callable
+from dataclasses import is_dataclass
 from datetime import datetime
 from enum import Enum
-from functools import partial
+from functools import lru_cache, partial
 from types import NoneType
 from typing import Any
 
@@ -17,8 +18,7 @@ from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.type_definition_pb2 import Array, Map, TypeDefinition, VariableValue
 from littlehorse.utils import extract_value, to_variable_type, to_variable_value, unwrap_annotation
 from littlehorse.values.converter import UnsupportedAnnotation, ValueMismatch, codec_for, json_text
-from littlehorse.values.converter.json_values import TEXT_WRITERS, UnsupportedJson
-from littlehorse.values.converter.records import PydanticCodec, RecordCodec
+from littlehorse.values.converter.json_values import TEXT_WRITERS, UnsupportedJson, is_pydantic_model
 from littlehorse.values.converter.unions import WRAPPER, UnionCodec
 
 _QUOTE_LENGTH_MAX = 200
@@ -26,8 +26,6 @@ _QUOTE_LENGTH_MAX = 200
 
 _FIELDS_OF_PLAIN_TYPES = {str: "str", int: "int", float: "double", bool: "bool"}
 _CONTAINERS = (list, tuple, set, frozenset)
-_NO_RECORDS = (Enum, str, int, float, bytes, dict, *_CONTAINERS, *TEXT_WRITERS)
-"""Base classes that decide how a value is written, even if its class has fields."""
 
 
 def type_definition(annotation: Any) -> TypeDefinition:
@@ -69,8 +67,17 @@ def to_typed_value(value: Any, definition: TypeDefinition) -> VariableValue:
     return _to_value(value)
 
 
+@lru_cache(maxsize=1024)
+def _is_json_record(cls: type) -> bool:
+    """Returns whether a class is a dataclass or a model, and nothing else that decides how it is written."""
+    is_other = is_lh_struct(cls) or issubclass(cls, (Enum, str, int, float, bytes, *TEXT_WRITERS))
+    return not is_other and (is_pydantic_model(cls) or is_dataclass(cls))
+
+
 def _to_value(value: Any) -> VariableValue:
     """Converts a value according to its own type."""
+    if _is_json_record(type(value)):  # type: ignore[arg-type]
+        return _to_json(value)
     if isinstance(value, Enum):
         value = value.value
     if value is None or isinstance(value, (str, int, float, bytes, datetime, VariableValue)):
@@ -137,10 +144,7 @@ def value_writer(annotation: Any, definition: TypeDefinition) -> Callable[[Any],
         return partial(to_typed_value, definition=definition)
     if isinstance(codec, UnionCodec) and not codec.stands_alone:
         return lambda value: VariableValue() if value is None else _to_json({WRAPPER: value})
-    write = partial(to_typed_value, definition=definition)
-    if type(codec) in (RecordCodec, PydanticCodec) and not issubclass(kind := codec.kind, _NO_RECORDS):  # type: ignore[attr-defined]
-        return lambda value: _to_json(value) if type(value) is kind else write(value)
-    return write
+    return partial(to_typed_value, definition=definition)
 
 
 def from_typed_value(value: VariableValue, annotation: Any) -> Any:

@@ -117,7 +117,7 @@ def _has_own_code(cls: Any, fields: Mapping[str, Test]) -> bool:
     return type(cls).__call__ is not type.__call__
 
 
-def _record(cls: type, fields: dict[str, Test]) -> Test:
+def _record(cls: Any, fields: dict[str, Test]) -> Test:
     if is_lh_struct(cls) or _has_own_code(cls, fields):
         return _never
     is_model, tests = is_pydantic_model(cls), list(fields.items())

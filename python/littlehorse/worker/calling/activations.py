@@ -70,11 +70,11 @@ class ActivationCall:
     host: ActivationHost
     variables: contextvars.Context = field(default_factory=contextvars.copy_context)
     """The context variables at its arrival. An early activation must not get those that its task has set since."""
+    run_key: bytes = field(init=False)
+    """Identifies its run."""
 
-    @property
-    def run_key(self) -> bytes:
-        """Identifies its run."""
-        return self.task.task_run_id.wf_run_id.SerializeToString()
+    def __post_init__(self) -> None:
+        self.run_key = self.task.task_run_id.wf_run_id.SerializeToString()
 
     async def rpc(self, name: str, request: Message) -> Any:
         """Calls an administrative RPC that is safe to repeat. Raises CallFailed."""
