@@ -81,16 +81,19 @@ def start_now(call: Call, schedule_id: str, run_id: str) -> ScheduleStart:
     deadline, pause = time.monotonic() + _DECISION_SECONDS, 0.005
     while True:
         start = next((it for it in schedule.starts if it.wf_run_id.id == run_id), start)
-        if start.reason or _has_run(call, start) or time.monotonic() > deadline:
+        if start.reason or time.monotonic() > deadline:
+            return start
+        if found := _time_of_run(call, start):
+            start.time.CopyFrom(found)  # the schedule may have recorded the start only after it was read
             return start
         time.sleep(pause := min(2 * pause, 0.5))
         schedule = call("GetSchedule", schedule.schedule.id)
 
 
-def _has_run(call: Call, start: ScheduleStart) -> bool:
-    """Returns whether the run exists. Somebody else may have taken its id meanwhile."""
+def _time_of_run(call: Call, start: ScheduleStart) -> ScheduledTime | None:
+    """Returns the time of the start's run, if that exists. Somebody else may have taken its id meanwhile."""
     found = _scheduled_time(call, start.wf_run_id) if start.outcome == ScheduleStart.STARTED else None
-    return found is not None and found.schedule_id == start.time.schedule_id
+    return found if found is not None and found.schedule_id == start.time.schedule_id else None
 
 
 def _scheduled_time(call: Call, id: WfRunId) -> ScheduledTime | None:
