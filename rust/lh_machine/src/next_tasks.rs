@@ -71,17 +71,6 @@ pub fn next_task_defs(
     found
 }
 
-/// Number of the TaskDefs of a resumable WfSpec up to which all are expected after an activation.
-const TASKS_AFTER_ACTIVATION_MAX: usize = 8;
-
-/// Returns the TaskDefs that an activation may choose, if this node is one and they are few.
-pub fn chosen_after(spec: &CompiledWfSpec, thread: &str, from: &str) -> BTreeSet<String> {
-    let nodes = spec.thread(thread).filter(|_| from == extensions::ACTIVATION_NODE).map(|thread| &thread.nodes);
-    let tasks = nodes.into_iter().flatten().filter(|(name, _)| *name != from).filter_map(|(_, node)| task_def(node));
-    let all: BTreeSet<_> = tasks.map(str::to_owned).collect();
-    if all.len() <= TASKS_AFTER_ACTIVATION_MAX { all } else { BTreeSet::new() }
-}
-
 /// Returns the name of the TaskDef of a TASK node, unless it is dynamic.
 pub fn task_def(node: &pb::Node) -> Option<&str> {
     match &node.node {
@@ -99,10 +88,11 @@ pub fn activation_after(spec: &CompiledWfSpec, thread: &str, from: &str) -> Opti
     task_def(spec.node(thread, extensions::ACTIVATION_NODE)?).map(str::to_owned)
 }
 
-/// Returns the sinks of a node's edges, as thread and node.
+/// Returns the sinks of the edges that the server can take from a node, as thread and node.
 fn successors<'a>((thread, node): &(&'a str, &'a pb::Node)) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
     let thread = *thread;
-    node.outgoing_edges.iter().map(move |edge| (thread, edge.sink_node_name.as_str()))
+    let edges = node.outgoing_edges.iter().filter(|edge| !activation::is_drawn_only(edge));
+    edges.map(move |edge| (thread, edge.sink_node_name.as_str()))
 }
 
 #[cfg(test)]

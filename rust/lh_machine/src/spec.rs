@@ -208,7 +208,6 @@ impl CompiledWfSpec {
             let mut task_defs = next_tasks::next_task_defs(&self.wf_spec, &self.threads, thread, node);
             if self.is_resumable {
                 task_defs.extend(next_tasks::activation_after(self, thread, node));
-                task_defs.extend(next_tasks::chosen_after(self, thread, node));
             }
             task_defs.iter().map(|name| crate::step_queues::of_worker(name, &self.id.name).into_owned()).collect()
         })

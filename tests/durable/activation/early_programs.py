@@ -2,6 +2,7 @@
 
 import asyncio
 import contextvars
+import logging
 import threading
 import time
 from dataclasses import dataclass
@@ -92,6 +93,20 @@ async def pairs(count: int) -> int:
         see(second)
         total += first + second
     return total
+
+
+@workflow
+async def order(number: int) -> str:
+    """Has what a real order has: code before its first task, a `try`, a log line, a `gather` and a result."""
+    see(number)
+    try:
+        parcel = await pack(number)
+    except ValueError:
+        await held(number)
+        raise
+    logging.getLogger("shop").info("packed %s", parcel)
+    first, second = await asyncio.gather(meet(number), meet(parcel.number))
+    return f"{await double(first + second):03}"
 
 
 @workflow

@@ -1,11 +1,15 @@
 """The worker of a task executes the next activation early, and reports both together."""
 
+import operator
 import re
 import time
 import urllib.request
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 from anyio.from_thread import start_blocking_portal
@@ -16,6 +20,7 @@ from littlehorse.client import Client, Run
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, EarlyActivation
 from littlehorse.definitions.spec_extensions import RETURN_NODE
+from littlehorse.durable.activation import run_state
 from littlehorse.durable.deployment import Deployment
 from littlehorse.model import (
     ListNodeRunsRequest,
@@ -32,6 +37,7 @@ from littlehorse.model import (
 from littlehorse.worker import Workers
 from littlehorse.worker.calling.activations import add_early_activation
 from littlehorse.worker.task_definition import put_task_def_request
+from tests.cluster.servers import cluster
 from tests.durable.activation import early_programs as programs
 from tests.durable.activation.early_programs import SECONDS, has_begun, may_end, seen
 from tests.sdk.worker.session.by_hand import session
@@ -41,7 +47,11 @@ from tests.support.driver import ANY_PORTS, ServerProcess, eventually
 
 __all__ = ["no_client_settings", "provider", "server"]
 
-WORKFLOWS = [getattr(programs, it) for it in ("rounds", "pairs", "interrupted", "raced", "too_deep", "slow", "timed")]
+NAMES = "rounds", "pairs", "order", "interrupted", "raced", "too_deep", "slow", "timed"
+WORKFLOWS = [getattr(programs, it) for it in NAMES]
+
+REPORTS, ENTRIES = 'received_messages_total{.*"ReportTask"', 'lh_shard_applied_index{.*shard="0"'
+CLAIMS, SYNCS = 'subcommands_processed_total{.*"ClaimTask"', "lh_log_write_seconds_count{"
 
 
 def config_of(server: ServerProcess) -> LHConfig:
@@ -56,11 +66,11 @@ class Served:
     stub: Any
     metrics_url: str
 
-    def counts(self) -> list[int]:
-        """Returns the numbers of the reports that workers have sent, and of the entries in the log of the runs."""
+    def counts(self, *patterns: str) -> list[int]:
+        """Returns the sums of metrics; by default, the numbers of the reports and of the entries in the runs' log."""
         with urllib.request.urlopen(self.metrics_url, timeout=SECONDS) as response:
             text = response.read().decode()
-        patterns = 'received_messages_total{.*"ReportTask"', 'lh_shard_applied_index{.*shard="0"'
+        patterns = patterns or (REPORTS, ENTRIES)
         return [int(sum(map(float, re.findall(it + r".*} (\S+)", text)))) for it in patterns]
 
     def history(self, run: Run[Any]) -> list[Any]:
@@ -77,21 +87,27 @@ class Served:
         ]
 
 
+@contextmanager
+def serving(process: ServerProcess) -> Iterator[Served]:
+    url = eventually(lambda: re.search(r"probes and metrics are at (\S+)", process.log()), "metrics are served")[1]
+    config, deployment = config_of(process), Deployment(WORKFLOWS)
+    deployment.register(config)
+    workers = Workers(deployment.task_functions(), config_of(process))
+    with start_blocking_portal() as portal, portal.wrap_async_context_manager(workers), Client(config) as client:
+        portal.call(workers.ready)
+        for workflow in (programs.rounds, programs.pairs):  # all connections poll after these
+            client.start(workflow, 1).result(timeout=SECONDS)
+        yield Served(client, config.stub(), f"{url.rstrip('/')}/metrics")
+
+
 @pytest.fixture(scope="module")
 def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Served]:
     process = ServerProcess(tmp_path_factory.mktemp("early") / "data", "--shards", "1")
     process.environment |= ANY_PORTS
     process.start()
     try:
-        url = eventually(lambda: re.search(r"probes and metrics are at (\S+)", process.log()), "metrics are served")[1]
-        config, deployment = config_of(process), Deployment(WORKFLOWS)
-        deployment.register(config)
-        workers = Workers(deployment.task_functions(), config_of(process))
-        with start_blocking_portal() as portal, portal.wrap_async_context_manager(workers), Client(config) as client:
-            portal.call(workers.ready)
-            for workflow in (programs.rounds, programs.pairs):  # all connections poll after these
-                client.start(workflow, 1).result(timeout=SECONDS)
-            yield Served(client, config.stub(), f"{url.rstrip('/')}/metrics")
+        with serving(process) as ready:
+            yield ready
     finally:
         process.kill()
 
@@ -130,6 +146,44 @@ def test_a_task_takes_one_message_and_one_log_entry(served: Served, monkeypatch:
     assert (reports, ordinary) == (40, early)
     assert entries >= 40
     assert measure(programs.pairs, 10)[2][:2] == gathered[:2]
+
+
+def require_fewest_trips(served: Served) -> None:
+    """Waits for a run of `order` in which only the start and the first activation are further trips."""
+
+    def takes_fewest() -> bool:
+        before = served.counts(REPORTS, CLAIMS, ENTRIES, SYNCS)
+        assert served.client.start(programs.order, 2).result(timeout=SECONDS) == "008"
+        reports, claims, entries, syncs = map(operator.sub, served.counts(REPORTS, CLAIMS, ENTRIES, SYNCS), before)
+        return reports == claims == 4 + 1 and 0 < syncs <= entries <= 4 + 2
+
+    eventually(takes_fewest, "each report is one log entry, with exactly the next claims")
+
+
+def test_an_order_takes_one_trip_for_each_task(served: Served, monkeypatch: pytest.MonkeyPatch) -> None:
+    """03/E-1860: and its state is never decoded."""
+    loaded = mock.Mock(wraps=run_state._decoded)
+    monkeypatch.setattr(run_state, "_decoded", loaded)
+    require_fewest_trips(served)
+
+    def stays_cached() -> bool:
+        loaded.reset_mock()
+        served.client.start(programs.order, 2).result(timeout=SECONDS)
+        return not loaded.called
+
+    eventually(stays_cached, "the worker keeps the run")
+
+
+@pytest.mark.slow
+def test_an_order_takes_no_more_trips_in_a_cluster(tmp_path: Path) -> None:
+    """03/E-1860: the counts are those of the leader."""
+    with cluster(tmp_path) as servers:
+        for each in servers.servers:
+            each.arguments += ("--health", "127.0.0.1:0")
+        servers.start_first()
+        servers.grow()
+        with serving(servers.servers[servers.leader()]) as ready:
+            require_fewest_trips(ready)
 
 
 def stop_and_resume(run: Run[int]) -> None:

@@ -35,10 +35,9 @@ impl CommandBehavior for pb::ReportTaskRun {
         let Some(id) = &self.task_run_id else { return Vec::new() };
         let run = id.wf_run_id.as_ref().and_then(|wf_run_id| state.run(&key::run(tenant, wf_run_id)));
         match (run, TaskRunRef::parse(&id.task_guid)) {
-            (Some(run), Some(at)) => match activation::early::of_report(self) {
-                Some(early) => activation::early::fed_queues(run, &early),
-                None => edge::next_queues(run, at.node_run),
-            },
+            (Some(run), Some(at)) => {
+                activation::prediction::fed_queues(run, at, self).unwrap_or_else(|| edge::next_queues(run, at.node_run))
+            }
             _ => Vec::new(),
         }
     }

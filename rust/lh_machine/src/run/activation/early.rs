@@ -83,12 +83,6 @@ pub fn of_report(report: &pb::ReportTaskRun) -> Option<EarlyActivation> {
     Some(report.early_activation.as_slice()).filter(|it| !it.is_empty()).and_then(|it| EarlyActivation::decode(it).ok())
 }
 
-/// Returns the queues of the tasks that an early activation starts.
-pub fn fed_queues<'a>(run: &'a Run, early: &EarlyActivation) -> Vec<(&'a str, &'a str)> {
-    let nodes = early.next_nodes.iter().filter_map(|it| run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, it));
-    nodes.filter_map(next_tasks::task_def).map(|name| (&*run.tenant, name)).collect()
-}
-
 /// Claims and reports the activation that the report of the task at `reported` has just scheduled, if its worker has
 /// assumed the right request. Otherwise, the activation stays in its queue.
 pub fn take(

@@ -9,7 +9,7 @@
 //! `retries` starts operations again · `rerun` restores an earlier moment · `migration` moves to another version ·
 //! `staging` takes large rows before the result · `resumption` orders what has happened during a stop ·
 //! `renewal` continues a run as new · `node_request` executes what a run requests of another one ·
-//! `early` takes an activation together with the report that causes it ·
+//! `early` takes an activation together with the report that causes it · `prediction` names the tasks that follow one ·
 //! `shortcuts` continues without a worker · `order` lets retries precede other outcomes ·
 //! `cancelled_children` lets a rescue continue child runs.
 
@@ -22,6 +22,7 @@ pub mod migration;
 pub(crate) mod node_request;
 pub(super) mod order;
 pub mod outcomes;
+pub mod prediction;
 pub mod renewal;
 pub mod request;
 pub mod rerun;

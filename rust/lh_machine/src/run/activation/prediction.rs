@@ -1,0 +1,44 @@
+//! Finds the tasks that a reported activation starts, so that the shard claims them in the same batch (03/E-1860).
+
+use prost::Message;
+
+use super::{early, only_fills_inbox};
+use crate::{
+    extensions::ACTIVATION_NODE,
+    next_tasks,
+    pb::{self, report_task_run, variable_value::Value},
+    run::{Run, TaskRunRef},
+};
+
+/// The steps of an `ActivationResult`. Decoding it copies neither rows nor arguments.
+#[derive(Message)]
+struct ResultOutline {
+    #[prost(message, repeated, tag = "3")]
+    steps: Vec<StepOutline>,
+}
+
+/// The node of a `BranchStep`.
+#[derive(Message)]
+struct StepOutline {
+    #[prost(string, tag = "4")]
+    node_name: String,
+}
+
+/// Returns the queues that a report feeds; `None` if the edges of its node say that.
+pub fn fed_queues<'a>(run: &'a Run, at: TaskRunRef, report: &pb::ReportTaskRun) -> Option<Vec<(&'a str, &'a str)>> {
+    let inbox = &run.history.activations.as_deref()?.inbox;
+    let names = match (run.nodes.get(&at.node_run)?.activation.as_deref(), &report.result) {
+        (
+            Some(record),
+            Some(report_task_run::Result::Output(pb::VariableValue { value: Some(Value::Bytes(bytes)) })),
+        ) => {
+            let steps = ResultOutline::decode(bytes.as_slice()).ok()?.steps;
+            let next = (inbox.len() > record.outcomes as usize).then(|| ACTIVATION_NODE.to_owned());
+            steps.into_iter().map(|step| step.node_name).chain(next).collect()
+        }
+        _ if only_fills_inbox(run, at) => Vec::new(),
+        _ => early::of_report(report)?.next_nodes,
+    };
+    let nodes = names.iter().filter_map(|name| run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, name));
+    Some(nodes.filter_map(next_tasks::task_def).map(|name| (&*run.tenant, name)).collect())
+}
