@@ -152,6 +152,8 @@ class Engine:
 
         RpcError: the error of the other server, or UNAVAILABLE if it cannot be reached.
         """
+    def call_leader(self, shard: int, server: int, rpc: str, request: bytes, timeout_ms: int, /) -> bytes:
+        """Like `call_server`, but raises UNAVAILABLE as soon as another server is known to lead the shard."""
     def call_servers(self, rpc: str, requests: list[tuple[int, bytes]], timeout_ms: int, /) -> list[tuple[int, bytes]]:
         """Calls several servers at once, each with its request; returns those that succeed in time, with responses."""
     def transfer_leadership(self, shard: int, server: int, /) -> None:

@@ -428,6 +428,21 @@ impl Engine {
         Ok(PyBytes::new(py, &response))
     }
 
+    #[pyo3(signature = (shard, server, rpc, request, timeout_ms, /))]
+    fn call_leader<'py>(
+        &self,
+        py: Python<'py>,
+        shard: u32,
+        server: u64,
+        rpc: &str,
+        request: &[u8],
+        timeout_ms: u64,
+    ) -> PyResult<Bound<'py, PyBytes>> {
+        let timeout = Duration::from_millis(timeout_ms);
+        let response = self.request(py, |engine| engine.call_leader(shard, server, rpc, request, timeout))?;
+        Ok(PyBytes::new(py, &response))
+    }
+
     #[pyo3(signature = (rpc, requests, timeout_ms, /))]
     fn call_servers<'py>(
         &self,

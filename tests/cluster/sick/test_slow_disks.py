@@ -13,7 +13,7 @@ from littlehorse import create_workflow_spec
 from littlehorse.client import Client, TimedOut, Unreachable
 from littlehorse.config import LHConfig
 from littlehorse.connection.server_choice import Health, probe_channel
-from littlehorse.model import LittleHorseStub, RunWfRequest
+from littlehorse.model import LittleHorseStub, RunWfRequest, SearchWfRunRequest
 from littlehorse.workflow import Workflow
 from tests.cluster.servers import Cluster, cluster
 from tests.cluster.sick.disks import control_disks, delay
@@ -78,3 +78,22 @@ def test_a_follower_whose_disk_hangs_delays_no_write(servers: Cluster) -> None:
             stub.RunWf(RunWfRequest(wf_spec_name="nap"), timeout=DEADLINE_SECONDS)
     shard = servers.shards()["0"]
     assert min(other["matched"] for other in shard["others"]) < shard["last"] - 20
+
+
+def test_a_search_turns_to_the_new_leader(tmp_path: Path) -> None:
+    """03/E-1846: the server of the search lacks the shard, and the former leader never opens a view."""
+    with cluster(tmp_path, 4, copies=3) as servers:
+        control_disks(servers, tmp_path)
+        servers.start_first()
+        servers.grow()
+        voters = {int(number) for number in servers.shards()["0"]["voters"]}
+        [outsider] = [server for at, server in enumerate(servers.servers) if servers.number(at) not in voters]
+        with grpc.insecure_channel(outsider.address) as channel:
+            stub, request = LittleHorseStub(channel), RunWfRequest(wf_spec_name="nap")
+            stub.PutWfSpec(Workflow("nap", lambda thread: thread.sleep(3600)).compile(), timeout=DEADLINE_SECONDS)
+            run = stub.RunWf(request, timeout=DEADLINE_SECONDS)
+            delay(servers, servers.leader(), 3600)
+            with pytest.raises(grpc.RpcError):
+                stub.RunWf(request, timeout=0.5)
+            found = stub.SearchWfRun(SearchWfRunRequest(wf_spec_name="nap"), timeout=DEADLINE_SECONDS)
+            assert run.id in found.results

@@ -19,6 +19,7 @@ pub mod doctor;
 mod engine_threads;
 mod fan_out;
 pub mod fatal_error;
+mod leader_calls;
 mod listeners;
 pub mod log_copy;
 mod memory;

@@ -87,7 +87,7 @@ def test_a_replica_is_deleted_as_soon_as_the_leader_confirms_its_departure(monke
     """The leader is not asked while the group is as before. Shard 1 is one that this server is yet to get."""
     own_voters, answers, deleted = [1, 2, 3], list[list[int] | None](), list[int]()
 
-    def call_server(*_: object) -> bytes:
+    def call_leader(*_: object) -> bytes:
         if (members := answers.pop(0)) is None:
             raise RpcError(Code.UNAVAILABLE, "Shard 0 is changing its members.")
         return GroupMembersResponse(servers=members).SerializeToString()
@@ -95,7 +95,7 @@ def test_a_replica_is_deleted_as_soon_as_the_leader_confirms_its_departure(monke
     engine: Any = SimpleNamespace(
         group_statuses=lambda: [(0, 2, 1, own_voters, [], False, 9, 9, [], False)],
         leader=lambda _shard: 2,
-        call_server=call_server,
+        call_leader=call_leader,
     )
     stores: Any = {0: object()}
     plan = {0: PlannedReplicas(frozenset({2, 3, 4})), 1: PlannedReplicas(frozenset({1, 2, 3}))}
@@ -118,7 +118,7 @@ def test_a_slow_deletion_delays_no_other(monkeypatch: pytest.MonkeyPatch) -> Non
     engine: Any = SimpleNamespace(
         group_statuses=lambda: [(shard, 0, 1, [2, 3, 4], [], False, 9, 9, [], False) for shard in (0, 1)],
         leader=lambda _shard: 2,
-        call_server=lambda *_: GroupMembersResponse(servers=[2, 3, 4]).SerializeToString(),
+        call_leader=lambda *_: GroupMembersResponse(servers=[2, 3, 4]).SerializeToString(),
     )
     stores: Any = {0: object(), 1: object()}
     keeper = ReplicaKeeper(1, stores, engine, lambda: dict.fromkeys(stores, PlannedReplicas(frozenset({2, 3, 4}))))

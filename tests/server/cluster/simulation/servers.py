@@ -117,6 +117,9 @@ class SimulatedServer:
         """Returns none: no disk is full, and `responding_servers` is replaced."""
         return []
 
+    def call_leader(self, _shard: int, server: int, rpc: str, request: bytes, timeout_ms: int) -> bytes:
+        return self.call_server(server, rpc, request, timeout_ms)
+
     def call_server(self, _server: int, rpc: str, request: bytes, _timeout_ms: int) -> bytes:
         assert rpc == GroupMembersRequest.DESCRIPTOR.name
         group = self.cluster.groups[GroupMembersRequest.FromString(request).shard]

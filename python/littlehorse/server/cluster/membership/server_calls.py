@@ -20,6 +20,12 @@ class CallingEngine(Protocol):
     def call_server(self, server: int, rpc: str, request: bytes, timeout_ms: int, /) -> bytes: ...
 
 
+class LeaderCallingEngine(CallingEngine, Protocol):
+    """Method of `littlehorse._core.Engine` for calls of the leaders of shards."""
+
+    def call_leader(self, shard: int, server: int, rpc: str, request: bytes, timeout_ms: int, /) -> bytes: ...
+
+
 class FanOutEngine(Protocol):
     """Method of `littlehorse._core.Engine` for calls of several servers at once."""
 
@@ -57,6 +63,14 @@ def call(
     """Calls a procedure of another server. Raises RpcError."""
     name = request.DESCRIPTOR.name
     return response.FromString(engine.call_server(server, name, request.SerializeToString(), timeout_ms))
+
+
+def call_leader(
+    engine: LeaderCallingEngine, server: int, request: Any, response: type[Response], timeout_ms: int = TIMEOUT_MS
+) -> Response:
+    """Calls the leader of `request.shard`. Raises RpcError; UNAVAILABLE as soon as another server leads."""
+    name, serialized = request.DESCRIPTOR.name, request.SerializeToString()
+    return response.FromString(engine.call_leader(request.shard, server, name, serialized, timeout_ms))
 
 
 def call_each(

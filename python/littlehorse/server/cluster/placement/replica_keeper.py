@@ -26,7 +26,7 @@ import zstandard
 
 from littlehorse.server.cluster.membership.group_plan import PlannedReplicas
 from littlehorse.server.cluster.membership.groups import GroupEngine, GroupStatus, parse_groups
-from littlehorse.server.cluster.membership.server_calls import CallingEngine, call
+from littlehorse.server.cluster.membership.server_calls import LeaderCallingEngine, call, call_leader
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.server_calls_pb2 import (
     FinishReplicaRequest,
@@ -69,7 +69,7 @@ OUTDATED_ROUNDS = 10
 """Checks in a row after which a replica that lacks entries is replaced: most reports of that are wrong for a moment."""
 
 
-class ReplicaEngine(GroupEngine, CallingEngine, Protocol):
+class ReplicaEngine(GroupEngine, LeaderCallingEngine, Protocol):
     """Methods of `littlehorse._core.Engine` for replicas."""
 
     def open_replica(self, shard: int, store: Store, uncommitted: str, /) -> None: ...
@@ -251,7 +251,7 @@ class ReplicaKeeper:
         if leader is None or leader == self._this:
             return [self._this]
         request = GroupMembersRequest(shard=shard)
-        return list(call(self._engine, leader, request, GroupMembersResponse).servers)
+        return list(call_leader(self._engine, leader, request, GroupMembersResponse).servers)
 
     def _delete(self, shard: int) -> None:
         """Deletes a replica. The log keeps its vote and the position of its last entry, which bind the next one."""

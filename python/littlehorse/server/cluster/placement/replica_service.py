@@ -14,7 +14,7 @@ from littlehorse.connection.admin.admin_pb2 import ClusterStatusRequest, Cluster
 from littlehorse.server.cluster.membership.group_plan import MemberState, PlannedReplicas
 from littlehorse.server.cluster.membership.groups import GroupStatus, parse_groups
 from littlehorse.server.cluster.membership.member_registry import FIRST_SERVER, member_states
-from littlehorse.server.cluster.membership.server_calls import ServerCalls, call
+from littlehorse.server.cluster.membership.server_calls import ServerCalls, call, call_leader
 from littlehorse.server.cluster.placement.copies import CopiesRegistry
 from littlehorse.server.cluster.placement.load_meter import LoadMeter
 from littlehorse.server.cluster.placement.placement_delays import PlannedRound
@@ -312,7 +312,7 @@ class ReplicaService:
         request, leader = SlotLoadRequest(shard=shard), self._engine.leader(shard)
         if leader is None or leader == self._source.this:
             return dict(self._slot_load(request).commands)
-        return dict(call(self._engine, leader, request, SlotLoadResponse).commands)
+        return dict(call_leader(self._engine, leader, request, SlotLoadResponse).commands)
 
     def _slot_load(self, request: SlotLoadRequest) -> SlotLoadResponse:
         return SlotLoadResponse(commands=dict(self._engine.slot_load(request.shard)))
@@ -323,7 +323,7 @@ class ReplicaService:
         if self._stores.get(shard) is not None or leader is None or leader == self._source.this:
             self._await_delivery(request)
         else:
-            call(self._engine, leader, request, AwaitDeliveryResponse, timeout_ms)
+            call_leader(self._engine, leader, request, AwaitDeliveryResponse, timeout_ms)
 
     def _await_delivery(self, request: AwaitDeliveryRequest) -> AwaitDeliveryResponse:
         self._engine.await_delivery(request.shard, request.timeout_ms)

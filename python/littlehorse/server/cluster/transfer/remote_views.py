@@ -12,7 +12,7 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol
 
-from littlehorse.server.cluster.membership.server_calls import CallingEngine, call
+from littlehorse.server.cluster.membership.server_calls import CallingEngine, LeaderCallingEngine, call, call_leader
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.server_calls_pb2 import (
     CloseViewRequest,
@@ -47,7 +47,7 @@ NEW_REPLICA_SECONDS = 10.0
 """A younger replica is flushed for each view. The reader's own flush had no effect if the shard was still remote."""
 
 
-class StoreEngine(CallingEngine, Protocol):
+class StoreEngine(LeaderCallingEngine, Protocol):
     """Methods of `littlehorse._core.Engine` for reads of stores."""
 
     def leader(self, shard: int, /) -> int | None: ...
@@ -103,8 +103,8 @@ class ShardStore:
         try:
             yield RemoteView(self._engine, server, number, until)
         finally:
-            with contextlib.suppress(RpcError):  # a view ends by itself, too
-                call(self._engine, server, CloseViewRequest(view=number), CloseViewResponse)
+            with contextlib.suppress(RpcError):  # the response is not awaited: a view ends by itself, too
+                call(self._engine, server, CloseViewRequest(view=number), CloseViewResponse, timeout_ms=0)
 
     def _open_remote(self, until: float) -> tuple[int, int]:
         """Opens a view on the leader; returns its server and its number there. Raises RpcError."""
@@ -115,7 +115,7 @@ class ShardStore:
             try:
                 if server is None:
                     raise RpcError(Code.UNAVAILABLE, f"Shard {self._shard} has no leader at the moment.")
-                return server, call(self._engine, server, request, OpenViewResponse).view
+                return server, call_leader(self._engine, server, request, OpenViewResponse).view
             except RpcError as error:
                 if error.code != Code.UNAVAILABLE or time.monotonic() > deadline:
                     raise
