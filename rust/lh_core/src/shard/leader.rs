@@ -375,7 +375,9 @@ impl Leader {
         let mut pending = PendingCommand::new(command, reply);
         let class = admission_class(&pending.command);
         let is_overloaded = class == AdmissionClass::Run
-            && (core.exceeds_memory_by(limits::OVERSIZE_REFUSE_DIVISOR) || !self.admits_new_run(core));
+            && (core.exceeds_memory_by(limits::OVERSIZE_REFUSE_DIVISOR)
+                || self.pacer.is_backlogged(self.load.commands())
+                || !self.admits_new_run(core));
         // A tree that arrives from another shard may be larger than the queue, and stays frozen until it is admitted.
         let bytes =
             if class == AdmissionClass::Removal { pending.bytes.min(limits::BATCH_BYTES) } else { pending.bytes };

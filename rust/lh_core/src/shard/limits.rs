@@ -71,6 +71,9 @@ pub const MISSED_DEFINITIONS_WAIT_NS: u64 = 10_000_000_000;
 /// Queued commands of a shard above which new runs are refused: about a third of a second of full speed.
 pub const QUEUED_COMMANDS_SOFT_MAX: usize = 8192;
 
+/// Queued batches of costly commands above which new runs are refused: about a second of work.
+pub const QUEUED_COSTLY_BATCHES_MAX: usize = 4;
+
 /// Queued commands of a shard above which every command with a caller is refused.
 pub const QUEUED_COMMANDS_HARD_MAX: usize = 65_536;
 

@@ -50,6 +50,11 @@ pub struct QueueLoad {
 }
 
 impl QueueLoad {
+    /// Returns the number of queued commands.
+    pub fn commands(&self) -> usize {
+        self.commands
+    }
+
     /// Counts a command that was queued.
     pub fn add(&mut self, bytes: usize) {
         self.commands += 1;

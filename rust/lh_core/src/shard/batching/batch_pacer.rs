@@ -63,6 +63,13 @@ impl BatchPacer {
         ((limits::BATCH_APPLY_NS * self.applied_commands / self.apply_ns) as usize).clamp(1, limits::BATCH_COMMANDS)
     }
 
+    /// Returns whether this many waiting commands are too much work to admit a run (03/E-1847). The cost of a command
+    /// counts only while batches are long, so that one slow command does not refuse the burst that follows it.
+    pub fn is_backlogged(&self, commands: usize) -> bool {
+        self.apply_ns >= limits::BATCH_APPLY_NS / 2.0
+            && commands >= limits::QUEUED_COSTLY_BATCHES_MAX * self.commands_max()
+    }
+
     /// Records how long it took to apply a batch with this many commands.
     pub fn on_batch_applied(&mut self, commands: usize, took_ns: u64) {
         self.applied_commands += (commands as f64 - self.applied_commands) * limits::BATCH_WEIGHT;
@@ -112,6 +119,20 @@ mod tests {
             pacer.on_batch_applied(commands, 10_000 * commands as u64);
         }
         assert_eq!(pacer.commands_max(), limits::BATCH_COMMANDS);
+    }
+
+    /// 03/E-1847
+    #[test]
+    fn a_second_of_costly_commands_is_a_backlog() {
+        let mut pacer = BatchPacer::default();
+        pacer.on_batch_applied(1, 100_000_000);
+        assert!(!pacer.is_backlogged(1_000), "one slow command proves nothing");
+        pacer = BatchPacer::default();
+        for _ in 0..10 {
+            pacer.on_batch_applied(10, 240_000_000);
+        }
+        assert!(!pacer.is_backlogged(39));
+        assert!(pacer.is_backlogged(40));
     }
 
     #[test]
