@@ -39,7 +39,7 @@ class Cancellation(enum.Enum):
     """The task returns to the server, which gives it to another worker."""
 
     LOST = "no server responds"
-    """The attempt has perhaps timed out. If not, the server schedules another one when it gets the report."""
+    """The attempt has perhaps timed out. If not, it returns to the server, or fails if it has begun without retries."""
 
     ENDED = "its attempt has timed out or its run was deleted"
     """The attempt has timed out, or its run was deleted. There is nothing to report."""

@@ -319,7 +319,7 @@ class LHConnection:
                 report = await run_task(self._task, attempt, self._client, self._threads, self._call_admin)
         except CannotExecute as error:
             attempt.work = None  # nothing is left to cancel
-            report = await self._misfits.decline(attempt.task, error)
+            report = await self._misfits.decline(attempt.task, error, self._request.client_id)
         except GeneratorExit:  # the event loop was closed
             raise
         except BaseException:  # after a cancellation, functions may raise anything

@@ -1,4 +1,4 @@
-"""Returns unfinished attempts to the server, and ends the repetition of a task that is returned again and again."""
+"""Returns unfinished attempts to the server, unless their tasks must not begin again."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ _log = Log("worker.connection", former="LHConnection")
 
 _PREFIX = "The worker handed the task back, because "
 _AFTER_STOP = _PREFIX + Cancellation.STOPPED.value
+_AFTER_OUTAGE = _PREFIX + Cancellation.LOST.value
 
 
 def report_of_cancelled(attempt: RunningAttempt) -> ReportTaskRun | None:
@@ -43,23 +44,29 @@ def report_of_cancelled(attempt: RunningAttempt) -> ReportTaskRun | None:
 async def limit_hand_backs(
     attempt: RunningAttempt, report: ReportTaskRun, read: Callable[[], Awaitable[TaskRun]]
 ) -> ReportTaskRun:
-    """Returns the report of `report_of_cancelled`, or a failure if the task was handed back too often (04/TW-55c).
+    """Returns the report of `report_of_cancelled`, or a failure if the task must not begin again without a retry.
 
-    `read` returns the TaskRun. Raises its error if no server is available.
+    That is so if it was handed back too often (04/TW-55c), or if an outage has interrupted a function that has no
+    retries (04/E-1844). `read` returns the TaskRun. Raises its error if no server is available.
     """
-    count = report.attempt_number
-    if count < settings.HAND_BACKS_MAX or report.error.message == _AFTER_STOP:
+    count, has_retries = report.attempt_number, False
+    is_cut_off = attempt.has_begun and report.error.message == _AFTER_OUTAGE
+    if not is_cut_off and (count < settings.HAND_BACKS_MAX or report.error.message == _AFTER_STOP):
         return report
     try:
-        errors = [each.error for each in (await read()).attempts]
-        count = sum(error.type == LHErrorType.INTERNAL_ERROR and error.message != _AFTER_STOP for error in errors)
-    except grpc.RpcError as error:  # without the right to read runs, all earlier attempts count
+        task_run = await read()
+        returns = [each.error.message for each in task_run.attempts if each.error.type == LHErrorType.INTERNAL_ERROR]
+        count, has_retries = len(returns) - returns.count(_AFTER_STOP), task_run.total_attempts - len(returns) > 1
+    except grpc.RpcError as error:  # without the right to read runs, all earlier attempts count, and no retries
         if error.code() in UNREACHABLE_CODES:
             raise
-    if count < settings.HAND_BACKS_MAX:
-        return report
     cause = report.error.message.removeprefix(_PREFIX)
-    text = f"The task was handed back too often, this time because {cause}"
+    if is_cut_off and not has_retries:
+        text = f"The function was cancelled, because {cause}. It may have had an effect"
+    elif count >= settings.HAND_BACKS_MAX:
+        text = f"The task was handed back too often, this time because {cause}"
+    else:
+        return report
     _log.about(attempt.task).error("%s. The attempt counts as failed", text)
     attempt.on_failure(RuntimeError(text))
     failure = new_report(attempt.task)

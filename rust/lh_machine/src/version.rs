@@ -534,6 +534,12 @@ impl MachineVersion {
         self.0 >= 15
     }
 
+    /// Returns whether a worker can decline only its own claim. Before version 15, a repeated report also took the attempt
+    /// from the next worker (04/E-1845).
+    pub fn declines_own_claims_only(self) -> bool {
+        self.0 >= 15
+    }
+
     /// Returns whether a timeout that has expired in an outage limits the retry of a task with rivals. Before version 15,
     /// it began again only after that retry (03/E-1822).
     pub fn limits_retries_with_rivals(self) -> bool {

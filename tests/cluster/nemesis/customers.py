@@ -15,8 +15,11 @@ from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
+from google.protobuf.text_format import MessageToString
+
 from littlehorse.client import Client, ClientError, RunFailed
 from littlehorse.config import LHConfig
+from littlehorse.model import ListTaskRunsRequest
 from tests.cluster.growth.calls import REPEATED, Wait
 from tests.cluster.nemesis import payments
 from tests.cluster.servers import JOIN_SECONDS
@@ -147,8 +150,9 @@ class Customers:
                 zip(self.acknowledged, readers.map(partial(_result, client), self.acknowledged), strict=True)
             )
             self.violations += faults_of_search(search(client), self.acknowledged)
-        notes = self._bank.read_text().splitlines()
-        self.violations += faults_of_payments(results, notes)
+            notes = self._bank.read_text().splitlines()
+            for fault in faults_of_payments(results, notes):
+                self.violations.append(f"{fault}\n{_evidence(config, fault.split()[0], notes)}")
         self.counts.update(
             {
                 "payments": len(results),
@@ -170,6 +174,14 @@ def _result(client: Client, order: str) -> str | RunFailed:
         return failure
 
 
+def _evidence(config: LHConfig, order: str, notes: Iterable[str]) -> str:
+    """Returns the notes of the bank about an order, and all attempts of its tasks with their workers and errors."""
+    tasks = config.stub().ListTaskRuns(ListTaskRunsRequest(wf_run_id={"id": order}), timeout=JOIN_SECONDS).results
+    lines = [note for note in notes if note.split()[0] == order]
+    lines += [MessageToString(task, as_one_line=True) for task in tasks]
+    return "\n".join(f"    {line}" for line in lines)
+
+
 def faults_of_search(found: Iterable[str], acknowledged: Collection[str]) -> Iterator[str]:
     """A search finds each acknowledged run once, and no other."""
     counts, wanted = Counter(found), Counter(acknowledged)
@@ -184,7 +196,7 @@ def faults_of_payments(results: Mapping[str, str | RunFailed], notes: Iterable[s
     A run may fail only if its function has never begun: a delivery that was lost is not repeated (04/TW-23).
     """
     receipts: dict[tuple[str, str], list[str]] = defaultdict(list)
-    for order, what, receipt in map(str.split, notes):
+    for order, what, receipt, *_ in map(str.split, notes):
         receipts[order, what].append(receipt)
     for order, result in results.items():
         began, returned = receipts[order, "began"], receipts[order, "returned"]

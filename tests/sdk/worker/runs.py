@@ -17,11 +17,13 @@ from tests.support.driver import eventually
 SECONDS = 60
 
 
-async def start(client: AsyncClient, value: object = "", *, timeout: int = 3600, key: str | None = None) -> AsyncRun:
-    """Starts a run that passes a text to the registered task `job`, without retries, and completes with its result."""
+async def start(
+    client: AsyncClient, value: object = "", *, timeout: int = 3600, key: str | None = None, retries: int = 0
+) -> AsyncRun:
+    """Starts a run that passes a text to the registered task `job`, and completes with its result."""
 
     def body(thread: WorkflowThread) -> None:
-        thread.complete(thread.execute("job", thread.declare_str("value"), timeout_seconds=timeout))
+        thread.complete(thread.execute("job", thread.declare_str("value"), timeout_seconds=timeout, retries=retries))
 
     with LHConfig() as config:
         await asyncio.to_thread(create_workflow_spec, Workflow(f"job-{timeout}", body), config)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import itertools
 import threading
 from collections.abc import Callable
 from typing import Any
@@ -13,9 +14,12 @@ import pytest
 
 import littlehorse.worker
 from littlehorse.client import AsyncClient, Client
-from littlehorse.model import LHErrorType, ScheduledTask, TaskRun
+from littlehorse.config import LHConfig
+from littlehorse.model import LHErrorType, PollTaskRequest, PutTaskDefRequest, ScheduledTask, TaskRun, TaskStatus
 from littlehorse.worker import Workers
 from littlehorse.worker.attempt import Cancellation, RunningAttempt
+from littlehorse.worker.calling.activations import CannotExecute
+from littlehorse.worker.calling.misfits import Misfits
 from littlehorse.worker.hand_back import limit_hand_backs, report_of_cancelled
 from tests.sdk.worker.runs import SECONDS, attempts, start, until
 from tests.support.driver import eventually
@@ -164,6 +168,22 @@ def test_a_task_that_is_handed_back_again_and_again_fails(monkeypatch: pytest.Mo
     asyncio.run(scenario())
 
 
+@pytest.mark.parametrize(("has_begun", "retries"), [(True, 0), (True, 1), (False, 0)])
+def test_an_earlier_hand_back_is_no_retry(*, has_begun: bool, retries: int) -> None:
+    """04/E-1844: it has raised `total_attempts`, too. A function that was not called may always begin elsewhere."""
+    attempt = RunningAttempt(ScheduledTask(attempt_number=1))
+    attempt.has_begun = has_begun
+    attempt.cancel(Cancellation.LOST)
+    report = report_of_cancelled(attempt)
+    assert report is not None
+
+    async def read() -> TaskRun:
+        return TaskRun(total_attempts=2 + retries, attempts=[{"error": {"type": LHErrorType.INTERNAL_ERROR}}, {}])
+
+    is_handed_back = asyncio.run(limit_hand_backs(attempt, report, read)) is report
+    assert is_handed_back == (retries > 0 or not has_begun)
+
+
 @pytest.mark.parametrize(("earlier", "kind"), [(9, LHErrorType.INTERNAL_ERROR), (10, LHErrorType.TASK_ERROR)])
 def test_all_attempts_count_for_a_worker_that_may_not_read_runs(earlier: int, kind: LHErrorType) -> None:
     """04/TW-55c: the limit holds with the least rights, too."""
@@ -176,3 +196,31 @@ def test_all_attempts_count_for_a_worker_that_may_not_read_runs(earlier: int, ki
         raise grpc.aio.AioRpcError(grpc.StatusCode.PERMISSION_DENIED, grpc.aio.Metadata(), grpc.aio.Metadata())
 
     assert asyncio.run(limit_hand_backs(attempt, report, read)).error.type == kind
+
+
+def test_a_repeated_refusal_leaves_the_attempt_to_its_next_worker() -> None:
+    """04/E-1845: the first worker has got no response. The second one may have begun by then."""
+
+    async def scenario() -> None:
+        with LHConfig() as config:
+            stub = config.stub()
+            stub.PutTaskDef(PutTaskDefRequest(name="job", input_vars=[{"name": "value", "type": "STR"}]))
+
+            def claim(worker: str) -> ScheduledTask:
+                poll = PollTaskRequest(task_def_id={"name": "job"}, client_id=worker)
+                has_task = threading.Event()
+                polls = itertools.chain([poll], iter(has_task.wait, True))
+                try:
+                    return next(stub.PollTask(polls, timeout=SECONDS)).result
+                finally:
+                    has_task.set()
+
+            async with AsyncClient() as client:
+                run = await start(client)
+            report = await Misfits("", lambda: None).decline(claim("old"), CannotExecute("too old"), "old")
+            stub.ReportTask(report)
+            assert claim("new").attempt_number == 0
+            stub.ReportTask(report)
+            assert [(it.status, it.task_worker_id) for it in attempts(run)] == [(TaskStatus.TASK_RUNNING, "new")]
+
+    asyncio.run(scenario())

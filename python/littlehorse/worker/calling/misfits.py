@@ -57,8 +57,11 @@ class Misfits:
             poll.MergeFromString(_FIT_TAG + BytesValue(value=fit.SerializeToString()).SerializeToString()[1:])
         return poll
 
-    async def decline(self, task: ScheduledTask, error: CannotExecute) -> ReportTaskRun:
-        """Returns the report that declines a task. Other servers take it for a returned attempt (04/TW-55a)."""
+    async def decline(self, task: ScheduledTask, error: CannotExecute, worker: str = "") -> ReportTaskRun:
+        """Returns the report that declines a task. Other servers take it for a returned attempt (04/TW-55a).
+
+        `worker` is the client id of the poll, which makes it safe to repeat the report (04/E-1845).
+        """
         id, reason = task.source.wf_spec_id, truncate_text(sendable(str(error)), _REASON_BYTES_MAX)
         key = f"{id.name}/{id.major_version}.{id.revision}{'' if error.is_of_version else '+'}"
         misfit = Misfit(key=key, reason=reason)
@@ -73,7 +76,7 @@ class Misfits:
         await asyncio.sleep(min(pause, _PAUSE_SECONDS_MAX))
         report = new_report(task)
         set_error(report, TaskStatus.TASK_FAILED, LHErrorType.INTERNAL_ERROR, reason)
-        report.MergeFromString(ReportExtension(misfit=misfit).SerializeToString())
+        report.MergeFromString(ReportExtension(misfit=misfit, declining_worker=worker).SerializeToString())
         return report
 
     def _forget(self, key: str) -> None:

@@ -65,7 +65,11 @@ impl CommandBehavior for internal::DeclineTask {
         if !task_run.is_some_and(is_valid) {
             return Err(Rejection::invalid("There is no such task that can be declined under this key."));
         }
-        revert(claim, Some(misfit), state, stamp, tenant, effects);
+        let holder = task_run.and_then(|task_run| task_run.attempts.last()).map(|attempt| &attempt.task_worker_id);
+        let is_foreign = !self.worker.is_empty() && holder != Some(&self.worker);
+        if !(is_foreign && MachineVersion::from_stamp(stamp).declines_own_claims_only()) {
+            revert(claim, Some(misfit), state, stamp, tenant, effects);
+        }
         Ok(Reply::Done)
     }
 }

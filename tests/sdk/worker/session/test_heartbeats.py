@@ -288,21 +288,24 @@ def test_a_result_outlasts_an_outage(
 
 @pytest.mark.parametrize("how", ["kill", "pause"])
 def test_a_long_outage_uses_up_no_retry(server: ServerProcess, how: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """04/TW-54d: the worker cancels the function, and hands the task back when the server returns, however late."""
+    """04/TW-54d: the worker cancels the function, and hands the task back when the server returns, however late.
+
+    04/E-1844: a function without retries does not begin again.
+    """
     monkeypatch.setattr(littlehorse.worker, "REPORT_TASK_FAIL_RETRIES", 1)
 
     async def scenario() -> None:
         job = Job()
 
         def outlast_timeout() -> None:
-            eventually(lambda: "cancelled" in job.events, "it is cancelled", SECONDS)
+            eventually(lambda: job.events.count("cancelled") == 2, "both are cancelled", SECONDS)
             end = time.monotonic() + 1.5
             eventually(lambda: time.monotonic() > end, "the heartbeat timeout has passed")
 
         async with Workers({"job": job}, heartbeat_timeout=4) as workers, AsyncClient() as client:
             await workers.ready()
-            run = await start(client)
-            await until(lambda: job.events, "it has begun")
+            run, payment = await start(client, retries=1), await start(client)
+            await until(lambda: len(job.events) == 2, "both have begun")
             if how == "kill":
                 await asyncio.to_thread(restart, server, how, outlast_timeout)
             else:
@@ -311,7 +314,10 @@ def test_a_long_outage_uses_up_no_retry(server: ServerProcess, how: str, monkeyp
                 server.process.send_signal(signal.SIGCONT)
             job.may_end.set()
             assert await run.result(timeout=SECONDS) == "done"
-            assert "no server responds" in attempts(run)[0].error.message
+            assert "handed the task back, because no server responds" in attempts(run)[0].error.message
+            with pytest.raises(RunFailed, match="cancelled, because no server responds"):
+                await payment.result(timeout=SECONDS)
+            assert job.events.count("begun") == 3
 
     asyncio.run(scenario())
 

@@ -42,7 +42,7 @@ pub(super) async fn propose(
     if !report.early_activation.is_empty() && !admits_early_activation(frontend, caller, &report) {
         report.early_activation.clear();
     }
-    let ReportExtension { exception, misfit } = extension(&report, request);
+    let ReportExtension { exception, misfit, declining_worker: worker } = extension(&report, request);
     if let Some(description) = exception.map(|exception| description(&report, exception)) {
         let outcome = frontend.propose(&shard, caller, command::Kind::DescribeFailure(description)).await;
         // A cluster with servers of earlier releases rejects the command, and needs only the report.
@@ -54,7 +54,8 @@ pub(super) async fn propose(
     let mut declined = None;
     if misfit.is_some() {
         let claim = Some(UnclaimTask { task_run_id: task_run_id.cloned(), attempt_number: report.attempt_number });
-        let outcome = frontend.propose(&shard, caller, command::Kind::DeclineTask(DeclineTask { claim, misfit })).await;
+        let decline = command::Kind::DeclineTask(DeclineTask { claim, misfit, worker });
+        let outcome = frontend.propose(&shard, caller, decline).await;
         // If the command is rejected, the report hands the attempt back (04/TW-55a).
         declined = Some(outcome).filter(|it| !it.as_ref().is_err_and(|status| status.code() == Code::InvalidArgument));
     }
