@@ -50,9 +50,11 @@ def execute(parsed: argparse.Namespace) -> int:
 
 
 def _carry_out(connection: Connection, parsed: argparse.Namespace) -> CommandResult:
+    typed = getattr(parsed, "wf_run", None)
     for name in ("wf_run", "parent"):
         if given := getattr(parsed, name, None):
             setattr(parsed, name, _run_names(connection, given))
+    parsed.is_by_key = typed != getattr(parsed, "wf_run", None)
     try:
         result: CommandResult = parsed.carry_out(connection, parsed)
     except grpc.RpcError as error:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Self
 import grpc
 
 from littlehorse.client.errors import Conflict, RequestFailed
-from littlehorse.model import CorrelatedEvent, ExternalEvent, ExternalEventId
+from littlehorse.model import CorrelatedEvent, ExternalEvent, ExternalEventId, PutExternalEventRequest, WfRunId
 from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.runs.story.run_data import Call
 from littlehorse.text.run_ids import run_name
@@ -66,6 +66,11 @@ class SentEvent(_Truth):  # type: ignore[misc]
         sent.is_lost = is_lost
         return sent  # type: ignore[no-any-return]
 
+    @property
+    def is_new(self) -> bool:
+        """Whether the server has not had the event before. It is also the truth value of the result."""
+        return bool(self)
+
     def __str__(self) -> str:
         return f"<SentEvent is_new={bool(self)} is_taken={self.is_taken}{' is_lost=True' if self.is_lost else ''}>"
 
@@ -94,6 +99,13 @@ class SentEvent(_Truth):  # type: ignore[misc]
         if event is None:
             return cls(is_new, is_lost=None)
         return cls(is_new, event.claimed, (run_name(event.id.wf_run_id),) if event.claimed else (), is_lost)
+
+
+def repeated_event(request: PutExternalEventRequest, conflict: Conflict) -> ExternalEventId:
+    """Returns the id of the event that a refused one repeats. Another run of its key may have it (03/E-1810)."""
+    other = refusal_reason(conflict.__cause__).parameters.get("run")
+    run = WfRunId(id=other) if other else request.wf_run_id
+    return ExternalEventId(wf_run_id=run, external_event_def_id=request.external_event_def_id, guid=request.guid)
 
 
 def read_reply(event: ExternalEvent, annotation: Any, run: str, name: str) -> Any:

@@ -113,7 +113,9 @@ class JobCall:
         named, options = self._separate_keywords(all_keywords[len(self.positional) :])
         keywords = all_keywords[: len(declared)]
         if unknown := sorted(named.keys() - set(keywords)):
-            raise TypeError(f"{name} has no input {', '.join(unknown)}; it has {', '.join(keywords) or 'none'}")
+            is_option = not {"expires", "delay", "if_open", "if_ended", "request_id"}.isdisjoint(unknown)
+            hint = ". Give options to client.task(task, ...), and inputs to its result" if is_option else ""
+            raise TypeError(f"{name} has no input {', '.join(unknown)}; it has {', '.join(keywords) or 'none'}{hint}")
         given = dict(zip(keywords, self.positional, strict=False))
         if twice := sorted(given.keys() & named.keys()):
             raise TypeError(f"{name} got several values for its input {', '.join(twice)}")

@@ -10,6 +10,9 @@ SENT_BEFORE = "This event was sent before."
 OTHER_CONTENT = "This id has already sent an event with other content."
 """Details for a repeated id whose event has other content (05/E-87)."""
 
+BY_KEY = (("lh-by-key", "true"),)
+"""Metadata of PutExternalEvent for the latest run of a key: an event that an earlier run has got is a repetition."""
+
 
 def event_metadata(event_id: str | None = None) -> tuple[tuple[str, str], ...]:
     """Returns the metadata for a call of PutCorrelatedEvent. Without an id, the event is a new one."""

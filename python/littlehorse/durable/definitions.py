@@ -402,7 +402,8 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
     async def start(self, /, *args: P.args, **kwargs: P.kwargs) -> str:
         """In a workflow, starts an independent run, and returns its id without waiting for its end.
 
-        Nothing that happens to the calling run affects it. As with `client.start`, a key starts only one run.
+        Nothing that happens to the calling run affects it. As with `client.start`, a key that has a run starts none:
+        the result is then the id of its latest run.
         """
         return start_directly(partial(self, *args, **kwargs), self.overrides.get("key"))
 

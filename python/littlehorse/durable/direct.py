@@ -76,17 +76,23 @@ class RunIdentity:
     """The id of the schedule that has started it, if any."""
     scheduled_for: datetime | None = field(default=None, compare=False)
     """The time for which that has planned it, however late it has started, with the offset of the schedule's zone."""
+    _key: str = field(default="", init=False, repr=False, compare=False)
+    """Set if the run has followed an earlier one with its key, so that its id is not the key."""
 
     def __post_init__(self) -> None:
         # Frozen code passes only the id, so that it also works on workers of earlier releases.
         host = getattr(scope, "host", None)
-        if host is not None and host.scheduled is not None and host.run_id == self.id:
+        if host is None or host.run_id != self.id:
+            return
+        if host.key:
+            vars(self).update(_key=host.key)
+        if host.scheduled is not None:
             vars(self).update(schedule=host.scheduled.schedule_id, scheduled_for=local_time(host.scheduled))
 
     @property
     def key(self) -> str:
-        """The key that it was started with, in the form that it has in the id. It works wherever the key does."""
-        return self.id.rpartition("_")[2]
+        """The key that it was started with, as in the id of the key's first run. It works wherever the key does."""
+        return self._key or self.id.rpartition("_")[2]
 
     @property
     def parent_id(self) -> str | None:

@@ -139,7 +139,7 @@ async def send_event(
         name: Name of the event, as in `receive(name)` or `@on(name)`.
         content: The content of the event.
         run_id: The id of the run, as `current_run().id` and `start` return it.
-        run_key: The key with which the run was started.
+        run_key: A key, whose latest run gets the event.
         key: The key in `receive(name, key=...)` of any run that waits for it, now or later.
     """
     id, text = recipient(run_id, run_key, key)

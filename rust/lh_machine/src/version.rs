@@ -528,6 +528,12 @@ impl MachineVersion {
         self.0 >= 15
     }
 
+    /// Returns whether the starts and events of workflows tell a key from the id of its first run, and a key remembers
+    /// events without a start. Before version 15, neither was so (03/E-1808 to E-1810).
+    pub fn tells_keys_from_ids(self) -> bool {
+        self.0 >= 15
+    }
+
     /// Returns whether a rescue continues the child runs that the failure has cancelled. Before version 15, it was
     /// refused (03/E-1820).
     pub fn continues_cancelled_children(self) -> bool {

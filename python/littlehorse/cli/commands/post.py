@@ -16,7 +16,7 @@ from littlehorse.cli.input.values import parse_value, parse_wf_run_id
 from littlehorse.cli.lookup import find, if_permitted
 from littlehorse.cli.parser import whole_number
 from littlehorse.client.keys import id_of_event
-from littlehorse.connection.event_ids import SENT_BEFORE, event_metadata
+from littlehorse.connection.event_ids import BY_KEY, SENT_BEFORE, event_metadata
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.model import (
     COMPLETED,
@@ -95,7 +95,7 @@ def post_event(connection: Connection, arguments: argparse.Namespace) -> Command
         thread_run_number=arguments.thread,
         node_run_position=arguments.node,
     )
-    reply: ExternalEvent = connection.call("PutExternalEvent", request)
+    reply: ExternalEvent = connection.call("PutExternalEvent", request, metadata=BY_KEY if arguments.is_by_key else ())
     note = "" if arguments.output == "json" else if_permitted(lambda: _event_state(connection, reply), otherwise="")
     return CommandResult(reply, show.external_event(reply), note)
 

@@ -8,10 +8,14 @@ from functools import wraps
 from typing import Any, TypeVar, cast
 
 from littlehorse.client.asynchronous.run import AsyncRun, R
-from littlehorse.client.asynchronous.sending import history_of
+from littlehorse.client.asynchronous.sending import follow_event, history_of, post_to_run, warn_if_lost
 from littlehorse.client.connection import AsyncConnection
-from littlehorse.client.errors import Unreachable
-from littlehorse.client.waiting import OUTAGE_SECONDS_MAX, Status, poll_delay
+from littlehorse.client.errors import Conflict, Unreachable
+from littlehorse.client.events import SentEvent
+from littlehorse.client.keys import Key, new_id
+from littlehorse.client.other_versions import record_type
+from littlehorse.client.waiting import ENDS, OUTAGE_SECONDS_MAX, Status, poll_delay
+from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.model import WfRunId
 
 Method = TypeVar("Method", bound=Callable[..., Any])
@@ -72,13 +76,32 @@ class AsyncRunOfKey(AsyncRun[R]):
     async def result(self, annotation: Any = Any, *, variable: str | None = None, timeout: float | None = None) -> Any:
         return await (await self._latest(timeout)).result(annotation, variable=variable, timeout=timeout)
 
+    async def send_event(self, name: str, content: Any = None, *, key: Key | None = None, wait: float = 0) -> SentEvent:
+        id = (await self._latest()).wf_run_id
+        event, is_new = await post_to_run(self._connection, id, name, content, record_type(content), key, by_key=True)
+        sent = await follow_event(self._connection, event, is_new, wait)
+        return warn_if_lost(sent, id if event is None else event.id.wf_run_id, name)
+
+    async def request(
+        self, name: str, content: Any = None, *, reply: Any = Any, key: Key | None = None, timeout: float | None = None
+    ) -> Any:
+        run = await self._latest()
+        if key is not None and (await run._fetch()).status not in ENDS:
+            # The run that has got the request replies, and takes the call below for a repetition.
+            sent, record = {"id": new_id(key), "content": content}, record_type(content)
+            event, _ = await post_to_run(
+                self._connection, run.wf_run_id, REQUEST_PREFIX + name, sent, record, key, by_key=True
+            )
+            if event is None:
+                raise Conflict(f"The request {name} was sent before, and its reply can no longer be read")
+            run = AsyncRun(self._connection, event.id.wf_run_id)
+        return await run.request(name, content, reply=reply, key=key, timeout=timeout)
+
     status = _of_latest(AsyncRun.status)
     waits_for = _of_latest(AsyncRun.waits_for)
     explain = _of_latest(AsyncRun.explain)
     story = _of_latest(AsyncRun.story)
     variable = _of_latest(AsyncRun.variable)
-    send_event = _of_latest(AsyncRun.send_event)
-    request = _of_latest(AsyncRun.request)
     event = _of_latest(AsyncRun.event)
     events = _iterating_over_latest(AsyncRun.events)
     follow = _iterating_over_latest(AsyncRun.follow)

@@ -11,10 +11,14 @@ from functools import wraps
 from typing import Any, TypeVar, cast
 
 from littlehorse.client.connection import Connection
-from littlehorse.client.errors import Unreachable
+from littlehorse.client.errors import Conflict, Unreachable
+from littlehorse.client.events import SentEvent
+from littlehorse.client.keys import Key, new_id
+from littlehorse.client.other_versions import record_type
 from littlehorse.client.synchronous.run import R, Run
-from littlehorse.client.synchronous.sending import history_of
-from littlehorse.client.waiting import OUTAGE_SECONDS_MAX, Status, poll_delay
+from littlehorse.client.synchronous.sending import follow_event, history_of, post_to_run, warn_if_lost
+from littlehorse.client.waiting import ENDS, OUTAGE_SECONDS_MAX, Status, poll_delay
+from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.model import WfRunId
 
 Method = TypeVar("Method", bound=Callable[..., Any])
@@ -74,13 +78,32 @@ class RunOfKey(Run[R]):
     def result(self, annotation: Any = Any, *, variable: str | None = None, timeout: float | None = None) -> Any:
         return (self._latest(timeout)).result(annotation, variable=variable, timeout=timeout)
 
+    def send_event(self, name: str, content: Any = None, *, key: Key | None = None, wait: float = 0) -> SentEvent:
+        id = (self._latest()).wf_run_id
+        event, is_new = post_to_run(self._connection, id, name, content, record_type(content), key, by_key=True)
+        sent = follow_event(self._connection, event, is_new, wait)
+        return warn_if_lost(sent, id if event is None else event.id.wf_run_id, name)
+
+    def request(
+        self, name: str, content: Any = None, *, reply: Any = Any, key: Key | None = None, timeout: float | None = None
+    ) -> Any:
+        run = self._latest()
+        if key is not None and (run._fetch()).status not in ENDS:
+            # The run that has got the request replies, and takes the call below for a repetition.
+            sent, record = {"id": new_id(key), "content": content}, record_type(content)
+            event, _ = post_to_run(
+                self._connection, run.wf_run_id, REQUEST_PREFIX + name, sent, record, key, by_key=True
+            )
+            if event is None:
+                raise Conflict(f"The request {name} was sent before, and its reply can no longer be read")
+            run = Run(self._connection, event.id.wf_run_id)
+        return run.request(name, content, reply=reply, key=key, timeout=timeout)
+
     status = _of_latest(Run.status)
     waits_for = _of_latest(Run.waits_for)
     explain = _of_latest(Run.explain)
     story = _of_latest(Run.story)
     variable = _of_latest(Run.variable)
-    send_event = _of_latest(Run.send_event)
-    request = _of_latest(Run.request)
     event = _of_latest(Run.event)
     events = _iterating_over_latest(Run.events)
     follow = _iterating_over_latest(Run.follow)

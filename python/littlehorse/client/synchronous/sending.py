@@ -6,18 +6,20 @@ Made of `asynchronous/sending.py` by `python -m tests.client.make_twin`: change 
 from __future__ import annotations
 
 import time
+from functools import partial
 from typing import Any
 
 import grpc
 
 from littlehorse.client.connection import Connection
 from littlehorse.client.errors import ClientError, Conflict, NotAllowed, NotFound
-from littlehorse.client.events import SentEvent
+from littlehorse.client.events import SentEvent, repeated_event
 from littlehorse.client.keys import Key, id_of_key
 from littlehorse.client.other_versions import Receiver, record_type
 from littlehorse.client.values import to_request_value
 from littlehorse.client.waiting import ENDS, deadline, poll_delay
 from littlehorse.connection.admin.admin_pb2 import WfRunHistory
+from littlehorse.connection.event_ids import BY_KEY
 from littlehorse.connection.reads import ABSENT_CODES
 from littlehorse.logs import Log
 from littlehorse.model import (
@@ -50,7 +52,13 @@ def history_of(connection: Connection, id: WfRunId) -> WfRunHistory:
 
 
 def post_to_run(
-    connection: Connection, id: WfRunId, name: str, content: Any, record: Any, key: Key | None
+    connection: Connection,
+    id: WfRunId,
+    name: str,
+    content: Any,
+    record: Any,
+    key: Key | None,
+    by_key: bool = False,
 ) -> tuple[ExternalEvent | None, bool]:
     """Returns the stored event, if it can be read, and whether it is new. `record` is its `record_type`."""
     rpcs, definition, value = connection.rpcs, ExternalEventDefId(name=name), to_request_value(content, name)
@@ -58,11 +66,11 @@ def post_to_run(
         receiver.adapt({name: value})
     guid = None if key is None else id_of_key(key)
     request = PutExternalEventRequest(wf_run_id=id, external_event_def_id=definition, guid=guid, content=value)
+    put = partial(rpcs.PutExternalEvent, metadata=BY_KEY) if by_key and guid else rpcs.PutExternalEvent
     try:
-        return connection.call(rpcs.PutExternalEvent, request), True
-    except Conflict:  # PutExternalEvent returns this status for a duplicate key only (05/E-13)
-        earlier = ExternalEventId(wf_run_id=id, external_event_def_id=definition, guid=guid)
-        return connection.read(rpcs.GetExternalEvent, earlier), False
+        return connection.call(put, request), True
+    except Conflict as conflict:  # PutExternalEvent returns this status for a duplicate key only (05/E-13)
+        return connection.read(rpcs.GetExternalEvent, repeated_event(request, conflict)), False
 
 
 def _is_deleted(connection: Connection, id: WfRunId, started_ms: int) -> bool:

@@ -199,8 +199,8 @@ def _at_fields(error: BaseException | None, form: Any) -> str:
     return f" at {', '.join(names)}" if names else ""
 
 
-def _addressed(address: VariableValue, content: VariableValue) -> Node:
-    return Node(throw_event={"content": server_call("to", literal(address), literal(content))})
+def _addressed(address: VariableValue, content: VariableValue, is_id: bool = False) -> Node:
+    return Node(throw_event={"content": server_call("to-id" if is_id else "to", literal(address), literal(content))})
 
 
 def _reply(masks: Masks, kind: str = "", value: Any = None) -> VariableValue:
@@ -218,7 +218,7 @@ class Borders:
 
     def __init__(self, program: Program, masks: Masks) -> None:
         self._program, self.masks = program, masks
-        self.run_id = ""
+        self.run_id = self.key = ""
         self.scheduled: ScheduledTime | None = None
         self.received: list[tuple[int, Any]] = []
         """The operations that have received events in this activation, with the contents."""
@@ -272,9 +272,8 @@ class Borders:
             arguments = Node(throw_event={"content": argument(content, is_masked)})
             if call.kind == SEND:
                 id, text = recipient(*given[1:])
-                arguments = _addressed(
-                    VariableValue(str=text, wf_run_id=None if id is None else run_id_of(id)), content
-                )
+                address = VariableValue(str=text, wf_run_id=None if id is None else run_id_of(id))
+                arguments = _addressed(address, content, is_id=given[1] is not None)
         else:
             if any(given[5] is each for each in self.masked_answers):  # another user may get the new task
                 prefill = UserTaskPrefill(is_masked=True)

@@ -86,6 +86,7 @@ class _Activation:
 
     def _enter(self) -> None:
         scope.host, scope.loop, self._borders.run_id = self._borders, self._loop, self._request.run_id
+        self._borders.key = self._request.key
         self._borders.scheduled = self._request.scheduled if self._request.HasField("scheduled") else None
         scope.now, scope.began = self._state.time_of(self._request.now_ms) / 1000, time.monotonic()
         decimal.setcontext(self._program.decimal_context.copy())

@@ -38,6 +38,7 @@ class Host(Protocol):
     """Whether the code reads context variables, so that each asyncio task needs a context."""
 
     run_id: str
+    key: str
     scheduled: ScheduledTime | None
 
     received: list[tuple[int, Any]]

@@ -11,11 +11,11 @@ from littlehorse.client.asynchronous.sending import follow_event
 from littlehorse.client.catalog.descriptions import time_text
 from littlehorse.client.catalog.schemas import to_json
 from littlehorse.client.errors import Conflict, InvalidRequest, NotAllowed
-from littlehorse.client.events import SentEvent
+from littlehorse.client.events import SentEvent, repeated_event
 from littlehorse.client.keys import id_of_key, new_id
 from littlehorse.client.start_options import with_options
 from littlehorse.connection.admin.run_start_pb2 import StartWfRunResponse
-from littlehorse.connection.event_ids import event_metadata
+from littlehorse.connection.event_ids import BY_KEY, event_metadata
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import (
     CorrelatedEventId,
@@ -30,6 +30,7 @@ from littlehorse.model import (
     WfSpec,
 )
 from littlehorse.runs.fallback.refusals import refusal_reason
+from littlehorse.text.keys import KEY_PREFIX
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import record_schema
 from littlehorse.web.api import response_schemas as schemas
@@ -97,6 +98,7 @@ async def _post_to_key(call: Call) -> Response:
 async def _post_to_run(call: Call) -> Response:
     connection, rpcs, fields = call.connection, call.connection.rpcs, await call.fields()
     run, definition, guid = await call.run_id(), ExternalEventDefId(name=call.path["event"]), call.key_id
+    put = connection.with_metadata(BY_KEY if call.path["run"].startswith(KEY_PREFIX) else ()).rpcs.PutExternalEvent
     with suppress(NotAllowed):  # the caller may have the right to send events only
         await connection.call(rpcs.GetWfRun, run)  # the server would keep an event for a mistyped id
 
@@ -105,9 +107,9 @@ async def _post_to_run(call: Call) -> Response:
         request = PutExternalEventRequest(wf_run_id=run, external_event_def_id=definition, guid=guid, content=content)
         try:
             with refusals_at():
-                return await connection.call(rpcs.PutExternalEvent, request), True
-        except Conflict:  # only a duplicate guid has this status (05/E-13)
-            id = ExternalEventId(wf_run_id=run, external_event_def_id=definition, guid=guid)
+                return await connection.call(put, request), True
+        except Conflict as conflict:  # only a duplicate guid has this status (05/E-13)
+            id = repeated_event(request, conflict)
             earlier = await connection.read(rpcs.GetExternalEvent, id)
         if earlier is not None and await _differs_for_run(connection, id, content, earlier.content):
             raise Problem(422, f"This {KEY_HEADER} has already sent an event with other content")

@@ -114,7 +114,7 @@ async def _require_repetition(
 ) -> None:
     """Raises Problem if the run with the key is certainly the result of another request."""
     if run.wf_spec_id.name != request.wf_spec_name:
-        raise Problem(409, f"This {KEY_HEADER} belongs to a run of {run.wf_spec_id.name}", run=request.id)
+        raise Problem(409, f"This {KEY_HEADER} belongs to a run of {run.wf_spec_id.name}", run=run.id.id)
     if run.wf_spec_id != workflow.id or run.old_wf_spec_versions:  # another version may change other variables
         return
     different = set()
@@ -128,7 +128,7 @@ async def _require_repetition(
         different -= {correction.name for correction in history.corrections}
     if different:
         names = ", ".join(sorted(different))
-        raise Problem(422, f"This {KEY_HEADER} has already started a run with another {names}", run=request.id)
+        raise Problem(422, f"This {KEY_HEADER} has already started a run with another {names} as input", run=run.id.id)
 
 
 def _typed(operation: Operation, workflow: WorkflowInterface) -> Operation:

@@ -79,6 +79,7 @@ pub fn behavior(kind: &Kind) -> &dyn CommandBehavior {
         Kind::RescueThreadRun(command) => command,
         Kind::DeleteWfRun(command) => command,
         Kind::PutExternalEvent(command) => command,
+        Kind::PutEventByKey(command) => command,
         Kind::PutCheckpoint(command) => command,
         Kind::StageRows(command) => command,
         Kind::CompleteTaskInputs(command) => command,

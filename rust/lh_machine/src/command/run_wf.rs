@@ -1,6 +1,7 @@
 //! Executes RunWf: starts a WfRun and advances it within the same command (spec 03 section 2).
 
 pub(crate) mod key_runs;
+mod put_event_by_key;
 mod start_wf_run;
 
 use crate::{

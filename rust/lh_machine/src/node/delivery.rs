@@ -85,9 +85,19 @@ fn send_event(
         _ => return Err(invalid(VarSubError::new("An event is sent to a WF_RUN_ID or to a STR."))),
     };
     let (event, content) = (Some(definition), Some(content));
-    let request = NodeRequest { target: Some(target), event, content, ..Default::default() };
+    let is_by_id = context.machine_version.tells_keys_from_ids() && is_addressed_by_id(node);
+    let request = NodeRequest { target: Some(target), event, content, is_by_id, ..Default::default() };
     send(run, node_ref, context.slots.route(&run.tenant, &root), request, context);
     Ok(())
+}
+
+/// Returns whether the content of a node says that its address is an id. Otherwise, it may be a key (03/E-1809).
+fn is_addressed_by_id(node: &pb::ThrowEventNode) -> bool {
+    let Some(Source::FormatString(call)) = node.content.as_ref().and_then(|it| it.source.as_ref()) else {
+        return false;
+    };
+    let Some(Source::LiteralValue(name)) = call.format.as_ref().and_then(|it| it.source.as_ref()) else { return false };
+    matches!(&name.value, Some(Value::Bytes(name)) if name == b"to-id")
 }
 
 /// Stores a reply as a claimed ExternalEvent of the run, under the guid at which the caller looks for it.

@@ -159,6 +159,8 @@ pub struct Caller {
     pub trace: Option<Box<lh_machine::internal::TraceContext>>,
     /// The sender's id of the correlated event that the call puts (05/E-86).
     pub event_id: Option<Box<[u8]>>,
+    /// The sender of an event has found its run by a key (03/E-1810).
+    pub is_by_key: bool,
     /// Trace context of a call that starts a run which is not traced.
     pub unsampled_trace: Option<Box<lh_machine::internal::TraceContext>>,
     /// Addresses of all servers; only for RPCs that return them.
@@ -276,6 +278,7 @@ impl Identities {
             principal,
             group_principals,
             trace: None,
+            is_by_key: headers.contains_key("lh-by-key"),
             event_id: headers.get("lh-event-id").map(|value| value.as_bytes().into()),
             unsampled_trace: None,
             worker_hosts: Box::default(),

@@ -2,8 +2,12 @@
 //! be replayed (05/E-12).
 
 use bytes::Bytes;
-use lh_machine::{Reply, internal::command, pb};
-use tonic::Status;
+use lh_machine::{
+    Reply,
+    internal::{PutEventByKey, command},
+    pb,
+};
+use tonic::{Code, Status};
 
 use crate::frontend::{
     Caller, Frontend,
@@ -22,10 +26,21 @@ pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
     required_text(name, "external_event_def_id")?;
     require_id_length(request.guid.as_deref().unwrap_or_default(), "guid")?;
     let shard = frontend.shard_of_tree(&caller.tenant, root).clone();
-    if request.guid.as_deref().unwrap_or_default().is_empty() {
+    if request.guid().is_empty() {
         request.guid = Some(generate_wf_run_id(frontend.parts.clock.as_ref(), frontend.parts.entropy.as_ref()));
+    } else if caller.is_by_key {
+        let put = PutEventByKey { request: Some(request.clone()) };
+        match Box::pin(frontend.propose(&shard, caller, command::Kind::PutEventByKey(put))).await {
+            // A cluster before machine version 15 does not know the command. An invalid event is refused again.
+            Err(status) if status.code() == Code::InvalidArgument => {}
+            outcome => return encoded(outcome?),
+        }
     }
-    match frontend.propose(&shard, caller, command::Kind::PutExternalEvent(request)).await? {
+    encoded(frontend.propose(&shard, caller, command::Kind::PutExternalEvent(request)).await?)
+}
+
+fn encoded(reply: Reply) -> Result<EncodedFrames, Status> {
+    match reply {
         Reply::ExternalEvent(event) => Ok(EncodedFrames::encode(event.as_ref())),
         _ => Err(status::unexpected_reply()),
     }

@@ -41,6 +41,12 @@ pub(crate) fn latest_id(state: &State, tenant: &str, id: &WfRunId) -> WfRunId {
     latest(state, &key::run(tenant, id)).map_or_else(|| id.clone(), root)
 }
 
+/// Returns the id of the latest run of the key `id` if only reruns have followed its first run; else `id` itself.
+pub(crate) fn rerun_id(state: &State, tenant: &str, id: &WfRunId) -> WfRunId {
+    let is_other = |it: &KeyRequest| it.is_start && !it.is_rerun && it.wf_run_id != id.id;
+    if requests(state, &key::run(tenant, id)).iter().any(is_other) { id.clone() } else { latest_id(state, tenant, id) }
+}
+
 /// Returns the ids of the runs that were started for the key with these children, the oldest first.
 pub(crate) fn ids<'a>(children: impl IntoIterator<Item = &'a ChildRun>) -> Vec<WfRunId> {
     let requests = children.into_iter().flat_map(|child| &child.key_requests);
@@ -62,7 +68,7 @@ pub(super) fn add(state: &mut State, record_key: &[u8], request: KeyRequest) {
 }
 
 /// Returns the key that a run without a parent has, or has had.
-fn key_of(run: &Run) -> WfRunId {
+pub(super) fn key_of(run: &Run) -> WfRunId {
     if run.history.key.is_empty() { run.id() } else { root(&run.history.key) }
 }
 

@@ -142,7 +142,7 @@ fn key_of(request: &StartWfRunRequest) -> &str {
     request.run.as_ref().map_or("", pb::RunWfRequest::id)
 }
 
-fn event_name(event: &pb::PutExternalEventRequest) -> &str {
+pub(super) fn event_name(event: &pb::PutExternalEventRequest) -> &str {
     event.external_event_def_id.as_ref().map_or("", |id| &id.name)
 }
 

@@ -62,6 +62,7 @@ pub fn preview(run: &Run, node_ref: NodeRunRef, now_ms: i64, definitions: &Defin
     if request.variables.len() < activations.written.len() || request.encoded_len() > PREVIEW_BYTES_MAX {
         return None;
     }
+    request.key.clone_from(&run.history.key);
     let header = pb::VarNameAndVal { value: Some(header.clone()), ..Default::default() };
     let mut preview = pb::ScheduledTask {
         task_run_id: Some(pb::TaskRunId { wf_run_id: Some(run.id()), ..Default::default() }),
@@ -139,7 +140,9 @@ fn confirm(
     if !is_free || task::task_def_name(task_run) != early.task_def_name || whole::pending(run).is_some() {
         return None;
     }
-    let assumed = early.request.take().filter(|it| it.now_ms.abs_diff(now_ms) <= CLOCK_DIFFERENCE_MS_MAX)?;
+    let mut assumed = early.request.take().filter(|it| it.now_ms.abs_diff(now_ms) <= CLOCK_DIFFERENCE_MS_MAX)?;
+    // It never changes, and replicas of earlier releases do not compare it.
+    assumed.key.clear();
     let mut request = request::without_changes(run, activations, node_ref.thread, assumed.now_ms);
     let [outcome] = request.outcomes.as_mut_slice() else { return None };
     let Some(pb::report_task_run::Result::Output(output)) = &report.result else { return None };

@@ -1,12 +1,13 @@
 //! Executes what a node of another run has requested, and returns the answer to that node (03/E-1162, E-1163).
 
 use crate::{
-    Effects, Rejection, RejectionCode, Stamp, State,
+    Effects, MachineVersion, Rejection, RejectionCode, Stamp, State,
     command::{CommandBehavior, run_wf::key_runs},
     effects::PendingMessage,
     internal::{self, Delivery, NodeAnswer, NodeRequest, node_request::Target, receive_message::Message},
-    key, pb,
-    run::{NodeRunRef, Run, advance, control::cancellation::has_ended_for_good, is_terminal},
+    key,
+    pb::{self, node_run::NodeType},
+    run::{NodeRunRef, Run, advance, control::cancellation::has_ended_for_good, history, is_terminal},
 };
 
 /// Returns the key of the record of the run that a request concerns. It differs from its target if that is a key with
@@ -25,7 +26,14 @@ pub(crate) fn receiver_record(state: &State, tenant: &str, request: &NodeRequest
 pub(crate) fn on_request(state: &mut State, stamp: &Stamp, tenant: &str, request: &NodeRequest, effects: &mut Effects) {
     let refused = execute(state, stamp, tenant, request, effects).err();
     let Some(id) = request.sender.as_ref().and_then(|sender| sender.wf_run_id.as_ref()) else { return };
+    let later_id = match &request.target {
+        Some(Target::Start(start)) if MachineVersion::from_stamp(stamp).tells_keys_from_ids() => {
+            start.request.as_ref().and_then(|start| later_id(state, tenant, start))
+        }
+        _ => None,
+    };
     let delivery = Delivery {
+        later_id: later_id.unwrap_or_default(),
         guid: request.guid.clone(),
         is_answered: true,
         is_missing: refused.as_ref().is_some_and(|it| it.code == RejectionCode::NotFound),
@@ -34,6 +42,12 @@ pub(crate) fn on_request(state: &mut State, stamp: &Stamp, tenant: &str, request
     let message = Message::NodeAnswer(NodeAnswer { sender: request.sender.clone(), delivery: Some(delivery) });
     let target_shard = state.slots.route(tenant, key::root_id(id));
     effects.pending_messages.push(PendingMessage { target_shard, tenant: tenant.to_owned(), message });
+}
+
+/// Returns the id of the latest run of the key of a start, unless that is its first run (03/E-1808).
+fn later_id(state: &State, tenant: &str, start: &pb::RunWfRequest) -> Option<String> {
+    let first = pb::WfRunId { id: start.id.clone()?, parent_wf_run_id: None };
+    Some(key_runs::latest_id(state, tenant, &first).id).filter(|latest| *latest != first.id)
 }
 
 fn execute(
@@ -50,8 +64,9 @@ fn execute(
             None => start.apply(state, stamp, tenant, effects).map(drop),
         },
         Some(Target::Run(id)) => {
-            let id = &key_runs::latest_id(state, tenant, id);
-            require_open(state.run(&key::run(tenant, id)), id)?;
+            let receiver = if request.is_by_id { key_runs::rerun_id } else { key_runs::latest_id };
+            let id = &receiver(state, tenant, id);
+            require_open(state.run(&key::run(tenant, id)), id, request.is_by_id)?;
             let (wf_run_id, guid) = (Some(id.clone()), Some(request.guid.clone()));
             let put =
                 pb::PutExternalEventRequest { wf_run_id, external_event_def_id, content, guid, ..Default::default() };
@@ -76,11 +91,13 @@ fn existing(state: &State, tenant: &str, start: &pb::RunWfRequest) -> Option<Res
     Some(if run.spec.id.name == start.wf_spec_name { Ok(()) } else { Err(refusal()) })
 }
 
-/// Rejects an event for a run that can never take it. One in ERROR takes it after a rescue.
-fn require_open(run: Option<&Run>, id: &pb::WfRunId) -> Result<(), Rejection> {
+/// Rejects an event for a run that can never take it. One in ERROR takes it after a rescue, unless another has taken
+/// over.
+fn require_open(run: Option<&Run>, id: &pb::WfRunId, is_by_id: bool) -> Result<(), Rejection> {
     let reason = match run.filter(|run| !run.is_being_deleted() || run.history.renewal.is_some()) {
         None => "does not exist",
         Some(run) if has_ended_for_good(run) => "has ended",
+        Some(run) if is_by_id && run.is_terminal() && history::taken_over_by(&run.history).is_some() => "has ended",
         Some(_) => return Ok(()),
     };
     Err(Rejection::not_found(format!("The event was not sent: run {} {reason}.", key::path(id).join("_"))))
@@ -98,6 +115,11 @@ pub(crate) fn on_answer(state: &mut State, stamp: &Stamp, tenant: &str, answer: 
     let Some(mut run) = is_waiting.then(|| state.take_run(&run_key)).flatten() else { return };
     if let Some(record) = run.nodes.get_mut(&node_ref) {
         record.delivery = Some(Box::new(delivery.clone()));
+        if let Some(NodeType::RunChildWf(started)) = record.node_run.as_mut().and_then(|it| it.node_type.as_mut())
+            && !delivery.later_id.is_empty()
+        {
+            started.child_wf_run_id = Some(pb::WfRunId { id: delivery.later_id.clone(), parent_wf_run_id: None });
+        }
     }
     let mut context = state.context_with_ancestors(tenant, id, stamp, effects);
     let run = advance::advance(run, &mut context);

@@ -28,6 +28,7 @@ pub fn add_to(task: &mut pb::ScheduledTask, run: &mut Run, node_ref: NodeRunRef,
     super::migration::add_to(&mut request, run);
     add_changes(&mut request, run, activations.state.as_ref());
     record_delivery(run, node_ref, &request);
+    request.key.clone_from(&run.history.key);
     task.variables.push(to_input(&request));
 }
 

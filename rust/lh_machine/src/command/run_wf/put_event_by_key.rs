@@ -1,0 +1,54 @@
+//! Executes `PutEventByKey`: posts an event to a run, unless another run of its key has got it (03/E-1810).
+
+use super::{key_runs, start_wf_run::event_name};
+use crate::{
+    Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
+    command::{AdmissionClass, CommandBehavior, CommandProperties, empty_command},
+    internal::{KeyRequest, PutEventByKey},
+    key,
+    run::Run,
+};
+
+impl CommandBehavior for PutEventByKey {
+    fn properties(&self) -> CommandProperties<'_> {
+        let empty = || CommandProperties::new("PutExternalEvent", AdmissionClass::ExistingWork);
+        self.request.as_ref().map_or_else(empty, CommandBehavior::properties)
+    }
+
+    fn records(&self, state: &State, tenant: &str, claims_before: usize) -> Vec<Vec<u8>> {
+        let Some(request) = &self.request else { return Vec::new() };
+        let mut keys = request.records(state, tenant, claims_before);
+        keys.extend(key_runs::records_of(state, keys.first()));
+        keys
+    }
+
+    fn fed_queues<'a>(&'a self, state: &'a State, tenant: &'a str) -> Vec<(&'a str, &'a str)> {
+        self.request.as_ref().map(|request| request.fed_queues(state, tenant)).unwrap_or_default()
+    }
+
+    fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
+        let is_known = MachineVersion::from_stamp(stamp).tells_keys_from_ids();
+        let request = self.request.as_ref().filter(|_| is_known).ok_or_else(empty_command)?;
+        let (name, guid) = (event_name(request), request.guid());
+        let has_event = |run: &Run| run.events.external(name, guid).is_some();
+        let root = request.wf_run_id.as_ref().filter(|id| id.parent_wf_run_id.is_none());
+        let Some(run) = root.and_then(|id| state.run(&key::run(tenant, id))).filter(|run| !has_event(run)) else {
+            return request.apply(state, stamp, tenant, effects);
+        };
+        let (first, wf_run_id, id) = (key_runs::key_of(run), run.id().id, format!("{name}/{guid}"));
+        let record_key = key::run(tenant, &first);
+        let remembered = key_runs::requests(state, &record_key).iter().rfind(|it| it.id == id).map(|it| &it.wf_run_id);
+        // The first run may have got the event before its start, when the key remembered nothing.
+        let earlier = remembered.or(state.run(&record_key).is_some_and(has_event).then_some(&first.id));
+        if let Some(earlier) = earlier.filter(|earlier| **earlier != wf_run_id) {
+            let text = format!("ExternalEvent {id} was sent before, to WfRun {earlier} of the same key.");
+            return Err(Rejection::new(RejectionCode::AlreadyExists, text).because("SENT_BEFORE", &[("run", earlier)]));
+        }
+        let reply = request.apply(state, stamp, tenant, effects)?;
+        // The event may have ended a run that is deleted at once, and nothing else would remove the entry.
+        if state.run(&key::run(tenant, &key_runs::root(&wf_run_id))).is_some() {
+            key_runs::add(state, &record_key, KeyRequest { id, wf_run_id, ..Default::default() });
+        }
+        Ok(reply)
+    }
+}
