@@ -22,8 +22,8 @@ async def echo(text: str) -> str:
 async def invoice() -> list[str]:
     stored = current_run()
 
-    @on_request("who")
-    def who(_: None) -> str:
+    @on_request("identify")
+    def identify(_: None) -> str:
         return current_run().id
 
     paid = await echo(await receive("paid", str))
@@ -100,8 +100,8 @@ def test_a_repeated_request_gets_the_reply_of_the_earlier_run(site: Site) -> Non
     """03/E-1810"""
     for _ in range(2):
         latest = next_run(site, "asked")
-        assert site.client.run("asked").request("who", key="a/1", timeout=60) == "asked"
-    assert site.client.run("asked").request("who", key="a/2", timeout=60) == latest.id
+        assert site.client.run("asked").request("identify", key="a/1", timeout=60) == "asked"
+    assert site.client.run("asked").request("identify", key="a/2", timeout=60) == latest.id
 
 
 def test_an_option_among_the_inputs_of_a_job_is_named_as_one(site: Site) -> None:
