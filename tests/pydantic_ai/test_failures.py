@@ -8,6 +8,7 @@ import subprocess
 import sys
 from collections.abc import AsyncIterator
 from dataclasses import replace
+from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
@@ -120,12 +121,13 @@ def test_a_rescue_finds_the_steps_of_a_task_that_has_crashed_too_often(monkeypat
 
 @in_event_loop
 async def test_a_failure_does_not_interrupt_or_repeat_other_tools() -> None:
-    """Two tools fail while a payment runs. Each has its own retries, keys and checkpoints."""
-    failed, attempts, paid = asyncio.Event(), [], []
+    """Two tools fail while a payment runs. Each has its own retries, keys and checkpoints (09/E-1886)."""
+    failed, attempts, paid, amounts = asyncio.Event(), [], [], []
 
     async def flaky(name: str) -> None:
         context = worker_context()
         await context.execute_and_checkpoint(lambda _: paid.append(f"deposit {name}"))
+        amounts.append(await context.execute_and_checkpoint(lambda _: Decimal("1.10")))
         attempts.append((name, context.attempt_number, context.unique_idempotency_key))
         if len(attempts) == 2:
             failed.set()
@@ -140,6 +142,7 @@ async def test_a_failure_does_not_interrupt_or_repeat_other_tools() -> None:
     async with serving(DurableAgent(Agent(model, name="a", tools=[flaky, pay]), tools={"flaky": PATIENT})) as client:
         assert await (await client.start("a", inputs=HI)).result(timeout=30) == "Done. "
     assert sorted(paid) == ["deposit a", "deposit b", "paid"]
+    assert amounts == [Decimal("1.10")] * 6
     assert sorted(each[:2] for each in attempts) == [(name, number) for name in "ab" for number in range(3)]
     assert len({each[2] for each in attempts}) == len({(each[0], each[2]) for each in attempts}) == 2
 

@@ -206,7 +206,7 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
         )
         self.declared_options = self.options
         """The options of the decorator, whatever `with_options` has set."""
-        self._given_options = frozenset(name for name, it in options.items() if it is not None)
+        self.given_options = frozenset(name for name, it in options.items() if it is not None)
         if is_external and "no_retry" in options:
             raise ValueError(f"{self.name} is an external task: only its own worker can tell its errors apart")
         self._is_final = final_error_test(options.get("no_retry", ()))
@@ -239,7 +239,7 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
         changed = {name: it for name, it in variant.overrides.items() if name != "exponential_backoff"}
         variant.options = replace(self.options, backoff=backoff or self.options.backoff, **changed)
         given = {"retries": retries, "backoff": backoff, "timeout": timeout}
-        variant._given_options |= {name for name, it in given.items() if it is not None}
+        variant.given_options |= {name for name, it in given.items() if it is not None}
         return variant
 
     def listed_as(self, name: str) -> Self:
@@ -290,7 +290,7 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
 
     def node_options(self) -> dict[str, Any]:
         """See `DeclaredTask`."""
-        own, given = self.options, self._given_options
+        own, given = self.options, self.given_options
         return {
             "retries": own.retries if "retries" in given else None,
             "timeout_seconds": own.timeout_seconds,

@@ -8,12 +8,11 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any
 
-from littlehorse.model import TypeDefinition, VariableValue
+from littlehorse.model import VariableValue
 from littlehorse.pydantic_ai.steps import Step, Steps
 from littlehorse.text.keys import Key
-from littlehorse.values.converter.type_hints import from_typed_value, to_typed_value
 from littlehorse.worker import CheckpointContext, WorkerContext
-from littlehorse.worker.calling.checkpoint_values import return_annotation
+from littlehorse.worker.calling.checkpoint_values import restore, return_annotation, stored_form
 
 current_context: ContextVar[WorkerContext] = ContextVar("context")
 
@@ -52,11 +51,12 @@ class StepContext(WorkerContext):
         key = f"{self._step.key}/checkpoint/{self._checkpoints if key is None else f'={key}'}"
         if (record := self._steps.journal.records.get(key)) is not None:
             value = VariableValue.FromString(bytes.fromhex(record["value"]))
-            return from_typed_value(value, return_annotation(callable))
+            return restore(record.get("kind", {}), value, return_annotation(callable))
         context = CheckpointContext(self._scheduled_task.variables)
         result = callable(context)
         if inspect.isawaitable(result):
             result = await result
-        record = {"value": to_typed_value(result, TypeDefinition()).SerializeToString().hex()}
+        value, kind = stored_form(result, return_annotation(callable), self._scheduled_task)
+        record = {"value": value.SerializeToString().hex(), **({"kind": kind} if kind else {})}
         await self._in_worker_loop(self._steps.write(context.log_output, {"end": key, "record": record}))
         return result

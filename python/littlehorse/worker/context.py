@@ -15,13 +15,11 @@ from google.protobuf.wrappers_pb2 import UInt64Value
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.connection.admin.scheduled_time import local_time, scheduled_time_of
-from littlehorse.logs import Log
 from littlehorse.model.object_id_pb2 import CheckpointId, NodeRunId, TaskRunId, WfRunId
 from littlehorse.model.service_pb2 import PutCheckpointRequest, PutCheckpointResponse, ScheduledTask
 from littlehorse.model.task_run_pb2 import Checkpoint, VarNameAndVal
-from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
+from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.text.keys import Key
-from littlehorse.values.converter.type_hints import to_typed_value
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling import checkpoint_values, checkpoints
 from littlehorse.worker.calling.checkpoint_values import Label
@@ -40,8 +38,6 @@ _SERIAL_TAG = b"\xa0\x47"
 """Tag of the number in field 1140, which the server adds to `PutCheckpointRequest` (rust/lh_proto/build.rs)."""
 _REPLACED_FIELD = 1141
 """The server adds it to `ScheduledTask`."""
-
-_log = Log("worker")
 
 
 def _running_loop() -> asyncio.AbstractEventLoop | None:
@@ -225,10 +221,10 @@ class WorkerContext(_Log):
         """Returns the result of `callable`, or the one that an earlier attempt of this task has stored (PY-39).
 
         `callable` may be a coroutine function. Checkpoints are told apart by their `key`, or else by the order of the
-        calls. A stored result gets the annotated return type of `callable`, or else its original type; a warning is
-        logged if that is impossible. Raises RuntimeError if the order has changed, or if the server says that this
-        attempt must end. A result that is too large for the server fails the attempt, without a retry. During an outage
-        of the server, the call waits for as long as the attempt may continue.
+        calls. A retry gets a result that equals the first one. It raises RuntimeError if that is impossible, of which
+        the first attempt warns, or if the order has changed. So does any attempt that the server says must end. A
+        result that is too large for the server fails the attempt, without a retry. During an outage of the server, the
+        call waits for as long as the attempt may continue.
         """
         annotation = checkpoint_values.return_annotation(callable)
         with self._calls.calling(callable, key) as call:
@@ -243,9 +239,7 @@ class WorkerContext(_Log):
             except BaseException:
                 self._calls.record_failure(call)
                 raise
-            value = to_typed_value(result, TypeDefinition())
-            if "lost" in (kind := checkpoint_values.kind_of(result, value, annotation)):
-                _log.about(self._scheduled_task).warning("%s", checkpoint_values.lost_text(kind))
+            value, kind = checkpoint_values.stored_form(result, annotation, self._scheduled_task)
             await self._in_worker_loop(self._put(call, value, kind, context.log_output))
             return result
 

@@ -32,6 +32,7 @@ from littlehorse.worker.task_definition import (
     KnownTask,
     function_name,
     remember_task,
+    require_visible_options,
     resolved_signature,
     unsupported_reason,
 )
@@ -68,6 +69,7 @@ class LHTask:
         """The workflow whose built-in steps it executes; empty if it takes every task of its TaskDef."""
         self.resources: Any = None
         """What the lifespan of its workers has yielded."""
+        require_visible_options(callable)
         signature = resolved_signature(callable)
         parameters = list(signature.parameters.values())
         _check_parameters(parameters)

@@ -45,6 +45,8 @@ class DeclaredTask(ABC):
     """A function that has the name of its TaskDef and options: the result of the decorator `durable.task`."""
 
     name: str
+    given_options: frozenset[str]
+    """The names of the options that it was given."""
 
     @property
     @abstractmethod
@@ -76,6 +78,22 @@ def task_methods(value: object) -> list[Any]:
 def implementation_of(function: Callable[..., Any]) -> Callable[..., Any]:
     """Returns the function that a worker calls for a plain or a decorated one."""
     return function.implementation if isinstance(function, DeclaredTask) else function
+
+
+def require_visible_options(function: Callable[..., Any]) -> None:
+    """Raises ValueError for a wrapper or a `partial` around a task with options, which would be lost (09/E-1887)."""
+
+    def is_task(it: object) -> bool:
+        return isinstance(it, DeclaredTask) or hasattr(it, "_lh_schemas")  # the latter is an `implementation`
+
+    inner = inspect.unwrap(function, stop=is_task)
+    while isinstance(inner, partial) and not is_task(inner):
+        inner = inspect.unwrap(inner.func, stop=is_task)
+    if inner is not function and isinstance(inner, DeclaredTask) and inner.given_options:
+        raise ValueError(
+            f"A wrapper around the task {inner.name} hides its options ({', '.join(sorted(inner.given_options))}): "
+            "put @task above all other decorators, and apply it after functools.partial"
+        )
 
 
 # ---- signatures
@@ -237,6 +255,7 @@ def put_task_def_request(function: Callable[..., Any], name: str) -> PutTaskDefR
 
     Raises ValueError if the function cannot be a task, or if a type in its signature is not supported.
     """
+    require_visible_options(function)
     reason = unsupported_reason(function)
     if reason is not None:
         raise ValueError(f"{function_name(function)} cannot be a task: {reason}")
@@ -299,10 +318,11 @@ def default_name(function: Callable[..., Any]) -> str:
 def task_def_name(function: Callable[..., Any], listed: Mapping[str, Any] | None = None) -> str:
     """Returns the TaskDef of a function: its registered name, else that in `listed`, else its own with `-` for `_`.
 
-    Raises ValueError for a function with several names, or without one.
+    Raises ValueError for a function with several names, without one, or that hides the options of a task.
     """
     if isinstance(function, DeclaredTask):
         return function.name
+    require_visible_options(function)
     plain = inspect.unwrap(function)  # the registered function may be a wrapper
     known_tasks = _known_tasks.copy()  # other threads may register tasks
     names = [name for name, known in known_tasks.items() if inspect.unwrap(known.function) == plain]

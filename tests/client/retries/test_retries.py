@@ -80,7 +80,7 @@ def test_errors_and_policies_decide_about_retries(lh_server: Server) -> None:
             assert all(8 <= minutes <= 17 for minutes in waited)
 
             assert {await each.status() for each in runs["key"] + runs["closed"][2:] + limited} == {"ERROR"}
-            assert "after the deadline of 350 s" in await limited[2].explain()
+            assert "no retry, or one would have begun after the deadline of 350 s" in await limited[2].explain()
             tasks.corrected.add("key")
             for each in (*runs["key"], limited[2]):
                 await each.rescue()

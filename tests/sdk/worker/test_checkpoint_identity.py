@@ -6,11 +6,13 @@ import asyncio
 import contextlib
 from collections import Counter
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 from typing import Any
+from zoneinfo import ZoneInfo
 
 import pytest
+from pydantic import BaseModel, SecretStr
 
 from littlehorse.client import AsyncClient
 from littlehorse.config import LHConfig
@@ -131,16 +133,66 @@ async def nameless(context: WorkerContext) -> Any:
     return await context.execute_and_checkpoint(lambda _: Local(5))
 
 
+def returning(value: Any, annotation: Any) -> Any:
+    def part(_: object) -> Any:
+        effect(f"{value!r} as {annotation}")
+        return value
+
+    part.__annotations__["return"] = annotation
+    return part
+
+
+async def exact(context: WorkerContext) -> Any:
+    """These are compared as texts, because `==` ignores zones and classes."""
+    times = [datetime(2027, 1, 1, tzinfo=it) for it in (ZoneInfo("Europe/Berlin"), timezone(timedelta(hours=2)))]
+    parts = [returning(it, annotation) for it in times for annotation in (datetime, Any)]
+    parts += returning(Counter("aab"), Any), returning({"sum": Decimal("1.10")}, dict), returning((1, 2), list[int])
+    return [repr(await context.execute_and_checkpoint(it)) for it in parts]
+
+
+@dataclass
+class Money:
+    cents: int
+
+    def __post_init__(self) -> None:
+        self.cents *= 100
+
+
+class Login(BaseModel):
+    token: SecretStr
+
+
+class Session(BaseModel):
+    _user: str = ""
+
+
+async def multiplied(context: WorkerContext) -> Any:
+    return await context.execute_and_checkpoint(returning(Money(5), Money))
+
+
+async def secret(context: WorkerContext) -> Any:
+    return await context.execute_and_checkpoint(returning({"4242": Login(token=SecretStr("s"))}, dict[str, Login]))
+
+
+async def private(context: WorkerContext) -> Any:
+    session = Session()
+    session._user = "ada"
+    return await context.execute_and_checkpoint(returning(session, Session))
+
+
 async def threaded(context: WorkerContext) -> Any:
     own_loop = await asyncio.to_thread(asyncio.run, upload(context, "own loop"))
     return own_loop, await asyncio.to_thread(context.checkpoint, lambda _: effect("no loop"))
 
 
 def test_a_retry_gets_the_same_results_or_an_error(lh_server: Server, caplog: pytest.LogCaptureFixture) -> None:
-    """09/E-1608, E-1609, E-1805, E-1806."""
+    """09/E-1608, E-1609, E-1805, E-1806, E-1886."""
     errors = dict.fromkeys(("reordered", "overtaken", "alike"), "Give each checkpoint a name")
+    losses = {"nameless": "this nameless.<locals>.Local would", "multiplied": "its constructor changes"}
+    losses |= {"secret": "at [...]: this Login", "private": "private attributes"}
+    errors |= losses
     cases = concurrent, reordered, named, optional, repeated, nested, typed, unannotated, threaded
-    cases += overtaken, alike, in_turn, nameless
+    cases += overtaken, alike, in_turn, nameless, exact, multiplied, secret, private
     seen: dict[str, list[Any]] = {case.__name__: [] for case in cases}
 
     @task(retries=1, backoff=Backoff(initial=0.01))
@@ -158,14 +210,14 @@ def test_a_retry_gets_the_same_results_or_an_error(lh_server: Server, caplog: py
                 await job.result(timeout=SECONDS)
 
     asyncio.run(scenario())
-    assert seen.pop("nameless")[1] == {"cents": 5}
+    assert not [name for name in losses if isinstance(seen[name][0], Exception)]
     wrong = {
         name: (first, second)
         for name, (first, second) in seen.items()
         if not (errors[name] in str(second) if name in errors else first == second)
     }
     assert not wrong
-    assert caplog.text.count("A retry gets plain data in place of the") == 1
+    assert caplog.text.count("A retry would fail, because it cannot restore the") == len(losses)
     assert max(effects.values()) == 1
 
 

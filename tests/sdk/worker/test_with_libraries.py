@@ -29,7 +29,7 @@ def recipe(word: str) -> str:
 SENTRY_TASKS = """
 import asyncio, json, os, sys, time
 from typing import Annotated
-from littlehorse.durable import task, workflow
+from littlehorse.durable import RetryAfter, task, workflow
 from littlehorse.exceptions import LHTaskException
 from littlehorse.worker import LHType
 
@@ -42,11 +42,14 @@ class Local(sentry_sdk.transport.Transport):
 sentry_sdk.get_client().transport = Local()
 
 def fail(order: str, card: Annotated[str, LHType("card", masked=True)]) -> int:
+    sentry_sdk.set_user({"id": order})
+    sentry_sdk.set_tag(order, "set by its attempt")
     if order == "result":
         return object()
     if order == "dies":
         os._exit(1)
     errors = {"poor": LHTaskException("declined", "no money"), "exit": SystemExit(1), "close": GeneratorExit()}
+    errors["busy"] = RetryAfter(1)
     raise errors.get(order, LookupError(order))
 
 async def fail_in_loop(order: str, card: Annotated[str, LHType("card", masked=True)]) -> int:
@@ -71,7 +74,7 @@ WORKFLOWS = [buggy]
 
 
 def test_sentry_gets_each_error_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """09/E-1607, E-1883: with its run and its arguments, but without secrets and business exceptions."""
+    """09/E-1607, E-1883: with its run and its arguments, but without secrets, business exceptions or other scopes."""
     monkeypatch.delenv("SENTRY_DSN", raising=False)
     write(tmp_path, {"jobs.py": recipe("sentry_sdk") + SENTRY_TASKS})
     expected = []
@@ -82,6 +85,7 @@ def test_sentry_gets_each_error_once(tmp_path: Path, monkeypatch: pytest.MonkeyP
         kinds = {"lost": "LookupError", "exit": "SystemExit", "close": "RuntimeError", "result": "SerdeException"}
         cases = [(name, *kind) for name in ("in-thread", "in-process", "in-loop") for kind in kinds.items()]
         cases += [
+            ("in-loop", "busy", "RetryAfter"),
             ("in-process", "dies", "BrokenProcessPool"),
             ("late", "slow", "TimeoutError"),
             ("in-loop", "slow", "TimeoutError"),
@@ -101,6 +105,8 @@ def test_sentry_gets_each_error_once(tmp_path: Path, monkeypatch: pytest.MonkeyP
     events = [json.loads(line) for line in text.splitlines()]
     found = [(it["tags"], it["contexts"]["arguments"], it["exception"]["values"][-1]["type"]) for it in events]
     assert found == expected
+    assert not [it["user"] for it in events if "user" in it]
+    assert [kind for it, (*_, kind) in zip(events, found, strict=True) if it["level"] != "error"] == ["RetryAfter"]
     assert "4242-4242" not in text
 
 

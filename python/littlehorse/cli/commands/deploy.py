@@ -217,12 +217,14 @@ def deploy_module(
 
 def listed_tasks(module: ModuleType) -> Mapping[str, Any]:
     """Returns the functions in `TASKS` of a module, by name. Raises CliError."""
-    from littlehorse.worker.task_definition import task_def_name
+    from littlehorse.worker.task_definition import task_def_name, task_methods
 
     tasks = getattr(module, "TASKS", {})
     if isinstance(tasks, Mapping):
         return tasks
-    if not isinstance(tasks, list | tuple) or not all(map(callable, tasks)):
+    if isinstance(tasks, list | tuple):
+        tasks = [it for each in tasks for it in task_methods(each) or [each]]
+    if not isinstance(tasks, list) or not all(map(callable, tasks)):
         raise CliError("TASKS must be a list of functions, or map names to them: {'charge-card': charge_card}.")
     from littlehorse.durable import WorkflowDefinition
 

@@ -229,7 +229,7 @@ def _failures(story: Story) -> Iterator[WaitReason]:
     elif story.outcome.rerun:
         words += f"; the run {story.outcome.rerun} has taken over"
     elif isinstance(step.detail, Task) and (seconds := step.detail.deadline_ms / 1000):
-        words += f"; a retry would have begun after the deadline of {seconds:g} s, or the error allows none"
+        words += f"; the error allows no retry, or one would have begun after the deadline of {seconds:g} s"
     yield WaitReason("failure", step.name, words, thread.number, step.position, story.ended)
 
 

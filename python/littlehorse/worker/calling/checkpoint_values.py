@@ -1,20 +1,23 @@
-"""Restores the result of a checkpoint with the type that it had in the first attempt (09/E-1609, E-1806)."""
+"""Restores the result of a checkpoint as the first attempt had it, or says why not (09/E-1609, E-1806, E-1886)."""
 
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable
+from collections import Counter, OrderedDict
+from collections.abc import Callable, Iterator
 from contextlib import suppress
-from datetime import date
+from datetime import date, datetime, timedelta, timezone
 from decimal import Decimal
-from enum import Enum
 from functools import partial, reduce
 from operator import or_
 from typing import Any, get_type_hints
 from uuid import UUID
+from zoneinfo import ZoneInfo
 
-from littlehorse.model.type_definition_pb2 import VariableValue
-from littlehorse.values.converter.type_hints import from_typed_value
+from littlehorse.logs import Log
+from littlehorse.model.service_pb2 import ScheduledTask
+from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
+from littlehorse.values.converter.type_hints import from_typed_value, to_typed_value
 
 _RESTORERS: dict[str, Callable[[Any], Any]] = {
     "": lambda value: value,
@@ -24,6 +27,8 @@ _RESTORERS: dict[str, Callable[[Any], Any]] = {
     "naive": lambda time: time.replace(tzinfo=None),
     "local": lambda time: time.astimezone().replace(tzinfo=None),
     "int keys": lambda mapping: {int(key): value for key, value in mapping.items()},
+    "Counter": Counter,
+    "OrderedDict": OrderedDict,
 }
 """Conversions that follow the one by the annotation. Their names are stored."""
 
@@ -32,7 +37,11 @@ _CONTAINERS: dict[str, Any] = {it.__name__: it for it in (list, tuple, set, froz
 _TUPLE_ITEMS_MAX = 16
 """The items of a longer tuple share a type, so that a label stays short."""
 
+_REASON_CHARACTERS_MAX = 400
+
 Label = dict[str, Any]
+
+_log = Log("worker")
 
 
 def return_annotation(function: Callable[..., Any]) -> Any:
@@ -45,25 +54,59 @@ def return_annotation(function: Callable[..., Any]) -> Any:
         return Any
 
 
-def kind_of(result: Any, value: VariableValue, annotation: Any) -> Label:
-    """Returns how to restore a result from its stored value. It has the key `lost` if that is impossible."""
-    kind: Label = {"lost": type(result).__name__}
-    for name, restorer in _RESTORERS.items():
+def stored_form(result: Any, annotation: Any, task: ScheduledTask) -> tuple[VariableValue, Label]:
+    """Returns the value to store, and how to restore the result from it.
+
+    If that is impossible, it only warns: the effect has happened, and there may never be a retry.
+    """
+    value = to_typed_value(result, TypeDefinition())
+    for label in _labels(result, annotation):
         with suppress(Exception):  # the conversion does not fit
-            if isinstance(result, VariableValue) or _is_same(result, restorer(from_typed_value(value, annotation))):
-                kind = {"as": name} if name else {}
-                break
-    if annotation is Any and ("lost" in kind or _has_subtypes(result)):
-        with suppress(Exception):  # the type has no name, or no conversion
-            if _is_same(result, from_typed_value(value, _annotation_of(shape := _shape_of(result)))):
-                return {"type": shape}
-    return kind
+            if _is_same(result, restore(label, value, annotation)):
+                return value, label
+    if (reason := _loss(result, value, annotation)) is None:
+        return value, {}
+    _log.about(task).warning("A retry would fail, because it cannot restore %s", reason)
+    return value, {"lost": reason}
 
 
-def _has_subtypes(value: Any) -> bool:
-    """Returns whether a value contains something that only resembles plain data, such as a tuple or a `StrEnum`."""
-    parts = value.values() if type(value) is dict else value if type(value) is list else ()
-    return isinstance(value, tuple | Enum) or any(map(_has_subtypes, parts))
+def _labels(result: Any, annotation: Any) -> Iterator[Label]:
+    """Yields the ways to restore a result, the simplest first."""
+    if isinstance(result, VariableValue):
+        yield {"raw": True}
+    yield from ({"as": name} if name else {} for name in _RESTORERS)
+    if isinstance(result, datetime) and (offset := result.utcoffset()) is not None:
+        yield {"zone": result.tzinfo.key if isinstance(result.tzinfo, ZoneInfo) else offset.total_seconds()}
+    yield {"type" if annotation is Any else "exact type": _shape_of(result)}
+
+
+def _is_same(result: Any, restored: Any) -> bool:
+    """Compares strictly, and objects without `__eq__` by their attributes."""
+    from littlehorse.values.passing.differences import differences  # most workers never need it
+
+    return all(
+        type(one) is type(other) and not _has_equality(type(one)) and _is_same(vars(one), vars(other))
+        for _, one, other in differences(result, restored)
+    )
+
+
+def _has_equality(cls: type) -> bool:
+    return any("__eq__" in vars(each) for each in cls.__mro__[:-1])
+
+
+def _loss(result: Any, value: VariableValue, annotation: Any) -> str | None:
+    """Returns why the annotation does not give a retry an equal value. It quotes no data, which may be masked."""
+    from littlehorse.values.passing.losses import Unstorable, require_no_loss
+
+    what = f"the {type(result).__name__} that a checkpoint has returned"
+    try:
+        require_no_loss(result, from_typed_value(value, annotation), annotation, what, must_be_equal=True)
+    except Unstorable as error:
+        start, has_key, rest = str(error).partition("[")
+        return (f"{start}[...]{rest.rpartition(']')[2]}" if has_key else start)[:_REASON_CHARACTERS_MAX]
+    except Exception as error:  # the code of a class may raise anything
+        return f"{what}: reading it as the annotated type raises {type(error).__name__}"
+    return None
 
 
 def _shape_of(value: Any) -> Any:
@@ -87,36 +130,23 @@ def _annotation_of(shape: Any) -> Any:
     return reduce(getattr, name.split("."), sys.modules[module]) if shape else type(None)
 
 
-def _is_same(result: Any, restored: Any) -> bool:
-    if isinstance(result, list | tuple) and isinstance(restored, list | tuple) and not hasattr(result, "_fields"):
-        return len(result) == len(restored) and all(map(_is_same, result, restored))
-    if isinstance(result, dict) and isinstance(restored, dict):
-        return result.keys() == restored.keys() and all(_is_same(it, restored[key]) for key, it in result.items())
-    if type(result) is type(restored) and (not _has_equality(type(result)) or repr(result) == repr(restored)):
-        return True
-    return bool(result == restored)
-
-
-def _has_equality(cls: type) -> bool:
-    return any("__eq__" in vars(each) for each in cls.__mro__[:-1])
-
-
 def restore(label: Label, value: VariableValue, annotation: Any) -> Any:
-    """Returns the result of an earlier attempt; plain data if it cannot be restored, as the contract says (PY-39)."""
-    if annotation is Any and "type" in label:
+    """Returns the result of an earlier attempt. Raises RuntimeError if it would be another value."""
+    if "lost" in label:
+        raise RuntimeError(
+            f"This retry cannot restore {label['lost']}. The checkpoint has had its effect, and is not executed again"
+        )
+    if "raw" in label:
+        return value
+    if "zone" in label:
+        zone = ZoneInfo(it) if isinstance(it := label["zone"], str) else timezone(timedelta(seconds=it))
+        return from_typed_value(value, datetime).astimezone(zone)
+    if (shape := label.get("type" if annotation is Any and "type" in label else "exact type")) is not None:
         try:
-            return from_typed_value(value, _annotation_of(label["type"]))
+            return from_typed_value(value, _annotation_of(shape))
         except (KeyError, AttributeError) as error:
-            text = f"A checkpoint has returned a {label['type']}, which this worker lacks. Annotate its function"
-            raise TypeError(text) from error
+            advice = "Annotate its function" if "type" in label else "Import its class"
+            raise TypeError(f"A checkpoint has returned a {shape}, which this worker lacks. {advice}") from error
     restored = from_typed_value(value, annotation)
     is_converted = annotation is not Any and label.get("as") in ("Decimal", "UUID", "date")  # annotated since then
     return restored if is_converted and not isinstance(restored, str) else _RESTORERS[label.get("as", "")](restored)
-
-
-def lost_text(label: Label) -> str:
-    """Explains why a result cannot be restored."""
-    return (
-        f"A retry gets plain data in place of the {label['lost']} that a checkpoint has returned. Annotate the result "
-        "of its function with the exact type, and give times a time zone"
-    )
