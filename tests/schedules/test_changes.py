@@ -129,6 +129,8 @@ def test_a_key_names_one_schedule(server: Server) -> None:
         ok(api.put("/schedules/from_http", json=body))
         assert client.get_schedule("from_http").id == client.schedule("nap", "0 8 1 1 *", key="from_http").id
         assert [it.id for it in client.schedules("nap")] == ["from_http"]
+        with pytest.raises(Conflict, match=r"inputs differ.*update=True"):
+            client.schedule("nap", "0 8 1 1 *", key="from_http", inputs={"minutes": 2})
 
 
 def test_changes(server: Server) -> None:

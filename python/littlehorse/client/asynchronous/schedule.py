@@ -125,7 +125,13 @@ async def _store(
     rpc = "ScheduleWf" if options is None else "ChangeSchedule"
     if options is not None:
         options.target.CopyFrom(request)
-    reply = await connection.call(getattr(connection.rpcs, rpc), options or request)
+    try:
+        reply = await connection.call(getattr(connection.rpcs, rpc), options or request)
+    except Conflict as conflict:
+        if not conflict.message.endswith("already exists."):  # the server has named the difference
+            raise
+        hint = "Its workflow, times or inputs differ, perhaps in a generated default: pass update=True to change it."
+        raise Conflict(f"{conflict.message} {hint}") from conflict.__cause__
     stored: ScheduledWfRun = reply if options is None else reply.schedule
     return stored
 
