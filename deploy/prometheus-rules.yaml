@@ -84,6 +84,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The latest backup of {{ $labels.lh_cluster_id }} is {{ $value | humanizeDuration }} old"
+      # Only the server that made a backup knows its age, and that server may be lost.
+      - alert: LittleHorseBackupMissing
+        expr: count by (lh_cluster_id) (lh_ready) unless on (lh_cluster_id) (lh_backup_age_seconds or lh_archive_lag_seconds)
+        for: 26h
+        labels: {severity: warning}
+        annotations:
+          summary: "No server of {{ $labels.lh_cluster_id }} has known of a backup or an archive for 26 hours"
       - alert: LittleHorseArchiveLag
         expr: lh_archive_lag_seconds > 60
         for: 5m

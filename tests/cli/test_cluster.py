@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import argparse
 import json
+import socket
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 import grpc
+import pytest
 
 from littlehorse.cli.access.connection import Connection, ConnectionSettings
-from littlehorse.cli.commands.cluster import _result, fetch_cluster
+from littlehorse.cli.commands.cluster import _result, fetch_cluster, status
 from littlehorse.cli.display.output import to_json
+from littlehorse.cli.errors import CliError, explain
+from littlehorse.client_interceptors import unavailable
 from littlehorse.connection.admin.admin_pb2 import ClusterStatusResponse, ReplicaCopy, ServerHealth
 from tests.admin.statuses import group, peers, view
 
@@ -63,6 +68,23 @@ def test_the_next_listed_server_is_asked() -> None:
             assert list(fetch_cluster(connection).reports) == [2]
     finally:
         server.stop(None).wait()
+
+
+def test_all_frozen_servers_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
+    """03/E-1858: their ports accept connections, and nothing more happens."""
+    for name in ("COLLECT_TIMEOUT", "LAST_COLLECT_TIMEOUT"):
+        monkeypatch.setattr(f"littlehorse.cli.commands.cluster.{name}", 0.05)
+    with socket.create_server(("127.0.0.1", 0)) as one, socket.create_server(("127.0.0.1", 0)) as two:
+        listed = tuple(f"127.0.0.1:{each.getsockname()[1]}" for each in (one, two))
+        settings = replace(ConnectionSettings.read({}), address=listed[0], listed=listed)
+        with Connection(settings) as connection, pytest.raises(CliError, match=", ".join(listed)):
+            status(connection, argparse.Namespace())
+
+
+def test_a_connection_that_has_worked_needs_no_tls() -> None:
+    """03/E-1858: only a connection that never began may have the wrong protocol."""
+    assert "TLS" not in explain(unavailable("Stream removed (Socket closed)"), "127.0.0.1:1")
+    assert "TLS" in explain(unavailable("failed to connect to all addresses; last error: Socket closed"), "127.0.0.1:1")
 
 
 def test_a_move_shows_its_progress() -> None:

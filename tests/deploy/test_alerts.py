@@ -52,9 +52,17 @@ CASES: list[tuple[dict[str, str], set[str]]] = [
     ({f'lh_certificate_valid_seconds{{{SERVER},file="a.pem"}}': "90000-60x20"}, {"CertificateExpiry"}),
     ({f'lh_certificate_valid_seconds{{{SERVER},file="a.pem"}}': "900000-60x20"}, set()),
 ]
+READY = {f"lh_ready{{{SERVER}}}": "1x1600"}
+# The same after 1,600 minutes (03/E-1859). In the second case, the server that made the backups is lost.
+LONG_CASES: list[tuple[dict[str, str], set[str]]] = [
+    (READY, {"BackupMissing"}),
+    (READY | {f"lh_backup_age_seconds{{{OTHER}}}": "7x10 stale"}, {"BackupMissing"}),
+    (READY | {f"lh_backup_age_seconds{{{OTHER}}}": "7x1600"}, set()),
+    (READY | {f"lh_archive_lag_seconds{{{OTHER}}}": "7x1600"}, set()),
+]
 
 
-def rule_test(series: dict[str, str], alerts: set[str]) -> dict[str, Any]:
+def rule_test(series: dict[str, str], alerts: set[str], minutes: int = 20) -> dict[str, Any]:
     """Returns a case in the format of promtool."""
     samples = [{"labels": f'{{alertname="LittleHorse{name}"}}', "value": 1} for name in alerts]
     query = 'count by (alertname) (ALERTS{alertstate="firing"})'
@@ -62,7 +70,7 @@ def rule_test(series: dict[str, str], alerts: set[str]) -> dict[str, Any]:
         "name": " ".join(series),
         "interval": "1m",
         "input_series": [{"series": name, "values": values} for name, values in series.items()],
-        "promql_expr_test": [{"expr": query, "eval_time": "20m", "exp_samples": samples}],
+        "promql_expr_test": [{"expr": query, "eval_time": f"{minutes}m", "exp_samples": samples}],
     }
 
 
@@ -74,8 +82,9 @@ def test_each_alert_fires_for_its_cause_only(repository: Path, tmp_path: Path) -
     names = {
         rule["alert"].removeprefix("LittleHorse") for rule in yaml.safe_load(rules.read_text())["groups"][0]["rules"]
     }
-    assert names == {name for _, alerts in CASES for name in alerts}
+    assert names == {name for _, alerts in CASES + LONG_CASES for name in alerts}
     file = tmp_path / "tests.yaml"
-    file.write_text(yaml.safe_dump({"rule_files": [str(rules)], "tests": [rule_test(*case) for case in CASES]}))
+    tests = [rule_test(*case) for case in CASES] + [rule_test(*case, 1600) for case in LONG_CASES]
+    file.write_text(yaml.safe_dump({"rule_files": [str(rules)], "tests": tests}))
     done = subprocess.run(["promtool", "test", "rules", file], capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr

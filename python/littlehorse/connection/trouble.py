@@ -61,6 +61,8 @@ def explained(details: str, address: str = "") -> str | None:
             f"{server} cannot be reached through the proxy {without_password(proxy)}, which {proxy.variable} names: "
             f"set no_proxy to {host} to connect without it"
         )
+    if sign == _CLOSED and "failed to connect" not in details:  # the connection had worked, so its protocol is right
+        meaning = "it closed the connection. It may have stopped"
     return f"{server} was reached, but {meaning}" if sign else None
 
 

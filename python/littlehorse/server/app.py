@@ -21,6 +21,7 @@ from littlehorse.server.monitoring.health_port import default_address, serving
 from littlehorse.server.monitoring.log import Log
 from littlehorse.server.monitoring.metric_samples import MetricSamples
 from littlehorse.server.monitoring.server_status import ServerLifecycle, State
+from littlehorse.server.monitoring.stop_watchdog import watching_stop
 from littlehorse.server.server import Server, describe_error, health_handlers
 from littlehorse.server.settings.config import ServerConfig, resolve_settings
 from littlehorse.server.settings.setting_sources import InvalidSetting
@@ -99,11 +100,15 @@ def _run_once(config: ServerConfig, log: Log, resync: Resync) -> tuple[str | Non
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda received, _frame: _end_start(received))
     # Probes are served first: a new server may have to wait for the others, and to copy their data.
-    with serving(config.health or default_address(config.listen), health_handlers(config, lifecycle)):
+    with (
+        serving(config.health or default_address(config.listen), health_handlers(config, lifecycle)),
+        watching_stop(config.drain_seconds, lambda: lifecycle.samples(), log.write_exit_reason) as begin_stop,
+    ):
         server = Server(config, resync, lifecycle)
         signal.signal(signal.SIGHUP, lambda _signal, _frame: _on_sighup(log, server.audit))
 
         def stop(received: int, _frame: object) -> None:
+            begin_stop()
             resync.cancel()
             _on_stop_signal(server, received)
 

@@ -140,7 +140,13 @@ def fetch_cluster(connection: Connection) -> ClusterView:
 
 def status(connection: Connection, _arguments: argparse.Namespace) -> CommandResult:
     """Shows the servers and the shards."""
-    return _result(fetch_cluster(connection))
+    try:
+        return _result(fetch_cluster(connection))
+    except grpc.RpcError as error:
+        if error.code() is not grpc.StatusCode.DEADLINE_EXCEEDED or len(connection.settings.listed) < 2:
+            raise
+        listed = ", ".join(connection.settings.listed)
+        raise CliError(f"None of the servers at {listed} answered in time: check them and the network.") from error
 
 
 def remove(connection: Connection, arguments: argparse.Namespace) -> CommandResult:

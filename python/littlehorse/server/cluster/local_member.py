@@ -51,6 +51,7 @@ from littlehorse.server.internal.cluster_pb2 import (
 )
 from littlehorse.server.internal.record_pb2 import SlotTable
 from littlehorse.server.monitoring.metric_samples import MetricSamples
+from littlehorse.server.monitoring.server_status import hanging_disk
 from littlehorse.server.storage import damage
 
 logger = logging.getLogger(__name__)
@@ -98,7 +99,7 @@ class Membership:
             self._zones,
             self.plan,
             lambda: self._needed,
-            lambda: draining_full_servers(member_states(self.known_servers()), self.full_servers()),
+            lambda: draining_full_servers(member_states(self.known_servers()), self._unfit_leaders()),
         )
         self._needed: set[int] = set()
         self.readiness = Readiness(this.number, self._groups_in_use, self._catch_up, self.plan)
@@ -422,7 +423,7 @@ class Membership:
             for server in leaving - in_run_groups - members[METADATA_SHARD]:
                 self.members.set_state(server, SERVER_REMOVED)
                 logger.info("server %d has left the cluster", server)
-        return draining_full_servers(member_states(entries), self.full_servers())
+        return draining_full_servers(member_states(entries), self._unfit_leaders())
 
     def _members_by_shard(self) -> dict[int, frozenset[int]]:
         """Returns the servers that each group may have, also the groups of shards that this server is yet to get."""
@@ -440,6 +441,10 @@ class Membership:
         others = {int(labels["server"]): space for labels, space in samples.by_name("lh_other_disk_space")}
         spaces = others | {self.this.number: samples.total("lh_disk_space")}
         return {server for server, space in spaces.items() if space >= LOW_DISK_SPACE}
+
+    def _unfit_leaders(self) -> set[int]:
+        """Returns the full servers, and this one while its disk hangs, which an idle shard does not notice."""
+        return self.full_servers() | ({self.this.number} if hanging_disk(self.samples()) else set())
 
     def drain(self, server: int, *, ends: bool) -> None:
         """Makes a server lead no shard until it restarts, or `ends` its drain. Raises RpcError."""

@@ -12,6 +12,8 @@ from littlehorse.server.monitoring.metric_samples import MetricSamples, Sample
 
 # Writes that take longer are reported: a server cannot work well with such a disk.
 SLOW_WRITE_SECONDS = 1.0
+# A disk hangs if one write takes longer. No load explains that.
+HANGING_WRITE_SECONDS = 15.0
 # Writes that wait longer for their commit are reported: an election takes less time.
 STALLED_SECONDS = 5.0
 # A larger difference between the clocks of a cluster is reported.
@@ -80,6 +82,12 @@ def pending_write_problem(samples: MetricSamples) -> str | None:
     return f"the disk has been busy with one write of the log for {seconds:.0f} s" if is_slow else None
 
 
+def hanging_disk(samples: MetricSamples) -> str | None:
+    """Returns a reason while the disk hangs (03/E-1856). A write that waits for space is not that."""
+    is_waiting = samples.total("lh_log_write_pending_seconds") >= HANGING_WRITE_SECONDS
+    return "its disk hangs" if is_waiting and disk_space_problem(samples) is None else None
+
+
 def commit_problem(samples: MetricSamples) -> str | None:
     """Returns the shard whose writes have been waiting longest for their commit; None if all make progress."""
     waits = [(seconds, labels["shard"]) for labels, seconds in samples.by_name("lh_shard_stalled_seconds")]
@@ -131,4 +139,5 @@ class ServerLifecycle:
         checks = disk_space_problem, clock_problem, pending_write_problem, commit_problem
         problems += filter(None, (check(samples) for check in checks))
         with self._lock:
-            return Status(self._state, self._address, samples, problems, self._open_to_all, self.obstacle())
+            obstacle = hanging_disk(samples) or self.obstacle()
+            return Status(self._state, self._address, samples, problems, self._open_to_all, obstacle)

@@ -34,7 +34,12 @@ pub fn shard_samples(metrics: &ServerMetrics, samples: &mut Vec<Sample>) {
     samples.push(("lh_log_write_seconds_count", Vec::new(), cumulative_counts[LOG_WRITE_BUCKETS_NS.len()] as f64));
     samples.push(("lh_log_write_seconds_sum", Vec::new(), seconds(metrics.log_writes.total_ns())));
     samples.push(disk_space_sample(metrics));
-    samples.push(("lh_log_write_pending_seconds", Vec::new(), seconds(metrics.log_writes.current_write_ns())));
+    samples.push(pending_write_sample(metrics));
+}
+
+/// Returns for how long the present write of the log has been waiting for the disk.
+pub fn pending_write_sample(metrics: &ServerMetrics) -> Sample {
+    ("lh_log_write_pending_seconds", Vec::new(), seconds(metrics.log_writes.current_write_ns()))
 }
 
 /// Returns the sample of the free space on the disk.

@@ -266,7 +266,7 @@ impl Engine {
 
     /// Returns the few metrics that describe this server and the others as members of a cluster. Never waits.
     pub fn member_metrics(&self) -> Vec<Sample> {
-        let mut samples = vec![metrics::disk_space_sample(&self.metrics)];
+        let mut samples = vec![metrics::disk_space_sample(&self.metrics), metrics::pending_write_sample(&self.metrics)];
         let parts = self.measured_parts().clone();
         parts.into_iter().for_each(|(_, peers)| metrics::peer_samples(&peers, &mut samples));
         samples

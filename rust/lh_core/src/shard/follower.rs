@@ -14,7 +14,7 @@ use lh_machine::{
     mutants::{self, Mutant},
 };
 use prost::Message;
-use tokio::time::Instant;
+use tokio::{sync::oneshot, time::Instant};
 
 use super::{
     commit::{BatchEffects, InFlightBatch},
@@ -32,6 +32,9 @@ use crate::shard::replication::{
 
 /// Error for callers that have waited too long for the outcome of their commands.
 const LEADER_CHANGED: &str = "the leader of the shard has changed; the command may still take effect";
+/// The same after [`limits::UNKNOWN_OUTCOME_TIMEOUT`].
+const OUTCOME_LATE: &str =
+    "the leader of the shard has changed, and its result is late; the command may still take effect";
 
 /// State of a replica that does not lead.
 #[derive(Default)]
@@ -250,6 +253,17 @@ impl Follower {
         self.leaderless_requests.fail_expired();
         if self.uncertain_batch.as_ref().is_some_and(|(since, _)| since.elapsed() >= limits::LEADERLESS_TIMEOUT) {
             self.abandon_uncertain_batch(core);
+        }
+        // The batch stays, so that its claims still reach their workers if it was committed.
+        if let Some((since, proposed)) = &mut self.uncertain_batch
+            && since.elapsed() >= limits::UNKNOWN_OUTCOME_TIMEOUT
+        {
+            for reply in proposed.replies.iter_mut().flatten().filter(|reply| !reply.is_closed()) {
+                // A closed sender marks the command as abandoned, so it is not proposed again.
+                let reply = std::mem::replace(reply, oneshot::channel().0.into());
+                // The receiver may have been dropped.
+                let _ = reply.send(Err(ShardError::Unavailable(OUTCOME_LATE.to_owned())));
+            }
         }
         let consensus = &core.parts.consensus;
         if consensus.leader_id() != 0 && !consensus.is_leader() {

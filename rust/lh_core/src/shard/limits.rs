@@ -247,6 +247,14 @@ pub const LEADERLESS_REQUESTS_MAX: usize = 16_384;
 /// report after three refusals, so that waiting is better than refusing.
 pub const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The same for starts. At a server that is cut off, they are refused early enough to succeed at another one within ten
+/// seconds (03/E-1855).
+pub const LEADERLESS_START_TIMEOUT: Duration = Duration::from_secs(7);
+
+/// Time for which the callers of a former leader wait for the outcome of its last batch: two elections. It learns none
+/// if it is cut off or its disk hangs (03/E-1854).
+pub const UNKNOWN_OUTCOME_TIMEOUT: Duration = Duration::from_secs(4);
+
 /// Time for which replies of a former leader are awaited once another one leads. A former leader that has transferred
 /// its leadership, or is only slow, has reported the outcome of its last commands by then.
 pub const FORMER_LEADER_TIMEOUT: Duration = Duration::from_millis(500);

@@ -13,6 +13,7 @@
 use std::{collections::VecDeque, sync::atomic::Ordering::Relaxed};
 
 use lh_machine::{
+    MachineConfig,
     internal::command::Kind,
     mutants::{self, Mutant},
 };
@@ -309,6 +310,7 @@ impl<C: Consensus> Replica<C> {
         let sync = self.core.oldest_sync();
         let ReplicaParts { consensus, leader, shard, .. } = &mut self.core.parts;
         if let Some(successor) = self.disk_watch.on_tick(sync, || consensus.status()) {
+            let shard = name_of(*shard);
             warn(format_args!("shard {shard}: the disk hangs or is very slow, so server {successor} takes over"));
             consensus.transfer_leader(successor);
         }
@@ -322,7 +324,7 @@ impl<C: Consensus> Replica<C> {
                 Ok(()) => {}
                 Err(error) if error.is_fatal() => self.core.fail(&error.0),
                 Err(error) => {
-                    let shard = self.core.parts.shard;
+                    let shard = name_of(self.core.parts.shard);
                     warn(format_args!("shard {shard}: refused a message from another server: {error}"));
                 }
             },
@@ -560,4 +562,9 @@ impl<C: Consensus> Replica<C> {
 /// without it the task would wait for a timeout (04/TW-23).
 fn is_unclaim(message: &ShardMessage) -> bool {
     matches!(message, ShardMessage::Propose { command, .. } if matches!(command.kind, Some(Kind::UnclaimTask(_))))
+}
+
+/// Returns the name that `lh cluster status` shows for a shard.
+fn name_of(shard: u32) -> String {
+    if shard == MachineConfig::META_SHARD { "metadata".to_owned() } else { shard.to_string() }
 }

@@ -72,3 +72,12 @@ def test_a_working_cluster_asks_silent_members_in_turn(per_round: int, *, has_ma
     for _ in range(len(silent) // per_round):
         finder.find(0)
     assert len(asked) == len(set(asked)) == len(silent)
+
+
+@pytest.mark.parametrize("has_majority", [True, False])
+def test_only_a_working_cluster_advises_a_removal(*, has_majority: bool) -> None:
+    """03/E-1858: without a majority, this server may be the one that is cut off."""
+    finder = Servers({}, has_majority=has_majority).finder
+    finder.find(0)
+    finder.find(PROBLEM_AFTER_SECONDS)
+    assert ["lh cluster remove" in problem for problem in finder.problems] == [has_majority] * 2

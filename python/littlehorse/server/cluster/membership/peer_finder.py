@@ -106,7 +106,7 @@ class PeerFinder:
             elif answer.server in silent and answer.peer_address:
                 self._use(answer.server, answer.peer_address)
         self.problems = [
-            self._problem(server, entry, has_other_cluster=server in self._in_other_cluster)
+            self._problem(server, entry, has_other_cluster=server in self._in_other_cluster, has_majority=has_majority)
             for server, entry in silent.items()
             if now - self._silent_since[server] >= PROBLEM_AFTER_SECONDS
         ]
@@ -124,11 +124,13 @@ class PeerFinder:
         self._set_peer_address(server, address)
 
     @staticmethod
-    def _problem(server: int, entry: ServerEntry, *, has_other_cluster: bool) -> str:
+    def _problem(server: int, entry: ServerEntry, *, has_other_cluster: bool, has_majority: bool) -> str:
         at = f"server {server} ({next(iter(entry.addresses), 'without an address')})"
         if has_other_cluster:
             return (
                 f"a server of another cluster answers in place of {at}: if that is the member after the loss of its "
                 "data, start it with an empty directory and --join; otherwise give it another address"
             )
-        return f"{at} does not respond: start it or check the network; if it is lost, use `lh cluster remove {server}`"
+        # Without a majority no server can be removed, and this one may be the one that is cut off.
+        removal = f"; if it is lost, use `lh cluster remove {server}`" if has_majority else ""
+        return f"{at} does not respond: start it or check the network{removal}"

@@ -1,8 +1,9 @@
 //! Queues requests while the shard has no known leader. An election takes one to two seconds, so waiting is better than
 //! an error.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, time::Duration};
 
+use lh_machine::internal::command::Kind;
 use tokio::time::Instant;
 
 use crate::ports::{ShardError, ShardMessage};
@@ -32,10 +33,22 @@ impl LeaderlessRequests {
 
     /// Rejects expired requests, and drops those whose callers have disconnected.
     pub fn fail_expired(&mut self) {
-        while self.0.front().is_some_and(|(since, _)| since.elapsed() >= limits::LEADERLESS_TIMEOUT) {
-            self.0.pop_front().into_iter().for_each(|(_, message)| message.reject(no_leader()));
+        for (since, message) in std::mem::take(&mut self.0) {
+            if since.elapsed() >= timeout_of(&message) {
+                message.reject(no_leader());
+            } else if !message.is_abandoned() {
+                self.0.push_back((since, message));
+            }
         }
-        self.0.retain(|(_, message)| !message.is_abandoned());
+    }
+}
+
+fn timeout_of(message: &ShardMessage) -> Duration {
+    match message {
+        ShardMessage::Propose { command, .. } if matches!(command.kind, Some(Kind::RunWf(_) | Kind::StartWfRun(_))) => {
+            limits::LEADERLESS_START_TIMEOUT
+        }
+        _ => limits::LEADERLESS_TIMEOUT,
     }
 }
 

@@ -1,0 +1,87 @@
+"""A server that cannot commit releases its callers, leaves the service, and ends on request."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from pathlib import Path
+
+import grpc
+import pytest
+
+from littlehorse.model import LittleHorseStub, RunWfRequest, StopWfRunRequest, WfRunId
+from littlehorse.workflow import Workflow
+from tests.cluster.servers import Cluster, cluster, fetch_probe
+from tests.cluster.sick.disks import control_disks, delay
+from tests.support.driver import DEADLINE_SECONDS, eventually
+from tests.support.ports import free_port
+
+pytestmark = pytest.mark.slow
+
+START = RunWfRequest(wf_spec_name="nap")
+Scene = tuple[Cluster, LittleHorseStub, str]
+
+
+@pytest.fixture
+def scene(tmp_path: Path) -> Iterator[Scene]:
+    """Three servers, of which the first leads everything; a client of that one, and the address of its probes."""
+    with cluster(tmp_path) as servers:
+        first, probes = servers.servers[0], f"127.0.0.1:{free_port()}"
+        control_disks(servers, tmp_path)
+        first.arguments += ("--health", probes)
+        servers.start_first()
+        servers.grow()
+        for shard in ("0", "metadata"):
+            if servers.leader(shard) != 0:
+                servers.command(first, "transfer", shard, "--to", 1)
+        with grpc.insecure_channel(first.address) as channel:
+            stub = LittleHorseStub(channel)
+            stub.PutWfSpec(Workflow("nap", lambda thread: thread.sleep(3600)).compile(), timeout=DEADLINE_SECONDS)
+            stub.RunWf(START, timeout=DEADLINE_SECONDS)
+            yield servers, stub, probes
+
+
+def test_a_former_leader_releases_its_callers(scene: Scene) -> None:
+    """03/E-1854, 03/E-1855: the limits of their own end these waits, and not the general one."""
+    servers, stub, probes = scene
+    delay(servers, 0, 3600)
+    with pytest.raises(grpc.RpcError, match="its result is late; the command may still take effect") as raised:
+        stub.RunWf(START, timeout=DEADLINE_SECONDS)
+    assert raised.value.code() is grpc.StatusCode.UNAVAILABLE
+    delay(servers, 0, 0)
+
+    for other in servers.servers[1:]:
+        other.kill()
+    eventually(lambda: "shard 0 has no leader" in fetch_probe(probes, "readiness")[1], "it knows no leader")
+    ended: list[str] = []
+    earlier = stub.StopWfRun.future(StopWfRunRequest(wf_run_id=WfRunId(id="any")), timeout=DEADLINE_SECONDS)
+    earlier.add_done_callback(lambda _: ended.append("earlier"))
+    with pytest.raises(grpc.FutureTimeoutError):
+        earlier.result(0.2)
+    with pytest.raises(grpc.RpcError, match="nothing was done"):
+        stub.RunWf(START, timeout=DEADLINE_SECONDS)
+    assert not ended
+
+
+def test_a_server_whose_disk_hangs_leaves(scene: Scene) -> None:
+    """03/E-1856, 03/E-1857: no write to the metadata reveals the disk to that shard."""
+    servers, stub, probes = scene
+    first = servers.servers[0]
+    delay(servers, 0, 3600)
+    with contextlib.suppress(grpc.RpcError):
+        stub.RunWf(START, timeout=1)
+    eventually(lambda: "not ready: its disk hangs" in fetch_probe(probes, "readiness")[1], "it is not ready")
+    assert fetch_probe(probes, "liveness")[0] == 200
+    eventually(lambda: servers.leader("metadata") != 0, "another server leads the metadata")
+    assert first.terminate() == 1
+    assert "The stop was cut short, because its disk hangs" in first.log()
+
+
+def test_the_log_names_the_metadata(scene: Scene) -> None:
+    """03/E-1335: as `lh cluster status` does."""
+    servers, stub, _ = scene
+    delay(servers, 0, 3600)
+    with contextlib.suppress(grpc.RpcError):
+        stub.PutWfSpec(Workflow("other", lambda thread: thread.sleep(1)).compile(), timeout=1)
+    eventually(lambda: "the disk hangs" in servers.servers[0].log(), "it hands over")
+    assert "shard metadata: the disk hangs" in servers.servers[0].log()
