@@ -52,17 +52,17 @@ CASES: list[tuple[dict[str, str], set[str]]] = [
     ({f'lh_certificate_valid_seconds{{{SERVER},file="a.pem"}}': "90000-60x20"}, {"CertificateExpiry"}),
     ({f'lh_certificate_valid_seconds{{{SERVER},file="a.pem"}}': "900000-60x20"}, set()),
 ]
-READY = {f"lh_ready{{{SERVER}}}": "1x1600"}
-# The same after 1,600 minutes (03/E-1859). In the second case, the server that made the backups is lost.
+READY = {f"lh_ready{{{SERVER}}}": "1x1800"}
+# The same after 1,800 minutes (03/E-1859). In the second case, the server that made the backups is lost.
 LONG_CASES: list[tuple[dict[str, str], set[str]]] = [
     (READY, {"BackupMissing"}),
     (READY | {f"lh_backup_age_seconds{{{OTHER}}}": "7x10 stale"}, {"BackupMissing"}),
-    (READY | {f"lh_backup_age_seconds{{{OTHER}}}": "7x1600"}, set()),
-    (READY | {f"lh_archive_lag_seconds{{{OTHER}}}": "7x1600"}, set()),
+    (READY | {f"lh_backup_age_seconds{{{OTHER}}}": "7x1800"}, set()),
+    (READY | {f"lh_archive_lag_seconds{{{OTHER}}}": "7x1800"}, set()),
 ]
 
 
-def rule_test(series: dict[str, str], alerts: set[str], minutes: int = 20) -> dict[str, Any]:
+def rule_test(series: dict[str, str], alerts: set[str], minutes: int) -> dict[str, Any]:
     """Returns a case in the format of promtool."""
     samples = [{"labels": f'{{alertname="LittleHorse{name}"}}', "value": 1} for name in alerts]
     query = 'count by (alertname) (ALERTS{alertstate="firing"})'
@@ -84,7 +84,9 @@ def test_each_alert_fires_for_its_cause_only(repository: Path, tmp_path: Path) -
     }
     assert names == {name for _, alerts in CASES + LONG_CASES for name in alerts}
     file = tmp_path / "tests.yaml"
-    tests = [rule_test(*case) for case in CASES] + [rule_test(*case, 1600) for case in LONG_CASES]
-    file.write_text(yaml.safe_dump({"rule_files": [str(rules)], "tests": tests}))
-    done = subprocess.run(["promtool", "test", "rules", file], capture_output=True, text=True)
-    assert done.returncode == 0, done.stdout + done.stderr
+    for cases, minutes in ((CASES, 20), (LONG_CASES, 1800)):
+        tests = [rule_test(*case, minutes) for case in cases]
+        content = {"rule_files": [str(rules)], "evaluation_interval": f"{minutes // 20}m", "tests": tests}
+        file.write_text(yaml.safe_dump(content))
+        done = subprocess.run(["promtool", "test", "rules", file], capture_output=True, text=True)
+        assert done.returncode == 0, done.stdout + done.stderr
