@@ -97,7 +97,7 @@ impl Consensus for SwitchableRaft {
     }
 
     fn keep_alive(&self) -> Vec<RaftMessage> {
-        self.raft.keep_alive()
+        Vec::new() // the simulated leader receives no messages
     }
 
     fn read_index(&mut self, token: u64) -> ReadIndexOutcome {
