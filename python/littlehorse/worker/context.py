@@ -221,10 +221,10 @@ class WorkerContext(_Log):
         """Returns the result of `callable`, or the one that an earlier attempt of this task has stored (PY-39).
 
         `callable` may be a coroutine function. Checkpoints are told apart by their `key`, or else by the order of the
-        calls. A retry gets a result that equals the first one. It raises RuntimeError if that is impossible, of which
-        the first attempt warns, or if the order has changed. So does any attempt that the server says must end. A
-        result that is too large for the server fails the attempt, without a retry. During an outage of the server, the
-        call waits for as long as the attempt may continue.
+        calls. A retry gets a result that equals the first one; if that is impossible, the first attempt warns. A retry
+        raises RuntimeError if it would get other data, or if the order has changed. So does any attempt that the server
+        says must end. A result that is too large for the server fails the attempt, without a retry. During an outage of
+        the server, the call waits for as long as the attempt may continue.
         """
         annotation = checkpoint_values.return_annotation(callable)
         with self._calls.calling(callable, key) as call:

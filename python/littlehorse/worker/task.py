@@ -32,9 +32,9 @@ from littlehorse.worker.task_definition import (
     KnownTask,
     function_name,
     remember_task,
-    require_visible_options,
     resolved_signature,
     unsupported_reason,
+    warn_of_hidden_options,
 )
 from littlehorse.worker.task_registration import type_text
 
@@ -69,7 +69,7 @@ class LHTask:
         """The workflow whose built-in steps it executes; empty if it takes every task of its TaskDef."""
         self.resources: Any = None
         """What the lifespan of its workers has yielded."""
-        require_visible_options(callable)
+        warn_of_hidden_options(callable)
         signature = resolved_signature(callable)
         parameters = list(signature.parameters.values())
         _check_parameters(parameters)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import re
+import warnings
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
@@ -80,8 +81,8 @@ def implementation_of(function: Callable[..., Any]) -> Callable[..., Any]:
     return function.implementation if isinstance(function, DeclaredTask) else function
 
 
-def require_visible_options(function: Callable[..., Any]) -> None:
-    """Raises ValueError for a wrapper or a `partial` around a task with options, which would be lost (09/E-1887)."""
+def warn_of_hidden_options(function: Callable[..., Any]) -> None:
+    """Warns of a wrapper or a `partial` around a task with options, which do not apply to it (09/E-1887)."""
 
     def is_task(it: object) -> bool:
         return isinstance(it, DeclaredTask) or hasattr(it, "_lh_schemas")  # the latter is an `implementation`
@@ -90,9 +91,11 @@ def require_visible_options(function: Callable[..., Any]) -> None:
     while isinstance(inner, partial) and not is_task(inner):
         inner = inspect.unwrap(inner.func, stop=is_task)
     if inner is not function and isinstance(inner, DeclaredTask) and inner.given_options:
-        raise ValueError(
+        warnings.warn(
             f"A wrapper around the task {inner.name} hides its options ({', '.join(sorted(inner.given_options))}): "
-            "put @task above all other decorators, and apply it after functools.partial"
+            "put @task above all other decorators, and apply it after functools.partial",
+            RuntimeWarning,
+            stacklevel=1,  # so that each task is named once
         )
 
 
@@ -255,7 +258,7 @@ def put_task_def_request(function: Callable[..., Any], name: str) -> PutTaskDefR
 
     Raises ValueError if the function cannot be a task, or if a type in its signature is not supported.
     """
-    require_visible_options(function)
+    warn_of_hidden_options(function)
     reason = unsupported_reason(function)
     if reason is not None:
         raise ValueError(f"{function_name(function)} cannot be a task: {reason}")
@@ -318,11 +321,11 @@ def default_name(function: Callable[..., Any]) -> str:
 def task_def_name(function: Callable[..., Any], listed: Mapping[str, Any] | None = None) -> str:
     """Returns the TaskDef of a function: its registered name, else that in `listed`, else its own with `-` for `_`.
 
-    Raises ValueError for a function with several names, without one, or that hides the options of a task.
+    Raises ValueError for a function with several names, or without one.
     """
     if isinstance(function, DeclaredTask):
         return function.name
-    require_visible_options(function)
+    warn_of_hidden_options(function)
     plain = inspect.unwrap(function)  # the registered function may be a wrapper
     known_tasks = _known_tasks.copy()  # other threads may register tasks
     names = [name for name, known in known_tasks.items() if inspect.unwrap(known.function) == plain]

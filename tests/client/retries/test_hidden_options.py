@@ -1,4 +1,4 @@
-"""The options of a task are never dropped because of the way in which it is listed."""
+"""The options of a task are never dropped silently because of the way in which it is listed."""
 
 from __future__ import annotations
 
@@ -29,18 +29,19 @@ def logged(function: Any) -> Any:
 async def remind() -> None: ...
 
 
+@pytest.mark.filterwarnings("error::RuntimeWarning")
 @pytest.mark.parametrize("wrap", [logged, functools.partial, lambda it: logged(functools.partial(logged(it)))])
-def test_a_wrapper_that_would_hide_options_is_refused(wrap: Any) -> None:
+def test_a_wrapper_that_hides_options_causes_a_warning(wrap: Any) -> None:
     """09/E-1887."""
     hidden = wrap(task(retries=3)(remind))
     for use in (
         lambda: Workers({"remind": hidden}),
-        lambda: LHTask(hidden, TaskDef()),
+        lambda: LHTask(hidden, TaskDef(id={"name": "remind"})),
         lambda: put_task_def_request(hidden, "remind"),
         lambda: JobCall(hidden, (), {}, {}, True),
         lambda: Workflow("reminder", lambda thread: thread.execute(hidden)).compile(),
     ):
-        with pytest.raises(ValueError, match=r"hides its options \(retries\): put @task above"):
+        with pytest.warns(RuntimeWarning, match=r"hides its options \(retries\): put @task above"):
             use()
     for harmless in (wrap(task(remind)), task(name="remind")(logged(task(retries=3)(remind))).implementation):
         assert put_task_def_request(harmless, "remind").name == "remind"

@@ -188,8 +188,7 @@ async def threaded(context: WorkerContext) -> Any:
 def test_a_retry_gets_the_same_results_or_an_error(lh_server: Server, caplog: pytest.LogCaptureFixture) -> None:
     """09/E-1608, E-1609, E-1805, E-1806, E-1886."""
     errors = dict.fromkeys(("reordered", "overtaken", "alike"), "Give each checkpoint a name")
-    losses = {"nameless": "this nameless.<locals>.Local would", "multiplied": "its constructor changes"}
-    losses |= {"secret": "at [...]: this Login", "private": "private attributes"}
+    losses = {"multiplied": "its constructor changes", "secret": "at [...]: this Login"}
     errors |= losses
     cases = concurrent, reordered, named, optional, repeated, nested, typed, unannotated, threaded
     cases += overtaken, alike, in_turn, nameless, exact, multiplied, secret, private
@@ -211,6 +210,10 @@ def test_a_retry_gets_the_same_results_or_an_error(lh_server: Server, caplog: py
 
     asyncio.run(scenario())
     assert not [name for name in losses if isinstance(seen[name][0], Exception)]
+    assert seen.pop("nameless")[1] == {"cents": 5}
+    assert [it._user for it in seen.pop("private")] == ["ada", ""]
+    assert caplog.text.count("A retry would get only the public data") == 2
+    assert caplog.text.count("This retry gets only the public data") == 2
     wrong = {
         name: (first, second)
         for name, (first, second) in seen.items()

@@ -39,6 +39,9 @@ _TUPLE_ITEMS_MAX = 16
 
 _REASON_CHARACTERS_MAX = 400
 
+_HIDDEN_SECRET = "*" * 10
+"""What Pydantic writes for a secret."""
+
 Label = dict[str, Any]
 
 _log = Log("worker")
@@ -66,8 +69,19 @@ def stored_form(result: Any, annotation: Any, task: ScheduledTask) -> tuple[Vari
                 return value, label
     if (reason := _loss(result, value, annotation)) is None:
         return value, {}
-    _log.about(task).warning("A retry would fail, because it cannot restore %s", reason)
-    return value, {"lost": reason}
+    is_changed = _is_changed(value, annotation)
+    effect = "fail" if is_changed else "get only the public data"
+    _log.about(task).warning("A retry would %s, because it cannot restore %s", effect, reason)
+    return value, {"changed" if is_changed else "lost": reason}
+
+
+def _is_changed(value: VariableValue, annotation: Any) -> bool:
+    """Returns whether a retry would get other data, and not only lose classes or private attributes."""
+    try:
+        written_again = to_typed_value(from_typed_value(value, annotation), TypeDefinition())
+    except Exception:  # the code of a class may raise anything
+        return True
+    return written_again != value or _HIDDEN_SECRET in str(value)
 
 
 def _labels(result: Any, annotation: Any) -> Iterator[Label]:
@@ -131,11 +145,13 @@ def _annotation_of(shape: Any) -> Any:
 
 
 def restore(label: Label, value: VariableValue, annotation: Any) -> Any:
-    """Returns the result of an earlier attempt. Raises RuntimeError if it would be another value."""
-    if "lost" in label:
+    """Returns the result of an earlier attempt. Raises RuntimeError if it would have other data."""
+    if reason := label.get("changed"):
         raise RuntimeError(
-            f"This retry cannot restore {label['lost']}. The checkpoint has had its effect, and is not executed again"
+            f"This retry cannot restore {reason}. The checkpoint has had its effect, and is not executed again"
         )
+    if "lost" in label:  # released programs may ignore the result, or read only its fields
+        _log.warning("This retry gets only the public data, because it cannot restore %s", label["lost"])
     if "raw" in label:
         return value
     if "zone" in label:
