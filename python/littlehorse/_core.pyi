@@ -229,6 +229,12 @@ def stored_identity(data_dir: str, /) -> tuple[bool, int, int, bytes, int, bytes
     the cluster, and the cluster whose data it is a copy of.
     """
 
+def stored_member(data_dir: str, /) -> tuple[bytes, int] | None:
+    """Returns the cluster and the number of a server, also despite small damage; None if it has no identity."""
+
+def logged_shards(data_dir: str, /) -> list[int]:
+    """Returns the shards that have records in the log of a stopped server."""
+
 def write_member_identity(
     data_dir: str, /, *, cluster: bytes, copy_of: bytes | None, server: int, run_shards: int
 ) -> None:

@@ -82,7 +82,7 @@ def flip(path: Path, position: int) -> None:
 def make_older(copy: Path) -> None:
     """Changes a copy so that its original seems to have been created an hour ago, like one that is in use."""
     identity = copy / "IDENTITY"
-    text = identity.read_text()
+    text = re.sub(r"cluster crc32c=\w+\n", "", identity.read_text())
     identity.write_text(re.sub(r"(?<=created_ms )\d+", lambda made: str(int(made[0]) - 3_600_000), text))
 
 

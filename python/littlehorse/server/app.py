@@ -10,10 +10,12 @@ import signal
 import sys
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
+from pathlib import Path
 from typing import NoReturn, TextIO
 
 from littlehorse.server.cluster.bootstrap import configured_servers
 from littlehorse.server.cluster.failure_report import report_failure
+from littlehorse.server.cluster.replacement import START_FAILED, WAY_OUT
 from littlehorse.server.cluster.resync import Resync
 from littlehorse.server.errors import EngineFailed, ServerExpelled, StartError
 from littlehorse.server.monitoring.audit import AuditLog
@@ -70,14 +72,18 @@ def main(arguments: Sequence[str], program: str = "lh server start") -> int:
             failure, starts_again = _run_once(config, log, resync)
     except (EngineFailed, ServerExpelled) as error:
         failure, exit_code = str(error), EXIT_CONFIG if error.is_permanent else 1
+        os.environ[START_FAILED] = "1"
     except StartError as error:
         if damage.is_damage(str(error)):
+            os.environ[START_FAILED] = "1"
             return _on_damage(config, log, program, str(error), is_stopping=False)
         log.write_exit_reason(f"{program}: {error}")
         return EXIT_CONFIG if error.is_permanent else 1
     except Exception:  # a bug; threads of the engine would keep the process alive, which no supervisor could notice
         logger.exception("the server failed during its start and must be restarted")
         os._exit(1)
+    if failure is not None and _is_lost(config.data_dir):
+        _exit_now(log, f"{program}: The files in {config.data_dir} have disappeared. {damage.LOST}.", EXIT_CONFIG)
     if failure is not None and (cause := panics.cause_of(failure)):
         is_repeated = panics.record(config.data_dir, cause)
         sentence = f"{cause}. {panics.HOPELESS if is_repeated else panics.RESTART}"
@@ -89,6 +95,15 @@ def main(arguments: Sequence[str], program: str = "lh server start") -> int:
         _exit_now(log, f"{program}: {failure}", exit_code)
     logger.info("stopped")
     return 0
+
+
+def _is_lost(data_dir: Path) -> bool:
+    """Returns whether the directory of a server that has run would count as new at the next start."""
+    try:
+        (data_dir / "IDENTITY").stat()
+    except OSError as error:
+        return isinstance(error, FileNotFoundError)
+    return False
 
 
 def _run_once(config: ServerConfig, log: Log, resync: Resync) -> tuple[str | None, bool]:
@@ -183,7 +198,7 @@ def _on_damage(config: ServerConfig, log: Log, program: str, failure: str, *, is
     # An operator has put an older copy there, perhaps to restore all servers, and decides whether it is discarded.
     if not is_stopping and damage.OLDER_COPY not in cause:
         logger.error("%s", sentence := f"{cause}: this server restarts to replace itself")
-        report_failure(data_dir, sentence)
+        report_failure(data_dir, f"{sentence}, for which it needs a majority. {WAY_OUT}")
         os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
     sentence = f"{cause}. At its next start, this server sets this data aside and gets a new copy from the others"
     report_failure(data_dir, sentence)

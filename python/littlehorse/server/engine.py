@@ -58,6 +58,17 @@ def stored_identity(data_dir: str) -> Identity | None:
     return None if stored is None else Identity(*stored)
 
 
+def stored_member(data_dir: str) -> tuple[bytes, int] | None:
+    """Returns the cluster and the number of a server, also if SHARDS is damaged or a bit of IDENTITY has flipped; None
+    if it has no identity. Raises OSError."""
+    return _core.stored_member(data_dir)
+
+
+def logged_shards(data_dir: str) -> list[int]:
+    """Returns the shards that have records in the log of a stopped server. Raises OSError."""
+    return _core.logged_shards(data_dir)
+
+
 def write_member_identity(
     data_dir: str, *, cluster: bytes, copy_of: bytes | None, server: int, run_shards: int
 ) -> None:

@@ -64,7 +64,7 @@ from littlehorse.server.settings.config import ServerConfig, default_threads
 from littlehorse.server.settings.listeners import Listener, listeners_of, unused_settings
 from littlehorse.server.settings.web_process import check_web_settings, link_url, web_settings_of
 from littlehorse.server.storage import atomic_replace, data_copy, orphan_tables
-from littlehorse.server.storage.data_dir import create, resolve_data_dir, unclean_holder
+from littlehorse.server.storage.data_dir import create, require_shard_count, resolve_data_dir, unclean_holder
 from littlehorse.server.storage.doctor import COPIED_IN_USE
 from littlehorse.server.storage.shard_stores import ShardStores
 from littlehorse.server.traces.exporter import SpanExporter
@@ -174,6 +174,9 @@ class Server:
         if killed is not None:
             logger.warning("the previous process %s was killed or crashed", killed)
         atomic_replace.recover(config.data_dir)
+        # That may have installed another number, with which the next start succeeds.
+        if directory.run_shards == engine.stored_run_shards(str(config.data_dir)):
+            require_shard_count(directory)
         orphan_tables.require_no_loss(directory)
         memory = StoreMemory.share(split(memory_limit).stores, len(directory.stores), files.per_store)
         stores = self._stores = ShardStores(directory, memory)

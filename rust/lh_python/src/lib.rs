@@ -41,7 +41,7 @@ mod _core {
         },
         log_copy::{
             DirectoryLock, LogPin, carry_over_votes, copied_ms, copy_log, inspect_stopped, is_copied_in_use,
-            restore_until, salvage, stored_identity, write_member_identity,
+            logged_shards, restore_until, salvage, stored_identity, stored_member, write_member_identity,
         },
         logging::init_logging,
         tracer::Tracer,

@@ -197,6 +197,21 @@ pub fn stored_identity(data_dir: PathBuf) -> PyResult<Option<StoredIdentity>> {
     }))
 }
 
+/// Returns the cluster and the number of a server, also despite small damage; `None` if it has no identity.
+#[pyfunction]
+#[pyo3(signature = (data_dir, /))]
+pub fn stored_member(data_dir: PathBuf) -> PyResult<Option<(Vec<u8>, u64)>> {
+    let found = data_directory::read_member(&data_dir).map_err(errors::start_error)?;
+    Ok(found.map(|(cluster, server)| (cluster.to_vec(), server)))
+}
+
+/// Returns the shards that have records in the log of a stopped server.
+#[pyfunction]
+#[pyo3(signature = (data_dir, /))]
+pub fn logged_shards(data_dir: PathBuf) -> PyResult<Vec<u32>> {
+    data_directory::logged_shards(&data_dir).map_err(errors::start_error)
+}
+
 type StoredIdentity = (bool, u32, i64, Vec<u8>, u64, Option<Vec<u8>>);
 
 /// Writes the identity of the cluster's server with this number to a directory with stores and log of that cluster.

@@ -18,6 +18,7 @@ from littlehorse.client import Client
 from littlehorse.config import LHConfig
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.cluster.servers import JOIN_SECONDS, Cluster, cluster, fetch_probe, is_running, wait_expelled
+from tests.faults.backups import run_lh
 from tests.faults.data_dirs import doctor, flip, segments, table_list
 from tests.support.driver import ServerProcess, eventually
 from tests.support.ports import free_port
@@ -123,6 +124,8 @@ DAMAGES: dict[str, Callable[[Path, Path], object]] = {
     "5: a bit in the list of the metadata's tables": lambda data, _: flip(table_list(data / "meta"), 20),
     "36: an older log": lambda data, older: shutil.copytree(older / "log", data / "log", dirs_exist_ok=True),
     "37, 39: no store": lambda data, _: shutil.rmtree(data / "shards"),
+    "a bit in the identity": lambda data, _: flip(data / "IDENTITY", -2),
+    "no number of shards": lambda data, _: (data / "SHARDS").write_text(""),
     "38: no log": lambda data, _: shutil.rmtree(data / "log"),
 }
 
@@ -143,7 +146,7 @@ def take_snapshot(servers: Cluster, at: int, snapshot: Path) -> None:
 
 
 def test_a_member_that_cannot_start_heals(servers: Cluster, tmp_path: Path) -> None:
-    """03/E-1492, faults 4, 5 and 36 to 39."""
+    """03/E-1492, E-1848, faults 4, 5 and 36 to 39."""
     third = servers.servers[2]
     for number, (name, damage) in enumerate(DAMAGES.items()):
         former = servers.number(2)
@@ -191,6 +194,38 @@ def test_an_older_directory_stops_and_waits_for_a_majority(servers: Cluster, tmp
         starting.result(JOIN_SECONDS)
     await_replacement(servers, 2, former=3)
     read_runs("older")
+
+
+def test_a_damaged_majority_waits_and_names_the_way_out(tmp_path: Path) -> None:
+    """03/E-1850, E-1851: no leader of the metadata can store their reports."""
+    with cluster(tmp_path) as servers, ThreadPoolExecutor() as executor:
+        servers.start_first()
+        servers.grow()
+        first, second, third = servers.servers
+        third.terminate()
+        identity = third.data_dir / "IDENTITY"
+        sound = identity.read_text()
+        identity.write_text(sound.partition("\n")[2].replace("server 3", "server 7"))
+        with pytest.raises(AssertionError, match="ended with 78"):
+            third.start()
+        assert "IDENTITY is damaged, because the cluster has no server 7" in third.log()
+        identity.write_text(sound)
+
+        second.terminate()
+        for server in (second, third):
+            (server.data_dir / "shards/0/CURRENT").write_text("")
+            executor.submit(server.start)
+        try:
+            waits = "Server 2 has stopped, .* is damaged .* will replace itself, but .*`lh cluster recover --unsafe`"
+            eventually(lambda: re.search(waits, servers.command(first, "status")), "it is named", JOIN_SECONDS, pause=3)
+            assert second.log().count("restarts to replace itself") == 1
+            first.terminate()
+            run_lh("cluster", "recover", "--unsafe", "--yes", first.data_dir)
+            first.start()
+            eventually(lambda: "belongs to another cluster now" in second.log(), "the second server notices")
+        finally:
+            for server in (second, third):
+                server.process.kill()
 
 
 def test_a_clone_stops_and_an_unrelated_server_does_not(servers: Cluster, tmp_path: Path) -> None:

@@ -6,6 +6,7 @@ The list is a file in the data directory. It lacks backups that were moved, and 
 from __future__ import annotations
 
 import json
+import logging
 import os
 import threading
 from collections.abc import Collection
@@ -14,6 +15,8 @@ from pathlib import Path
 
 from littlehorse.server.backup.bucket import SCHEME
 from littlehorse.server.monitoring.metric_samples import Sample
+
+logger = logging.getLogger(__name__)
 
 FILE = "backups.json"
 
@@ -37,7 +40,11 @@ class BackupList:
     def add(self, entry: BackupEntry, deleted: Collection[str] = ()) -> None:
         """Adds a backup, and forgets missing directories and the `deleted` addresses in buckets. Raises OSError."""
         with self._lock:
-            others = [each for each in self.existing() if each.directory not in (entry.directory, *deleted)]
+            try:
+                others = [each for each in self.existing() if each.directory not in (entry.directory, *deleted)]
+            except ValueError as error:
+                logger.warning("the list of backups begins again, because %s", error)
+                others = []
             entries = [asdict(each) for each in (*others, entry)]
             unfinished = self._file.with_suffix(".unfinished")
             unfinished.write_text(json.dumps(entries), "utf-8")
@@ -54,7 +61,8 @@ class BackupList:
 
     def _read(self) -> list[BackupEntry]:
         try:
-            content = json.loads(self._file.read_text("utf-8"))
+            return [BackupEntry(**each) for each in json.loads(self._file.read_text("utf-8"))]
         except FileNotFoundError:
             return []
-        return [BackupEntry(**each) for each in content]
+        except (ValueError, TypeError) as error:
+            raise ValueError(f"{self._file} is damaged: {error}") from error

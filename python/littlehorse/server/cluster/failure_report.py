@@ -27,18 +27,19 @@ def report_failure(data_dir: Path, failure: str) -> None:
     """Sends a sentence without its full stop to other members, if there are any. Errors are only logged."""
     try:
         members = stored_members(data_dir)
-        identity = engine.stored_identity(str(data_dir)) if members else None
+        identity = engine.stored_member(str(data_dir)) if members else None
     except OSError as error:
         logger.warning("the cluster is not told why this server stops: %s", error)
         return
     if identity is None:
         return
-    request, errors = DrainServerRequest(server=identity.server, failure=failure), queue.SimpleQueue[str | None]()
+    cluster, server = identity
+    request, errors = DrainServerRequest(server=server, failure=failure), queue.SimpleQueue[str | None]()
 
     def send(address: str) -> None:
         try:
             with CopySource(address, is_awaited=False, timeout=REPORT_SECONDS) as member:
-                if member.call("ClusterStatus", ClusterStatusRequest()).cluster != identity.cluster.hex():
+                if member.call("ClusterStatus", ClusterStatusRequest()).cluster != cluster.hex():
                     raise StartError(f"{address} belongs to another cluster")
                 member.call("DrainServer", request)
             errors.put(None)
@@ -54,5 +55,5 @@ def report_failure(data_dir: Path, failure: str) -> None:
             if (reason := errors.get(timeout=max(0, deadline - time.monotonic()))) is None:
                 return
         except queue.Empty:
-            reason = "no other server answers"
-    logger.warning("the cluster is not told why this server stops: %s", reason)
+            reason = "no other server has confirmed it in time"
+    logger.warning("the cluster has not stored why this server stops: %s", reason)

@@ -23,6 +23,7 @@ from littlehorse.server.cluster.membership.group_plan import (
 )
 from littlehorse.server.cluster.membership.groups import GroupEngine, GroupStatus, parse_groups
 from littlehorse.server.cluster.membership.member_registry import (
+    FAILURE_LENGTH_MAX,
     FIRST_SERVER,
     LEAVING_STATES,
     MemberRegistry,
@@ -65,6 +66,8 @@ SILENCE_TIMEOUT = 6.0
 POLL_SECONDS = 0.1
 CLAIM_SECONDS = 30.0
 """How long the claim of another cluster to this address is reported. Its members repeat it every few seconds."""
+FAILURE_SECONDS = 60.0
+"""How long a failure that could not be stored is reported. A server that waits for a majority repeats it."""
 
 
 class Membership:
@@ -117,6 +120,7 @@ class Membership:
         self.new_until = -math.inf
         """Time (s of `time.monotonic`) until which this server counts as one that has just begun without data."""
         self._claim = -math.inf, ""
+        self._unstored_failures: dict[int, tuple[float, str]] = {}
         self._stored_members: list[str] | None = None
         self._definitions = definitions
         self._finder = PeerFinder(
@@ -149,7 +153,13 @@ class Membership:
         before = self._peers.stored_address()
         if self.this.number == FIRST_SERVER and not before:
             return
-        peers = [entry.peer_address for entry in self._await_known_servers() if entry.number != self.this.number]
+        entries = self._await_known_servers()
+        peers = [entry.peer_address for entry in entries if entry.number != self.this.number]
+        # The identity of an earlier release has no checksum.
+        if before and before in peers and len(peers) == len(entries):
+            file = self._peers.file.with_name("IDENTITY")
+            text = f"{file} is damaged, because the cluster has no server {self.this.number}: {damage.REJOIN}."
+            raise StartError(text, is_permanent=True)
         hosts = (local_host_towards(peer) for peer in (*peers, *self._configured) if peer)
         self._listen_for_peers(next(filter(None, hosts), before.rpartition(":")[0]), before)
         if peers:
@@ -203,7 +213,18 @@ class Membership:
         entries = self.known_servers()
         if own := entries.get(self.this.number):
             self.this.write_to(own)
+        for server, (until, failure) in self._unstored_failures.copy().items():
+            if server in entries and time.monotonic() < until:
+                entries[server].failure = failure
         return list(entries.values())
+
+    def set_failure(self, server: int, failure: str) -> None:
+        """Stores why a server stops. While the metadata has no leader, only this server knows it. Raises RpcError."""
+        if server in self.known_servers():
+            self._unstored_failures[server] = time.monotonic() + FAILURE_SECONDS, failure[:FAILURE_LENGTH_MAX]
+        if not self.members.set_failure(server, failure):
+            raise RpcError(Code.NOT_FOUND, f"There is no server {server} in the cluster.")
+        self._unstored_failures.pop(server, None)
 
     def servers_below(self, run_shards: int) -> list[int]:
         """Returns the members whose release is too old for this number of shards."""

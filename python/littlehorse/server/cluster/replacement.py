@@ -12,6 +12,7 @@ The new member has a new number, so nothing that the old one has promised or for
 from __future__ import annotations
 
 import logging
+import os
 import random
 import time
 from collections.abc import Callable, Iterable, Sequence
@@ -27,6 +28,7 @@ from littlehorse.connection.admin.admin_pb2 import (
 from littlehorse.connection.admin.cluster_view import ClusterView
 from littlehorse.server import engine
 from littlehorse.server.cluster.bootstrap import configured_servers, find_or_begin_cluster
+from littlehorse.server.cluster.failure_report import report_failure
 from littlehorse.server.cluster.local_member import Membership
 from littlehorse.server.cluster.transfer.copy_client import CopySource
 from littlehorse.server.cluster.transfer.join import is_new
@@ -47,7 +49,14 @@ ASKED_MAX = 4
 """Addresses that are tried in one round."""
 WAIT_SECONDS = 20.0
 """How long a start waits for a sound majority. The others may need this server's log for theirs, so it then starts with
-what it has, unless it has lost entries."""
+what it has, unless it has lost entries or has just failed to start. It then repeats its report at this interval."""
+START_FAILED = "LITTLEHORSE_START_FAILED"
+"""Environment variable by which a process tells its successor that the data cannot be opened. An operator's start tries
+again, since the files may have been repaired."""
+WAY_OUT = (
+    "Start the other servers that are sound. If most are damaged or lost, no restart helps: stop all, and use "
+    "`lh cluster recover --unsafe` on a sound one, or restore a backup"
+)
 STATE_PARTS = (damage.MARKER, "PEERS", "SHARDS", "TABLES", "archive.json", "recovery", atomic_replace.READY)
 """What belongs to the data of a member, beside `DATA_PARTS`. Other files, such as an operator's, stay in place."""
 
@@ -80,18 +89,23 @@ class ClusterSurvey:
         """Returns the address of a sound member, and the status that it has collected. Raises StartError."""
         known = [address for line in damage.stored_members(self._config.data_dir) for address in line.split(",")]
         addresses = list({*known, *configured_servers(self._config)})
-        reason = "no other server is known"
+        reasons = []
         for address in random.sample(addresses, min(len(addresses), ASKED_MAX)):
             try:
                 return address, self._ask_at(address)
             except (StartError, OSError, ValueError) as error:  # the last two come from invalid LHC_ settings
-                reason = str(error).removesuffix(".")
-        raise StartError(f"no sound server answers ({reason})")
+                reasons.append(str(error).removesuffix("."))
+        raise StartError(f"no sound server answers ({'; '.join(sorted(reasons)) or 'no other server is known'})")
 
     def _ask_at(self, address: str) -> ClusterView:
         with CopySource(address, is_awaited=False, timeout=ANSWER_TIMEOUT) as member:
             status: ClusterStatusResponse = member.call("ClusterStatus", ClusterStatusRequest(with_others=True))
-            if status.cluster != self._cluster or status.server == self._this or status.is_damaged:
+            if status.cluster != self._cluster:
+                raise StartError(
+                    f"{address} belongs to another cluster now: if `lh cluster recover` or a restore has made that, "
+                    "start this server with an empty --data-dir and --join"
+                )
+            if status.server == self._this or status.is_damaged:
                 raise StartError(f"{address} is not another sound server of this cluster")
             # Has no effect, but needs the rights of a join.
             member.call("CopyForMember", CopyForMemberRequest(server=self._this, is_done=True))
@@ -181,8 +195,8 @@ def replace_if_damaged(
 ) -> None:
     """Replaces the data of a stopped server that has recorded damage, or continues that after a crash.
 
-    If the cluster may still need the data, it returns without a change; for a server that has lost entries it waits
-    instead. `sources` gets a function that returns why it waits. Raises StartError, OSError.
+    If the cluster may still need the data, it returns without a change; for a server that has lost entries or cannot
+    start it waits instead. `sources` gets a function that returns why it waits. Raises StartError, OSError.
     """
     data_dir = config.data_dir
     aside = data_dir / SETTING_ASIDE
@@ -191,11 +205,12 @@ def replace_if_damaged(
     if not (aside / "IDENTITY").exists():
         _set_aside(data_dir, aside)
     if is_new(data_dir):
-        former = engine.stored_identity(str(aside))
+        former = engine.stored_member(str(aside))
         assert former is not None, "it was moved there"
+        cluster, number = former
         # The settings of a cluster's first server name no other one, or would let it begin a new cluster.
-        address = _await_member(ClusterSurvey(config, former.cluster, former.server))
-        find_or_begin_cluster(replace(config, join=address, servers=None), listeners, sources, former.server)
+        address = _await_member(ClusterSurvey(config, cluster, number))
+        find_or_begin_cluster(replace(config, join=address, servers=None), listeners, sources, number)
     aside.rename(data_dir / damage.SET_ASIDE)
     sync(data_dir)
     logger.warning("this server has replaced itself; its former data is in %s", data_dir / damage.SET_ASIDE)
@@ -203,7 +218,7 @@ def replace_if_damaged(
 
 def _await_majority(config: ServerConfig, sources: list[Callable[[], list[str]]]) -> bool:
     """Returns whether the server has recorded damage and can be replaced. Raises StartError if it cannot start."""
-    cause = damage.recorded(config.data_dir)
+    cause, has_failed = damage.recorded(config.data_dir), bool(os.environ.pop(START_FAILED, ""))
     if cause is None:
         return False
     has_lost_entries = damage.OLDER_COPY in cause
@@ -211,15 +226,21 @@ def _await_majority(config: ServerConfig, sources: list[Callable[[], list[str]]]
         if has_lost_entries:
             raise StartError(cause, is_permanent=True)
         return False
-    identity = engine.stored_identity(str(config.data_dir))
+    identity = engine.stored_member(str(config.data_dir))
     assert identity is not None, "that would be an obstacle"
-    survey, problems = ClusterSurvey(config, identity.cluster, identity.server), list[str]()
-    deadline = time.monotonic() + WAIT_SECONDS
+    survey, problems = ClusterSurvey(config, *identity), list[str]()
+    deadline, logged = time.monotonic() + WAIT_SECONDS, set[str]()
     sources.append(source := lambda: problems)
-    while (obstacle := survey.obstacle(is_stopped=True)) and (has_lost_entries or time.monotonic() < deadline):
-        if (problem := _waiting(cause, obstacle)) not in problems:
+    while obstacle := survey.obstacle(is_stopped=True):
+        problems[:] = [problem := f"{_waiting(cause, obstacle)}. {WAY_OUT}"]
+        if problem not in logged:
             logger.warning("%s", problem)
-        problems[:] = [problem]
+            logged.add(problem)
+        if time.monotonic() >= deadline:
+            if not (has_lost_entries or has_failed):
+                break
+            report_failure(config.data_dir, problem)
+            deadline = time.monotonic() + WAIT_SECONDS
         time.sleep(CHECK_SECONDS)
     sources.remove(source)
     return obstacle is None

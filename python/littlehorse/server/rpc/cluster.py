@@ -91,8 +91,8 @@ def drain_server(services: Services, _call: Call, request: DrainServerRequest) -
     cluster = services.require_cluster()
     if not request.failure:
         cluster.drain(request.server, ends=request.ends)
-    elif not cluster.members.set_failure(request.server, request.failure):
-        raise RpcError(Code.NOT_FOUND, f"There is no server {request.server} in the cluster.")
+    else:
+        cluster.set_failure(request.server, request.failure)
     return Empty()
 
 

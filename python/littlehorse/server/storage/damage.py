@@ -28,6 +28,11 @@ REJOIN = (
     "if the other servers work, start this one with an empty --data-dir and --join, and keep this directory until it "
     "is ready; otherwise see `lh cluster recover --help`"
 )
+LOST = (
+    "Do not start it there again, which could begin a new, empty cluster: bring the disk back, start it with an empty "
+    "--data-dir and --join if other servers work, or restore a backup"
+)
+"""Advice for a server whose directory has disappeared."""
 
 # Failures reach Python as text. Those of stores name the damage, and those of the log advise a restore.
 _STORE_DAMAGE = " is damaged ("
@@ -90,7 +95,7 @@ def replacement_obstacle(data_dir: Path) -> str | None:
     if (data_dir / SET_ASIDE).exists():
         return f"it has done so before (check its disk, then delete {data_dir / SET_ASIDE})"
     try:
-        if engine.stored_identity(str(data_dir)) is None:
+        if engine.stored_member(str(data_dir)) is None:
             return "it has lost its identity"
     except OSError:
         return "its identity cannot be read"

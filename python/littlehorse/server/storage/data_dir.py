@@ -7,6 +7,7 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 
+from littlehorse.server import engine
 from littlehorse.server.errors import CopyError, StartError
 from littlehorse.server.storage.file_permissions import hide_directory
 
@@ -49,6 +50,23 @@ class DataDir:
                 f"{self.path} has no data of shard {', '.join(missing)}: other servers of the cluster store them. "
                 "A backup needs a server that stores every shard."
             )
+
+
+def require_shard_count(directory: DataDir) -> None:
+    """Raises OSError if the stores and the log of a stopped server contradict its number of run shards.
+
+    SHARDS has no checksum, and neither has the IDENTITY of an earlier release. A store may be lost and rebuilt, or left
+    by a crash while it was added, so the log decides if their number differs.
+    """
+    names = (path.name.removesuffix(".remote") for path in directory.path.glob("shards/*"))
+    count, found = directory.run_shards, max((int(name) + 1 for name in names if name.isdecimal()), default=0)
+    if found in (0, count):
+        return
+    logged = engine.logged_shards(str(directory.path))
+    if (found < count and count - 1 not in logged) or (found > count and found - 1 in logged):
+        file = directory.path / ("SHARDS" if (directory.path / "SHARDS").exists() else "IDENTITY")
+        text = f"{file} is damaged (it counts {count} shards, but the stores and the log have {found})"
+        raise OSError(errno.EINVAL, f"{text}: restore the whole data directory from a backup")
 
 
 def unclean_holder(path: Path) -> str | None:

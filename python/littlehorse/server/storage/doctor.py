@@ -8,7 +8,7 @@ from pathlib import Path
 from littlehorse.server import engine
 from littlehorse.server.errors import CopyError
 from littlehorse.server.storage import backup_pieces, file_permissions
-from littlehorse.server.storage.data_dir import DataDir
+from littlehorse.server.storage.data_dir import DataDir, require_shard_count
 from littlehorse.shard.store import Store, StoreMemory
 
 # Every block is read once, so a small cache is enough.
@@ -59,8 +59,9 @@ def examine(path: Path, whole_log: Path | None = None) -> list[Finding]:
     whole = None if whole_log is None else str(whole_log)
     try:
         findings += [Finding(*row) for row in engine.examine(str(path), list(stores), whole)]
+        require_shard_count(directory)
     except OSError as error:
-        findings.append(Finding(False, "directory", str(error)))
+        findings.append(Finding(False, "directory", error.strerror or str(error)))
     finally:
         for store in stores:
             if store is not None:

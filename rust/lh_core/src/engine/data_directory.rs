@@ -23,8 +23,15 @@ const CREATION_MAX_MS: i64 = 10_000;
 const IDENTITY_FILE: &str = "IDENTITY";
 const LOG_DIRECTORY: &str = "log";
 
+/// No identity is longer.
+const IDENTITY_BYTES_MAX: usize = 512;
+
 /// Keys of the lines in an identity.
 const IDENTITY_KEYS: [&str; 6] = ["cluster", "server", "created_ms", "run_shards", "copy_of", "log_end"];
+
+/// Start of the first line of an identity, which has the checksum of the others. Earlier releases write none. They
+/// refuse unknown keys but use the last line of each key, so they can read this one.
+const CHECKSUM_PREFIX: &str = "cluster crc32c=";
 
 /// Number of a server whose identity contains none.
 const FIRST_SERVER: u64 = 1;
@@ -193,14 +200,46 @@ pub fn write_run_shards(path: &Path, run_shards: u32) -> io::Result<()> {
 /// Returns the number of run shards that were added to a directory or were there from the start.
 fn grown_run_shards(path: &Path, run_shards: u32) -> io::Result<u32> {
     let file = path.join(SHARDS_FILE);
-    match fs::read_to_string(&file) {
-        Ok(text) => {
-            let damaged = || io::Error::new(io::ErrorKind::InvalidData, format!("{} is damaged", file.display()));
-            text.trim().parse().ok().filter(|shards| *shards >= run_shards).ok_or_else(damaged)
+    match fs::read(&file) {
+        Ok(bytes) => {
+            let shards = String::from_utf8_lossy(&bytes).trim().parse().ok();
+            shards.filter(|shards| *shards >= run_shards).ok_or_else(|| damaged(&file))
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(run_shards),
         Err(error) => Err(with_path(&error, &file)),
     }
+}
+
+fn damaged(file: &Path) -> io::Error {
+    let text = format!("{} is damaged: restore the whole data directory from a backup", file.display());
+    io::Error::new(io::ErrorKind::InvalidData, text)
+}
+
+/// Returns the cluster and the number of a server, also if `SHARDS` is damaged or one bit of its identity has flipped;
+/// `None` if it has no identity. Errors: more damage, not readable.
+pub fn read_member(path: &Path) -> io::Result<Option<([u8; 16], u64)>> {
+    let file = path.join(IDENTITY_FILE);
+    let bytes = match fs::read(&file) {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(with_path(&error, &file)),
+    };
+    let flipped = |bit: usize| {
+        let mut other = bytes.clone();
+        other[bit / 8] ^= 1 << (bit % 8);
+        other.starts_with(CHECKSUM_PREFIX.as_bytes()).then(|| parse(&other))?
+    };
+    let identity = parse(&bytes).or_else(|| (0..8 * bytes.len().min(IDENTITY_BYTES_MAX)).find_map(flipped));
+    identity.map(|identity| Some((identity.cluster, identity.server))).ok_or_else(|| damaged(&file))
+}
+
+/// Returns the shards that have records in the log of a stopped server. Errors: no identity, damaged, not readable.
+pub fn logged_shards(path: &Path) -> io::Result<Vec<u32>> {
+    let (_, identity) = read_identity(path)?.ok_or(io::ErrorKind::NotFound)?;
+    check_log_exists(path)?;
+    let disk: Arc<dyn Disk> = Arc::new(environment::DirectoryDisk::open(&log_directory(path))?);
+    let found = log::inspect(&disk, &identity.cluster).map_err(super::log_copy::into_io_error)?;
+    Ok(found.shards.into_keys().collect())
 }
 
 /// Returns the number of run shards of a directory; `None` if it is new. Errors: damaged, not readable, a backup.
@@ -226,16 +265,12 @@ fn server_identity(path: &Path) -> io::Result<Option<Identity>> {
 pub fn read_identity(path: &Path) -> io::Result<Option<(DirectoryRole, Identity)>> {
     for (name, role) in [(IDENTITY_FILE, DirectoryRole::Server), (BACKUP_FILE, DirectoryRole::Backup)] {
         let file = path.join(name);
-        let text = match fs::read_to_string(&file) {
-            Ok(text) => text,
+        let bytes = match fs::read(&file) {
+            Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             Err(error) => return Err(with_path(&error, &file)),
         };
-        let damaged = || {
-            let text = format!("{} is damaged: restore it from a backup of this data directory", file.display());
-            io::Error::new(io::ErrorKind::InvalidData, text)
-        };
-        let identity = parse(&text).ok_or_else(damaged)?;
+        let identity = parse(&bytes).ok_or_else(|| damaged(&file))?;
         let run_shards = grown_run_shards(path, identity.created_shards)?;
         return Ok(Some((role, Identity { run_shards, ..identity })));
     }
@@ -339,14 +374,25 @@ fn format(identity: &Identity) -> String {
     let server = (identity.server != FIRST_SERVER).then(|| format!("server {}\n", identity.server));
     let copy_of = identity.copy_of.map(|original| format!("copy_of {:032x}\n", u128::from_be_bytes(original)));
     let log_end = identity.log_end.map(|end| format!("log_end {} {:08x}\n", end.number, end.checksum));
-    text + &server.unwrap_or_default() + &copy_of.unwrap_or_default() + &log_end.unwrap_or_default()
+    let text = text + &server.unwrap_or_default() + &copy_of.unwrap_or_default() + &log_end.unwrap_or_default();
+    format!("{CHECKSUM_PREFIX}{}\n{text}", checksum(&text))
 }
 
-fn parse(text: &str) -> Option<Identity> {
+fn checksum(text: &str) -> String {
+    format!("{:08x}", crc32c::crc32c(text.as_bytes()))
+}
+
+fn parse(bytes: &[u8]) -> Option<Identity> {
+    let mut text = std::str::from_utf8(bytes).ok()?;
+    if let Some(rest) = text.strip_prefix(CHECKSUM_PREFIX) {
+        (_, text) = rest.split_once('\n').filter(|(sum, lines)| *sum == checksum(lines))?;
+    }
     let mut values = BTreeMap::new();
     for line in text.lines() {
         let (name, value) = line.split_once(' ')?;
-        IDENTITY_KEYS.contains(&name).then(|| values.insert(name, value))?;
+        if !IDENTITY_KEYS.contains(&name) || values.insert(name, value).is_some() {
+            return None;
+        }
     }
     let cluster = |text: &&str| u128::from_str_radix(text, 16).ok().map(u128::to_be_bytes);
     let run_shards = values.get("run_shards")?.parse().ok().filter(|shards| *shards > 0)?;
@@ -419,7 +465,7 @@ mod tests {
         third.write(&fresh.0, DirectoryRole::Server).unwrap();
         assert_eq!(fresh.open(2).unwrap().identity, third);
         assert_eq!(third.cluster, first.cluster);
-        assert_eq!(parse(&format(&first).replace("run_shards", "server 0\nrun_shards")), None);
+        assert_eq!(parse(format(&Identity { server: 0, ..first }).as_bytes()), None);
     }
 
     /// Two servers on copies of the same files create different task ids.

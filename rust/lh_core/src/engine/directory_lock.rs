@@ -39,8 +39,7 @@ impl DataDirectoryLock {
         let open = OpenOptions::new().create(true).truncate(false).read(true).write(true).open(&lock_path);
         let mut file = open.map_err(|error| with_path(&error, &lock_path))?;
         lock_result(file.try_lock(), path, || holder(&mut file))?;
-        let mut previous = String::new();
-        file.read_to_string(&mut previous).map_err(|error| with_path(&error, &lock_path))?;
+        let previous = read_text(&mut file).map_err(|error| with_path(&error, &lock_path))?;
         let mut lock = Self { path: path.to_owned(), files: vec![file], content_on_release: None };
         lock.lock_identity()?;
         lock.write_content(&format!("{HOLDER_PREFIX}{} {HOLDER_NOTE}", std::process::id()))
@@ -104,7 +103,7 @@ impl Drop for DataDirectoryLock {
 pub fn was_not_released(path: &Path) -> io::Result<bool> {
     let mut text = String::new();
     if let Some(mut file) = open(&path.join(LOCK_FILE), OpenOptions::new().read(true))? {
-        file.read_to_string(&mut text)?;
+        text = read_text(&mut file)?;
     }
     Ok(text.starts_with(HOLDER_PREFIX))
 }
@@ -144,6 +143,13 @@ fn holder(file: &mut File) -> String {
     let read = file.read_to_string(&mut text);
     let number = read.ok().and_then(|_| text.strip_prefix(HOLDER_PREFIX)?.split(' ').next()?.parse::<u32>().ok());
     number.map_or_else(|| "of unknown number".to_owned(), |number| format!("number {number}"))
+}
+
+/// Reads a lock file. Its text only informs, so damage is no error.
+fn read_text(file: &mut File) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes)?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 #[cfg(test)]

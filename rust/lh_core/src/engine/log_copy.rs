@@ -156,7 +156,7 @@ pub fn salvage(damaged: &[Arc<dyn Store>], new: &[Arc<dyn Store>]) -> io::Result
 }
 
 /// Converts a log error and keeps the kind of an I/O error, so that a full disk does not look like damage.
-fn into_io_error(error: shard::log::LogError) -> io::Error {
+pub(super) fn into_io_error(error: shard::log::LogError) -> io::Error {
     match &error {
         shard::log::LogError::Io { source, .. } => io::Error::new(source.kind(), error.to_string()),
         _ => io::Error::new(io::ErrorKind::InvalidData, error.to_string()),

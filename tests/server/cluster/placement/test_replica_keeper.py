@@ -113,6 +113,20 @@ def test_a_replica_is_deleted_as_soon_as_the_leader_confirms_its_departure(monke
     keeper.stop()
 
 
+def test_a_server_that_is_no_member_deletes_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+    """03/E-1850: no group and no plan has its number."""
+    engine: Any = SimpleNamespace(
+        group_statuses=lambda: [(0, 2, 1, [1, 2, 3], [], False, 9, 9, [], False)],
+        leader=lambda _shard: 2,
+        call_leader=lambda *_: GroupMembersResponse(servers=[1, 2, 3]).SerializeToString(),
+    )
+    stores: Any = {0: object()}
+    keeper = ReplicaKeeper(7, stores, engine, lambda: {0: PlannedReplicas(frozenset({1, 2, 3}))}, is_member=bool)
+    monkeypatch.setattr(keeper, "_delete", stores.pop)
+    keeper.step()
+    assert stores
+
+
 def test_a_slow_deletion_delays_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
     """Calls for a shard wait as long as this server has a replica that is out of its group."""
     engine: Any = SimpleNamespace(

@@ -15,6 +15,7 @@ from littlehorse.server.backup.restore.plan import PlannedShard, RestorePlan
 from littlehorse.server.backup.restore.single import owner_of, replay_of, require_all_shards
 from littlehorse.server.backup.restore.sources import store_folder
 from littlehorse.server.cluster.membership.group_plan import METADATA_VOTERS, VOTERS_MIN
+from littlehorse.server.cluster.membership.peer_address import ANY_PEER_ADDRESS
 from littlehorse.server.cluster.placement import copies as stored_copies
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind
 from littlehorse.server.engine_port import METADATA_SHARD
@@ -31,8 +32,6 @@ from littlehorse.shard.scan import FORMAT
 
 METADATA_TABLE = b"M"
 """`TABLE_META` in rust/lh_machine/src/key.rs."""
-ANY_PEER_ADDRESS = "127.0.0.1:0\n"
-"""Content of the file PEERS that makes the first server listen for the others, where its settings say."""
 
 
 def make_plan(backup: str, until_ms: int | None, path: Path, servers: int, copies: int) -> RestorePlan:

@@ -25,6 +25,6 @@ def require_no_expulsion(data_dir: Path) -> None:
     file = data_dir / FILE
     if file.exists():
         raise StartError(
-            f"{file.read_text().strip()} To start it here anyway, delete {file}.",
+            f"{file.read_text(errors='replace').strip()} To start it here anyway, delete {file}.",
             is_permanent=True,
         )

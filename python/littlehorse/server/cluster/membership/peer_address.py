@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import logging
+import re
 import socket
 from dataclasses import dataclass
 from pathlib import Path
@@ -12,7 +14,12 @@ from littlehorse.server.internal.engine_settings_pb2 import EngineSettings
 from littlehorse.server.settings.config import ServerConfig
 from littlehorse.shard.durable import write_file
 
+logger = logging.getLogger(__name__)
+
 WILDCARDS = ("0.0.0.0", "[::]")
+PORT_MAX = 65_535
+ANY_PEER_ADDRESS = "127.0.0.1:0"
+"""Content of the file PEERS that makes a server listen for the others, where its settings say."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +62,12 @@ class PeerListenConfig:
 
     def stored_address(self) -> str:
         """Returns HOST:PORT for other servers before the last stop; empty if there never were any."""
-        return self.file.read_text().strip() if self.file.exists() else ""
+        address = self.file.read_text("ascii", errors="replace").strip() if self.file.exists() else ""
+        found = re.fullmatch(r"[!-~]+:(\d{1,5})", address)
+        if address and not (found and int(found[1]) <= PORT_MAX):
+            logger.warning("%s is damaged, and is written again", self.file)
+            return ANY_PEER_ADDRESS
+        return address
 
     def store_address(self, address: str) -> None:
         """Stores the address for other servers durably."""
@@ -63,9 +75,10 @@ class PeerListenConfig:
             write_file(self.file, address + "\n")
 
     def listen_address(self, before: str) -> str:
-        """Returns HOST:PORT to listen on. If the port is free to choose, `before` is kept. Raises StartError."""
+        """Returns HOST:PORT to listen on. If the port is free to choose, that of `before` is kept. Raises
+        StartError."""
         if self.peer_listen is None and is_loopback(self.listen):
-            return before or f"{self.listen.rpartition(':')[0]}:0"
+            return f"{self.listen.rpartition(':')[0]}:{before.rpartition(':')[2] or 0}"
         if self.peer_listen is None:
             raise StartError(
                 "Clients on other machines can reach this server, so you must choose the port for other servers: set "

@@ -100,8 +100,11 @@ class ReplicaKeeper:
         engine: ReplicaEngine,
         plan: Callable[[], Mapping[int, PlannedReplicas]],
         copies: Callable[[], int | None] = lambda: None,
+        is_member: Callable[[], bool] = lambda: True,
     ) -> None:
-        """`copies` returns how many servers should store a shard; None = all."""
+        """`copies` returns how many servers should store a shard; None = all. `is_member` returns whether the cluster
+        knows the number `this`: no group has an unknown one, which does not mean that its replicas have moved."""
+        self._is_member = is_member
         self._copies = copies
         self._this = this
         self._stores = stores
@@ -242,7 +245,7 @@ class ReplicaKeeper:
         return self._this in planned.voters and (copies is None or len(planned.voters) <= copies)
 
     def _delete_if_departed(self, shard: int) -> None:
-        if self._stores.get(shard) is not None and self._this not in self._members(shard):
+        if self._stores.get(shard) is not None and self._is_member() and self._this not in self._members(shard):
             self._delete(shard)
 
     def _members(self, shard: int) -> list[int]:

@@ -199,7 +199,9 @@ class ReplicaService:
         """Starts to manage the replicas of server `this`. The engine must run."""
         self.calls.offer(ServerReportRequest, lambda _request: self.own_report())
         self._source.this = this
-        self._keeper = ReplicaKeeper(this, self._stores, self._engine, self.plan, self.copies)
+        self._keeper = ReplicaKeeper(
+            this, self._stores, self._engine, self.plan, self.copies, lambda: this in self._servers()
+        )
         self._keeper.start()
         self._planner = PlacementPlanner(
             self._registry,
