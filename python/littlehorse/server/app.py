@@ -13,6 +13,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 from typing import NoReturn, TextIO
 
+from littlehorse.server import engine
 from littlehorse.server.cluster.bootstrap import configured_servers
 from littlehorse.server.cluster.failure_report import report_failure
 from littlehorse.server.cluster.replacement import START_FAILED, WAY_OUT
@@ -64,7 +65,7 @@ def main(arguments: Sequence[str], program: str = "lh server start") -> int:
         logger.warning("%s", warning)
     if sys.platform == "darwin":
         logger.warning("on macOS, a power cut during a compaction may damage the stores: use Linux in production")
-    exit_code = 1
+    exit_code, has_started = 1, True
     try:
         resync = Resync(config.data_dir, configured_servers(config))
         failure, starts_again = _run_once(config, log, resync)
@@ -72,11 +73,10 @@ def main(arguments: Sequence[str], program: str = "lh server start") -> int:
             failure, starts_again = _run_once(config, log, resync)
     except (EngineFailed, ServerExpelled) as error:
         failure, exit_code = str(error), EXIT_CONFIG if error.is_permanent else 1
-        os.environ[START_FAILED] = "1"
+        has_started = not isinstance(error, EngineFailed)
     except StartError as error:
         if damage.is_damage(str(error)):
-            os.environ[START_FAILED] = "1"
-            return _on_damage(config, log, program, str(error), is_stopping=False)
+            return _on_damage(config, log, program, str(error), is_stopping=False, has_started=False)
         log.write_exit_reason(f"{program}: {error}")
         return EXIT_CONFIG if error.is_permanent else 1
     except Exception:  # a bug; threads of the engine would keep the process alive, which no supervisor could notice
@@ -90,7 +90,7 @@ def main(arguments: Sequence[str], program: str = "lh server start") -> int:
         report_failure(config.data_dir, sentence)
         _exit_now(log, f"{program}: {sentence}.", EXIT_CONFIG if is_repeated else 1)
     if failure is not None and damage.is_damage(failure):
-        os._exit(_on_damage(config, log, program, failure, is_stopping=resync.is_cancelled))
+        os._exit(_on_damage(config, log, program, failure, is_stopping=resync.is_cancelled, has_started=has_started))
     if failure is not None:
         _exit_now(log, f"{program}: {failure}", exit_code)
     logger.info("stopped")
@@ -100,10 +100,9 @@ def main(arguments: Sequence[str], program: str = "lh server start") -> int:
 def _is_lost(data_dir: Path) -> bool:
     """Returns whether the directory of a server that has run would count as new at the next start."""
     try:
-        (data_dir / "IDENTITY").stat()
-    except OSError as error:
-        return isinstance(error, FileNotFoundError)
-    return False
+        return engine.stored_identity(str(data_dir)) is None
+    except OSError:  # the next start reports it
+        return False
 
 
 def _run_once(config: ServerConfig, log: Log, resync: Resync) -> tuple[str | None, bool]:
@@ -180,7 +179,9 @@ def _dashboard(server: Server, config: ServerConfig) -> contextlib.AbstractConte
     return contextlib.nullcontext()
 
 
-def _on_damage(config: ServerConfig, log: Log, program: str, failure: str, *, is_stopping: bool) -> int:
+def _on_damage(
+    config: ServerConfig, log: Log, program: str, failure: str, *, is_stopping: bool, has_started: bool
+) -> int:
     """Starts this process again if it can replace its data, because threads of a failed engine may be blocked.
     Otherwise logs what helps, and returns the exit code."""
     data_dir, cause = config.data_dir, damage.cause_of(failure)
@@ -199,7 +200,8 @@ def _on_damage(config: ServerConfig, log: Log, program: str, failure: str, *, is
     if not is_stopping and damage.OLDER_COPY not in cause:
         logger.error("%s", sentence := f"{cause}: this server restarts to replace itself")
         report_failure(data_dir, f"{sentence}, for which it needs a majority. {WAY_OUT}")
-        os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
+        environment = os.environ | {START_FAILED: "" if has_started else "1"}
+        os.execve(sys.executable, [sys.executable, *sys.orig_argv[1:]], environment)
     sentence = f"{cause}. At its next start, this server sets this data aside and gets a new copy from the others"
     report_failure(data_dir, sentence)
     log.write_exit_reason(f"{program}: {sentence}.")
