@@ -128,9 +128,7 @@ async def _store(
     try:
         reply = await connection.call(getattr(connection.rpcs, rpc), options or request)
     except Conflict as conflict:
-        if not conflict.message.endswith("already exists."):  # the server has named the difference
-            raise
-        hint = "Its workflow, times or inputs differ, perhaps in a generated default: pass update=True to change it."
+        hint = "Note that inputs differ if they have a generated default. To change it, pass update=True."
         raise Conflict(f"{conflict.message} {hint}") from conflict.__cause__
     stored: ScheduledWfRun = reply if options is None else reply.schedule
     return stored

@@ -43,7 +43,9 @@ class Unstorable(ValueError):
     """A value that does not have its type, or that has no stored form."""
 
 
-def require_no_loss(before: Any, after: Any, annotation: Any, what: str, must_be_equal: bool = False) -> None:
+def require_no_loss(
+    before: Any, after: Any, annotation: Any, what: str, must_be_equal: bool = False, *, hides_keys: bool = False
+) -> None:
     """Raises Unstorable for the first part of a value that its copy has lost. `what` names the whole value.
 
     With `must_be_equal`, a conversion that `==` notices is a loss, too.
@@ -53,7 +55,7 @@ def require_no_loss(before: Any, after: Any, annotation: Any, what: str, must_be
         for step in found.path:
             members = [member for each in _annotations_of_part(members, step) for member in members_of(each)]
         if not _is_conversion(found, members) or (must_be_equal and found.before != found.after):
-            path = "".join(map(_text_of_step, found.path)).removeprefix(".")
+            path = "".join(_text_of_step(step, hides_keys) for step in found.path).removeprefix(".")
             raise Unstorable(f"{what}{f', at {path}' if path else ''}: {_reason(found, members)}")
 
 
@@ -85,8 +87,9 @@ def lost_in_timestamp(value: datetime) -> str | None:
     )
 
 
-def _text_of_step(step: Step) -> str:
-    return "" if step.key is MEMBER else f".{step.key}" if is_record(step.owner) else f"[{step.key!r}]"
+def _text_of_step(step: Step, hides_key: bool = False) -> str:
+    item = "[...]" if hides_key else f"[{step.key!r}]"
+    return "" if step.key is MEMBER else f".{step.key}" if is_record(step.owner) else item
 
 
 def _annotations_of_part(members: Sequence[Any], step: Step) -> list[Any]:

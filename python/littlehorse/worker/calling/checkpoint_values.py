@@ -114,10 +114,10 @@ def _loss(result: Any, value: VariableValue, annotation: Any) -> str | None:
 
     what = f"the {type(result).__name__} that a checkpoint has returned"
     try:
-        require_no_loss(result, from_typed_value(value, annotation), annotation, what, must_be_equal=True)
+        restored = from_typed_value(value, annotation)
+        require_no_loss(result, restored, annotation, what, must_be_equal=True, hides_keys=True)
     except Unstorable as error:
-        start, has_key, rest = str(error).partition("[")
-        return (f"{start}[...]{rest.rpartition(']')[2]}" if has_key else start)[:_REASON_CHARACTERS_MAX]
+        return str(error)[:_REASON_CHARACTERS_MAX]
     except Exception as error:  # the code of a class may raise anything
         return f"{what}: reading it as the annotated type raises {type(error).__name__}"
     return None
