@@ -11,7 +11,7 @@ from tests.tidy.source import relative, text, tracked
 FALLBACK = ("python/littlehorse/runs/fallback/", "rust/lh_machine/src/node/error_text.rs")
 """The machine needs a line of the traceback of other SDKs for the contract's message of a failure."""
 ALLOWED = {
-    "startswith(NOT_SENT)": "gRPC's library has no other way to say that a call was never sent",
+    "NOT_SENT": "gRPC's library has no other way to say that a call was never sent",
     "_PLUGIN_ERROR": "nor to pass on the error of its credentials",
     "NO_LEADER": "a fixed refusal of our servers, of which older ones give no reason",
     "REPEAT": "the same, between the servers of a cluster during a backup",

@@ -17,7 +17,8 @@ import grpc
 import grpc.aio
 
 from littlehorse.client_interceptors import STATUS_DETAILS_HEADER, OAuthCredentialsProvider
-from littlehorse.connection.server_choice import NOT_SENT, had_no_effect
+from littlehorse.connection.server_choice import had_no_effect
+from littlehorse.connection.trouble import NOT_SENT
 from littlehorse.logs import Log
 from littlehorse.model import WfRun
 

@@ -14,7 +14,7 @@ import grpc
 import grpc.aio
 
 from littlehorse.connection.proxies import proxy_of
-from littlehorse.connection.trouble import has_no_leader
+from littlehorse.connection.trouble import NOT_SENT, has_no_leader
 from littlehorse.logs import Log
 
 CONNECT_SECONDS = 1.0
@@ -25,9 +25,6 @@ SILENCE_SECONDS = 3.0
 
 CHECK_PAUSE_SECONDS = 1.0
 """Minimum time between two checks of the chosen server, however many calls wait."""
-
-NOT_SENT = "failed to connect"
-"""Beginning of the details of a call that has reached no server."""
 
 # The standard health service, whose messages are too small to justify a dependency.
 _CHECK_PATH = "/grpc.health.v1.Health/Check"

@@ -7,6 +7,9 @@ from littlehorse.connection.proxies import proxy_of, without_password
 NO_LEADER = "has no leader at the moment; nothing was done"
 """Part of the refusal of a server that has waited in vain for the leader of a shard."""
 
+NOT_SENT = "failed to connect"
+"""Beginning of the details of a call that has reached no server."""
+
 _CLOSED = "Socket closed"
 # Part of gRPC's error message for a failed connection -> its meaning.
 _MEANINGS = (
@@ -61,7 +64,7 @@ def explained(details: str, address: str = "") -> str | None:
             f"{server} cannot be reached through the proxy {without_password(proxy)}, which {proxy.variable} names: "
             f"set no_proxy to {host} to connect without it"
         )
-    if sign == _CLOSED and "failed to connect" not in details:  # the connection had worked, so its protocol is right
+    if sign == _CLOSED and NOT_SENT not in details:  # the connection had worked, so its protocol is right
         meaning = "it closed the connection. It may have stopped"
     return f"{server} was reached, but {meaning}" if sign else None
 
