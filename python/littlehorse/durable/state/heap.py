@@ -22,8 +22,7 @@ from littlehorse.durable.machine.loop import Loop
 from littlehorse.durable.machine.operations import Call, Operation
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import Tracked, reports_receiver
-from littlehorse.durable.state.instances import INSTANCE, instance_reader
-from littlehorse.durable.state.shapes import BY_CLASS, LEAVES, NotStorable, Shape
+from littlehorse.durable.state.shapes import LEAVES, NotStorable, Shape
 from littlehorse.durable.state.table import RUNTIME_NAMES, Table
 
 Rows = dict[int, list[Any]]
@@ -41,10 +40,8 @@ _ATOMS = _SCALARS | {int, str}
 
 _CONSTANT_PARTS = {id(()): ["tuple"]} | {key: ["@", name] for key, name in RUNTIME_NAMES.items()}
 """The parts for the empty tuple and the objects of the machine, by their ids."""
-_NAMELESS = {CellType: BY_CLASS[CellType]} | {
-    cls: INSTANCE._replace(parts=instance_reader(cls)) for cls in (Loop, Task, Operation, Coroutine, Call)
-}
-"""Classes of which every run has instances, and a table has none, with their forms."""
+_NAMELESS = frozenset((CellType, Loop, Task, Operation, Coroutine, Call))
+"""Classes of which every run has instances, and a table has none."""
 
 
 class Lost:
@@ -243,8 +240,9 @@ class Heap:
 
     def _new_row(self, entry: Entry) -> list[Any]:
         value = entry.value
-        if (shape := _NAMELESS.get(type(value))) is not None:
-            entry.shape, entry.parts = shape, shape.parts(value)
+        if type(value) in _NAMELESS:
+            entry.shape = shape = self.table.shape_of(type(value))  # that of a migration moves the object
+            entry.parts = shape.parts(value)
             return self._row([shape.tag], entry.parts)
         if type(value) is str:
             return ["str", value]

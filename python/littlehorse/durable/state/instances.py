@@ -98,7 +98,7 @@ def _attribute_reader(cls: type) -> Callable[[Any], list[Any]]:
 
 
 @_by_class
-def instance_reader(cls: type) -> Callable[[Any], list[Any]]:
+def _instance_reader(cls: type) -> Callable[[Any], list[Any]]:
     """Returns the function for the parts of instances. The machine's own have a quick one."""
     names, read_any = list(_slots(cls)), _attribute_reader(cls)
     if not issubclass(cls, Tracked) or cls.__dictoffset__ or len(names) < 2:
@@ -262,7 +262,7 @@ def _message(name: str, serialized: bytes) -> Any:
 
 
 INSTANCE = Shape(
-    "instance", lambda it: instance_reader(type(it))(it), _blank, lambda it, parts: _set_attributes(it, parts, 1), 1
+    "instance", lambda it: _instance_reader(type(it))(it), _blank, lambda it, parts: _set_attributes(it, parts, 1), 1
 )
 CONTAINER = Shape("container", _container_parts, _native_new, _fill_container, 1, True)
 IMMUTABLE = Shape("immutable", _immutable_parts, _native_new, lambda it, parts: _set_attributes(it, parts, 2), 2)
