@@ -118,9 +118,8 @@ def schedule(connection: Connection, arguments: argparse.Namespace) -> CommandRe
         parent_wf_run_id=None if arguments.parent is None else parse_wf_run_id(arguments.parent),
         cron_expression=change.cron,
     )
-    is_known = (
-        is_plain and id and find(connection.call, "GetScheduledWfRun", ScheduledWfRunId(id=id), PERMISSION_DENIED)
-    )
+    unknown = PERMISSION_DENIED, UNIMPLEMENTED
+    is_known = is_plain and id and find(connection.call, "GetScheduledWfRun", ScheduledWfRunId(id=id), *unknown)
     try:
         if is_plain:
             reply: ScheduledWfRun = connection.call("ScheduleWf", request)
