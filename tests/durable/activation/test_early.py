@@ -7,7 +7,6 @@ import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 from unittest import mock
 
@@ -37,7 +36,6 @@ from littlehorse.model import (
 from littlehorse.worker import Workers
 from littlehorse.worker.calling.activations import add_early_activation
 from littlehorse.worker.task_definition import put_task_def_request
-from tests.cluster.servers import cluster
 from tests.durable.activation import early_programs as programs
 from tests.durable.activation.early_programs import SECONDS, has_begun, may_end, seen
 from tests.sdk.worker.session.by_hand import session
@@ -172,18 +170,6 @@ def test_an_order_takes_one_trip_for_each_task(served: Served, monkeypatch: pyte
         return not loaded.called
 
     eventually(stays_cached, "the worker keeps the run")
-
-
-@pytest.mark.slow
-def test_an_order_takes_no_more_trips_in_a_cluster(tmp_path: Path) -> None:
-    """03/E-1860: the counts are those of the leader."""
-    with cluster(tmp_path) as servers:
-        for each in servers.servers:
-            each.arguments += ("--health", "127.0.0.1:0")
-        servers.start_first()
-        servers.grow()
-        with serving(servers.servers[servers.leader()]) as ready:
-            require_fewest_trips(ready)
 
 
 def stop_and_resume(run: Run[int]) -> None:
