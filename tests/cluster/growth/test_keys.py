@@ -54,8 +54,9 @@ def test_the_checker_finds_planted_violations(history: KeyHistory) -> None:
     """Each rule has one."""
     broken = copy.deepcopy(history)
     next(run for run in broken.runs if run.is_replaced).end_ms += 1_000
-    broken.runs.append(next(run for run in broken.runs if run.events))
-    next(request for request in broken.requests.values() if request.notice == "lost").notice = ""
+    broken.runs.append(doubled := next(run for run in broken.runs if run.events))
+    # The checker reports only one violation of each event.
+    next(it for it in broken.requests.values() if it.notice == "lost" and it.id not in doubled.events).notice = ""
     for request in broken.requests.values():
         request.options["if_open"] = "return"
     found = "\n".join(violations(broken))
