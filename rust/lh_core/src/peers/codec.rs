@@ -165,7 +165,8 @@ impl PendingResponse {
         let no_response = || ShardError::Unavailable(OUTCOME_UNKNOWN.to_owned());
         let outcome = match self {
             Self::Command(receiver) => receiver.await.unwrap_or_else(|_| Err(no_response())).map(from_reply),
-            Self::Read(receiver) => receiver.await.unwrap_or_else(|_| Err(no_response())).map(Outcome::Read),
+            // A replica that has failed drops its reads. Their servers repeat them.
+            Self::Read(receiver) => receiver.await.unwrap_or(Err(ShardError::NotLeader)).map(Outcome::Read),
             Self::Watch(receiver, limit) => match timeout(limit, receiver).await {
                 Ok(reply) => reply.unwrap_or_else(|_| Err(no_response())).map(Outcome::Read),
                 Err(_) => Ok(Outcome::Read(Vec::new())),
