@@ -118,6 +118,7 @@ class SimulatedRun:
         """Returns the result. Raises Failed, Stuck and MissedChange."""
         variables = [{"name": name, "value": value} for name, value in inputs.items()]
         request = ActivationRequest(variables=variables, outcomes=[OperationOutcome(branch=1)])
+        postponed: list[OperationOutcome] = []
         with self.fleet.running():
             while True:
                 request.now_ms = self.schedule.now_ms
@@ -131,7 +132,9 @@ class SimulatedRun:
                     if step.node_name == RETURN_NODE:
                         return _given(Node.FromString(step.arguments).exit.return_content)
                     self._take(step)
-                request = ActivationRequest(outcomes=map(self._outcome, self.schedule.next_batch()))
+                released = [it for it in postponed if it.operation not in result.postponed]
+                postponed = [it for it in (*postponed, *request.outcomes) if it.operation in result.postponed]
+                request = ActivationRequest(outcomes=released or map(self._outcome, self.schedule.next_batch()))
 
     def _take(self, step: BranchStep) -> None:
         if step.action == BranchStep.CANCEL:

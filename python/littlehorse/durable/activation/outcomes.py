@@ -33,6 +33,7 @@ class Delivery:
         self._loop, self._program, self._masks, self._repairs = state.loop, state.program, masks, repairs
         self._timers: list[Operation] | None = None
         self._begun_events: list[str] = []
+        self._postponed: list[tuple[Operation, OperationOutcome]] = []
         self.idle: set[int] = set()
         """The branches whose threads have left their nodes."""
         self.is_halted = False
@@ -53,11 +54,22 @@ class Delivery:
                 self._deliver(outcome)
                 self._resume()
         self._resume()
+        self._settle_postponed()
         for number, event in scope.handlers.items():
             task = self._loop.tasks.get(number) or scope.moved[number]
             if isinstance(task, Task) and event and not event.startswith("request-"):  # which gets a reply in any case
                 task.set_name(_HANDLER + event)
                 self._begun_events.append(event)
+
+    def _settle_postponed(self) -> None:
+        """Delivers the failures that later outcomes of this activation have released. The server keeps the others."""
+        count = 0
+        while len(self._postponed) != count:
+            postponed, count, self._postponed = self._postponed, len(self._postponed), []
+            for operation, outcome in postponed:
+                if not (self.is_halted or operation.done()):
+                    self._settle(operation, outcome)
+                    self._resume()
 
     def report_events(self, result: ActivationResult) -> None:
         """Adds to a result which events the workflow has not finished with (03/E-1671)."""
@@ -134,7 +146,7 @@ class Delivery:
         if (kind := outcome.kind) == _CANCELLED:
             operation.end_cancelled()
         elif kind == _FAILED and self._repairs.postpones(operation):
-            return
+            self._postponed.append((operation, outcome))
         elif kind == _FAILED:
             form = form_name(operation.target) if operation.kind == kinds.ASK else None
             operation.set_exception(failures.exception_of(outcome, form, self._program))
