@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
 import json
 import socket
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from functools import partial
 
 import grpc
 import pytest
@@ -18,6 +21,7 @@ from littlehorse.cli.errors import CliError, explain
 from littlehorse.client_interceptors import unavailable
 from littlehorse.connection.admin.admin_pb2 import ClusterStatusResponse, ReplicaCopy, ServerHealth
 from tests.admin.statuses import group, peers, view
+from tests.support.driver import DEADLINE_SECONDS
 
 
 def test_the_output_has_tables_and_advice() -> None:
@@ -50,30 +54,47 @@ def test_problems_and_links_are_shown() -> None:
     assert [server["brokenLinks"] for server in output["servers"]] == [[2], [1], []]
 
 
-def test_the_next_listed_server_is_asked() -> None:
-    """03/E-1515: the chosen one answers, but without a status."""
+def test_the_listed_servers_are_asked_side_by_side(monkeypatch: pytest.MonkeyPatch) -> None:
+    """03/E-1515, E-1900: none answers before all are asked. The first has no status, and the third is not awaited."""
+    for name in ("commands.cluster.COLLECT_TIMEOUT", "access.connection.CONNECT_SECONDS"):
+        monkeypatch.setattr(f"littlehorse.cli.{name}", 10 * DEADLINE_SECONDS)
+    all_asked, is_over = threading.Barrier(3, timeout=DEADLINE_SECONDS), threading.Event()
 
-    def respond(_request: bytes, context: grpc.ServicerContext) -> bytes:
-        if not (answer := answers.pop()):
+    def check(_request: bytes, _context: grpc.ServicerContext) -> bytes:
+        all_asked.wait()
+        return b""
+
+    def respond(number: int, request: bytes, context: grpc.ServicerContext) -> bytes:
+        check(request, context)
+        if number == 1:
             context.abort(grpc.StatusCode.UNAVAILABLE, "Server Initializing")
-        return answer
+        if number == 3:
+            is_over.wait()
+        return ClusterStatusResponse(server=number).SerializeToString()
 
-    answers = [ClusterStatusResponse(server=2).SerializeToString(), b""]
-    methods = {"ClusterStatus": grpc.unary_unary_rpc_method_handler(respond)}
-    server = grpc.server(ThreadPoolExecutor(1), [grpc.method_handlers_generic_handler("lhadmin.Admin", methods)])
-    listed = tuple(f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}" for _ in range(2))
-    server.start()
-    try:
-        with Connection(replace(ConnectionSettings.read({}), address=listed[0], listed=listed)) as connection:
+    with contextlib.ExitStack() as stack:
+        listed = []
+        for number in (1, 2, 3):
+            rpcs = (
+                ("grpc.health.v1.Health", "Check", check),
+                ("lhadmin.Admin", "ClusterStatus", partial(respond, number)),
+            )
+            handlers = [
+                grpc.method_handlers_generic_handler(service, {rpc: grpc.unary_unary_rpc_method_handler(method)})
+                for service, rpc, method in rpcs
+            ]
+            server = grpc.server(ThreadPoolExecutor(1), handlers)
+            listed.append(f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}")
+            server.start()
+            stack.callback(server.stop, None)
+        stack.callback(is_over.set)
+        with Connection(ConnectionSettings.read({"LHC_API_HOST": ",".join(listed)})) as connection:
             assert list(fetch_cluster(connection).reports) == [2]
-    finally:
-        server.stop(None).wait()
 
 
 def test_all_frozen_servers_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
     """03/E-1858: their ports accept connections, and nothing more happens."""
-    for name in ("COLLECT_TIMEOUT", "LAST_COLLECT_TIMEOUT"):
-        monkeypatch.setattr(f"littlehorse.cli.commands.cluster.{name}", 0.05)
+    monkeypatch.setattr("littlehorse.cli.commands.cluster.COLLECT_TIMEOUT", 0.05)
     with socket.create_server(("127.0.0.1", 0)) as one, socket.create_server(("127.0.0.1", 0)) as two:
         listed = tuple(f"127.0.0.1:{each.getsockname()[1]}" for each in (one, two))
         settings = replace(ConnectionSettings.read({}), address=listed[0], listed=listed)

@@ -6,6 +6,7 @@ import argparse
 import os
 import time
 from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from pathlib import Path
@@ -23,7 +24,14 @@ from littlehorse.connection import proxies
 from littlehorse.connection.admin.client import AdminClient, is_admin_rpc
 from littlehorse.connection.call_watch import CallWatch
 from littlehorse.connection.client_settings import OAUTH_AUDIENCE, OAUTH_SCOPE, ClientSettings
-from littlehorse.connection.server_choice import Health, ServerChoice, best_server, can_try_another, probe_channel
+from littlehorse.connection.server_choice import (
+    CONNECT_SECONDS,
+    Health,
+    ServerChoice,
+    best_server,
+    can_try_another,
+    probe_channel,
+)
 from littlehorse.connection.trouble import check_certificates, has_no_leader
 from littlehorse.model import LittleHorseStub, StructDef, StructDefId
 from littlehorse.runs.fallback.refusals import refusal_reason
@@ -85,9 +93,18 @@ class ConnectionSettings:
                 login=login,
                 listed=tuple(settings.addresses()),
             )
-            return replace(found, address=best_server(found.listed, found._probe))
+            return replace(found, address=found._best_server())
         except ValueError as error:
             raise CliError(f"{error}.") from error
+
+    def _best_server(self) -> str:
+        """Probes the listed servers side by side, so that the waits for silent ones do not add up."""
+        if len(self.listed) == 1:
+            return self.listed[0]
+        executor = ThreadPoolExecutor(len(self.listed))
+        probes = {address: executor.submit(self._probe, address, CONNECT_SECONDS) for address in self.listed}
+        executor.shutdown(wait=False)
+        return best_server(self.listed, lambda address, _: probes[address].result())
 
     def _probe(self, address: str, seconds: float) -> Health:
         options = proxies.channel_options(address)

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
-from typing import Any
+from typing import Any, cast
 
 import grpc
 from google.protobuf.json_format import MessageToDict
@@ -37,9 +38,8 @@ from littlehorse.connection.reads import ignoring
 
 # A server that takes longer to report state from its memory counts as unavailable.
 CALL_TIMEOUT = 3.0
-# The first server also asks the others, and waits up to four seconds for them. Only the last one to try gets more.
-COLLECT_TIMEOUT = 6.0
-LAST_COLLECT_TIMEOUT = 10.0
+# A server that collects the status asks the others, and waits up to four seconds for them.
+COLLECT_TIMEOUT = 8.0
 # Statuses after which another server may do better.
 UNANSWERED = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.RESOURCE_EXHAUSTED)
 # Maximum time that a command waits until the requested change is complete.
@@ -94,22 +94,28 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     shards_parser.set_defaults(carry_out=shard_recovery.recover)
 
 
-def _status_at(connection: Connection, address: str, seconds: float, *, with_others: bool) -> ClusterStatusResponse:
-    """Asks the server at this address. Raises grpc.RpcError."""
-    with Connection(replace(connection.settings, address=address, listed=())) as other:
-        called = connection if address == connection.settings.address else other
-        request = ClusterStatusRequest(with_others=with_others)
-        status: ClusterStatusResponse = called.call_admin("ClusterStatus", request, seconds)
-        return status
+def _connect(connection: Connection, address: str) -> Connection:
+    """Returns another connection, to this server only."""
+    return Connection(replace(connection.settings, address=address, listed=()))
 
 
 def _collected_status(connection: Connection) -> ClusterStatusResponse:
-    """Asks the listed servers in turn: one may answer probes, and still be unable to collect the status."""
-    *earlier, last = dict.fromkeys([connection.settings.address, *connection.settings.listed])
-    for address in earlier:
-        with ignoring(*UNANSWERED):
-            return _status_at(connection, address, COLLECT_TIMEOUT, with_others=True)
-    return _status_at(connection, last, LAST_COLLECT_TIMEOUT, with_others=True)
+    """Asks the listed servers side by side, and prefers the chosen one: it may answer probes, and still be unable to
+    collect the status. Raises its grpc.RpcError if none can."""
+    request, settings = ClusterStatusRequest(with_others=True), connection.settings
+    others = [_connect(connection, address) for address in settings.listed if address != settings.address]
+    # The connections are closed first, which ends the calls that are no longer needed.
+    with ThreadPoolExecutor(len(others) or 1) as executor, contextlib.ExitStack() as stack:
+        for other in others:
+            stack.callback(other.clients[0].close)
+        calls = [executor.submit(other.call_admin, "ClusterStatus", request, COLLECT_TIMEOUT) for other in others]
+        try:
+            return cast(ClusterStatusResponse, connection.call_admin("ClusterStatus", request, COLLECT_TIMEOUT))
+        except grpc.RpcError as error:
+            for call in calls if error.code() in UNANSWERED else ():
+                with ignoring(*UNANSWERED):
+                    return cast(ClusterStatusResponse, call.result())
+            raise
 
 
 def fetch_cluster(connection: Connection) -> ClusterView:
@@ -123,7 +129,10 @@ def fetch_cluster(connection: Connection) -> ClusterView:
 
     def fetch_status(address: str) -> ClusterStatusResponse | None:
         try:
-            return _status_at(connection, address, CALL_TIMEOUT, with_others=False)
+            with _connect(connection, address) as other:
+                return cast(
+                    ClusterStatusResponse, other.call_admin("ClusterStatus", ClusterStatusRequest(), CALL_TIMEOUT)
+                )
         except grpc.RpcError:
             return None
 
