@@ -290,6 +290,9 @@ def restore_until(
 def init_logging(as_json: bool, /) -> None:
     """Writes the engine's lines on standard error, including panics, as JSON or as text from now on."""
 
+def flush_log() -> None:
+    """Waits until the engine's log lines are written, at most for a second."""
+
 def certificate_valid_until(path: str, /) -> int:
     """Returns the end of the validity of a PEM file's first certificate, in s since the epoch. OSError."""
 

@@ -82,7 +82,8 @@ def test_starts_missed_during_a_crash_are_made_up(
             assert len(run.id) == 32
             assert client.variable(wf_run, "from").str == "schedule"
         eventually(lambda: REFUSED in show_schedule(fresh_server, "outdated"), "a refused start is shown", 2 * MINUTE_S)
-        assert f"schedule outdated of tenant default could not start a WfRun: {REFUSED}" in fresh_server.log()
+        line = f"schedule outdated of tenant default could not start a WfRun: {REFUSED}"
+        eventually(lambda: line in fresh_server.log(), "it is logged")
 
 
 def scheduled_times(client: Client, call: Call, wf_spec: str) -> dict[str, list[int]]:

@@ -13,7 +13,7 @@ from littlehorse.client import Client, ClientError
 from littlehorse.worker.connection import describe
 from tests.security.certificates import Authority
 from tests.security.provider import Provider
-from tests.support.driver import ServerProcess
+from tests.support.driver import ServerProcess, eventually
 
 
 @pytest.fixture
@@ -163,7 +163,7 @@ def test_a_wrong_certificate_is_explained(
     for client_files in (None, other_authority.issue("ann", "ann"), authority.issue("old", "ann", days=-1)):
         assert "it does not accept your certificate" in whoami(authority, client_files)
     assert "set LHC_API_PROTOCOL to TLS" in whoami(authority, None, "PLAINTEXT")
-    assert "a client's TLS handshake failed: " in server.log()
+    eventually(lambda: "a client's TLS handshake failed: " in server.log(), "a refusal is logged")
     server.kill()
 
 

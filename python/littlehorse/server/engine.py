@@ -124,6 +124,11 @@ def init_logging(as_json: bool) -> None:
     _core.init_logging(as_json)
 
 
+def flush_log() -> None:
+    """Waits until the engine's log lines are written, at most for a second."""
+    _core.flush_log()
+
+
 def stored_run_shards(data_dir: str) -> int | None:
     """Returns the number of run shards of a data directory; None if it is new. Raises OSError if it is damaged."""
     return _core.stored_run_shards(data_dir)

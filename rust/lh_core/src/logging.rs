@@ -1,11 +1,18 @@
 //! Writes the engine's lines to the server's log: standard error, in the format of the lines from Python.
+//!
+//! Its disk may hang, or nobody may read its pipe. So in a server, only one thread waits for it (03/E-1901).
 
 use std::{
     fmt::Arguments,
     io::{self, Write},
     panic,
-    sync::atomic::{AtomicBool, Ordering},
-    time::{SystemTime, UNIX_EPOCH},
+    sync::{
+        OnceLock,
+        atomic::{AtomicBool, AtomicUsize, Ordering},
+        mpsc::{self, Receiver, SyncSender},
+    },
+    thread,
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
 use jiff::Timestamp;
@@ -13,13 +20,43 @@ use jiff::Timestamp;
 /// Name of the engine among the loggers of Python.
 const LOGGER: &str = "littlehorse.engine";
 
+/// Lines that may wait for standard error. Further ones are dropped and counted.
+const QUEUED_LINES_MAX: usize = 1024;
+
+/// Longest wait for the queued lines. A log that takes longer hangs, and must not keep a dying server alive.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Queue of the writing thread. Without that thread, as in programs other than the server, callers write themselves.
+static QUEUE: OnceLock<Option<SyncSender<String>>> = OnceLock::new();
+
+/// Number of lines that are queued or being written.
+static UNWRITTEN: AtomicUsize = AtomicUsize::new(0);
+
+/// Number of dropped lines that the log does not mention yet.
+static DROPPED: AtomicUsize = AtomicUsize::new(0);
+
 /// Whether lines are JSON. The setting is global because a process has one log.
 static AS_JSON: AtomicBool = AtomicBool::new(false);
 
-/// Sets the format of all further lines. Panics are logged in this format, too.
+/// Starts the writing thread, and sets the format of all further lines. Panics are logged in this format, too.
 pub fn init(as_json: bool) {
     AS_JSON.store(as_json, Ordering::Relaxed);
-    panic::set_hook(Box::new(|panic| write("CRITICAL", format_args!("{panic}"))));
+    QUEUE.get_or_init(|| {
+        let (queue, lines) = mpsc::sync_channel(QUEUED_LINES_MAX);
+        thread::Builder::new().name("lh-stderr".to_owned()).spawn(|| write_queued(lines)).ok().map(|_| queue)
+    });
+    panic::set_hook(Box::new(|panic| {
+        write("CRITICAL", format_args!("{panic}"));
+        flush();
+    }));
+}
+
+/// Waits until the queued lines are written, at most for a second.
+pub fn flush() {
+    let start = Instant::now();
+    while UNWRITTEN.load(Ordering::SeqCst) > 0 && start.elapsed() < FLUSH_TIMEOUT {
+        thread::sleep(Duration::from_millis(1));
+    }
 }
 
 /// Logs a warning for the operator. A failed write (standard error is closed, its disk is full) is no reason to stop.
@@ -28,7 +65,31 @@ pub fn warn(line: Arguments<'_>) {
 }
 
 fn write(level: &str, message: Arguments<'_>) {
-    let line = format(SystemTime::now(), level, &message.to_string(), AS_JSON.load(Ordering::Relaxed));
+    let line = line_of(level, message);
+    let Some(Some(queue)) = QUEUE.get() else { return write_now(&line) };
+    UNWRITTEN.fetch_add(1, Ordering::SeqCst);
+    if queue.try_send(line).is_err() {
+        DROPPED.fetch_add(1, Ordering::SeqCst);
+        UNWRITTEN.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+fn write_queued(lines: Receiver<String>) {
+    for line in lines {
+        write_now(&line);
+        let dropped = DROPPED.swap(0, Ordering::SeqCst);
+        if dropped > 0 {
+            write_now(&line_of("WARNING", format_args!("the log was too slow, so {dropped} lines were dropped")));
+        }
+        UNWRITTEN.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+fn line_of(level: &str, message: Arguments<'_>) -> String {
+    format(SystemTime::now(), level, &message.to_string(), AS_JSON.load(Ordering::Relaxed))
+}
+
+fn write_now(line: &str) {
     // A single write, because other writers append to the same file.
     let _ = io::stderr().write_all(line.as_bytes());
 }
@@ -47,8 +108,6 @@ fn format(now: SystemTime, level: &str, message: &str, as_json: bool) -> String 
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     /// Both forms are those of `littlehorse.server.monitoring.log` in Python.

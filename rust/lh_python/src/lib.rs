@@ -43,7 +43,7 @@ mod _core {
             DirectoryLock, LogPin, carry_over_votes, copied_ms, copy_log, inspect_stopped, is_copied_in_use,
             logged_shards, restore_until, salvage, stored_identity, stored_member, write_member_identity,
         },
-        logging::init_logging,
+        logging::{flush_log, init_logging},
         tracer::Tracer,
         worker_client::{TaskWorkerClient, UnaryClient},
     };

@@ -1,4 +1,4 @@
-//! Lets Python choose the format of the engine's log lines.
+//! Lets Python choose the format of the engine's log lines, and wait for them.
 
 use pyo3::prelude::*;
 
@@ -9,4 +9,10 @@ use lh_core::logging;
 #[pyo3(signature = (as_json, /))]
 pub fn init_logging(as_json: bool) {
     logging::init(as_json);
+}
+
+/// Waits until the engine's log lines are written, at most for a second.
+#[pyfunction]
+pub fn flush_log(py: Python<'_>) {
+    py.detach(logging::flush);
 }

@@ -42,6 +42,11 @@ class _StandardError(logging.StreamHandler[TextIO]):
     def stream(self, stream: TextIO) -> None:
         """Ignores the assignment by the base class."""
 
+    def emit(self, record: logging.LogRecord) -> None:
+        """Writes a line after those that the engine has queued. Each exit logs a line, so it loses none of them."""
+        engine.flush_log()
+        super().emit(record)
+
 
 class Log:
     """The log of this process."""
