@@ -202,22 +202,32 @@ class Definitions:
         expects = list(change.expects.items())
         if is_delivered is None:
             return self._engine.meta_write(expects, change.writes, WRITE_TIMEOUT_MS)
-        timeout_ms = SHARDS_TIMEOUT_MS
-        while True:
-            try:
-                if self._engine.meta_write(expects, change.writes, timeout_ms):
-                    return True
+        timeout_ms, may_be_stored = SHARDS_TIMEOUT_MS, False
+        try:
+            while True:
+                try:
+                    is_written = self._engine.meta_write(expects, change.writes, timeout_ms)
+                except RpcError as error:
+                    if error.code != Code.DEADLINE_EXCEEDED:
+                        raise
+                    timeout_ms, may_be_stored = 2 * timeout_ms, True
+                    if self._is_stored(change):
+                        break
+                    if timeout_ms > WRITE_TIMEOUT_MS:
+                        raise
+                    continue
                 # An earlier attempt may have taken effect meanwhile. The expected versions prevent a second one.
-                if timeout_ms == SHARDS_TIMEOUT_MS or not self._is_stored(change):
-                    return False
+                if is_written or not may_be_stored or not self._is_stored(change):
+                    return is_written
                 break
-            except RpcError as error:
-                if error.code == Code.DEADLINE_EXCEEDED and self._is_stored(change):
-                    break
-                timeout_ms *= 2
-                if error.code != Code.DEADLINE_EXCEEDED or timeout_ms > WRITE_TIMEOUT_MS:
-                    raise
-        self._await_delivery(is_delivered)
+            self._await_delivery(is_delivered)
+        except RpcError as error:
+            # Clients repeat a call that is refused with this status, as it has had no effect.
+            if may_be_stored and error.code == Code.RESOURCE_EXHAUSTED:
+                raise RpcError(
+                    Code.UNAVAILABLE, "This server cannot confirm the change; it may still take effect."
+                ) from error
+            raise
         return True
 
     def _await_delivery(self, is_delivered: Callable[[], bool] | None) -> None:

@@ -5,12 +5,14 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import grpc
 import pytest
 
-from littlehorse.model import LittleHorseStub, RunWfRequest, StopWfRunRequest, WfRunId
+from littlehorse.model import LittleHorseStub, PutTaskDefRequest, RunWfRequest, StopWfRunRequest, WfRunId
 from littlehorse.workflow import Workflow
+from tests.cluster.growth.servers import status_at
 from tests.cluster.servers import Cluster, cluster, fetch_probe
 from tests.cluster.sick.disks import control_disks, delay
 from tests.support.driver import DEADLINE_SECONDS, eventually
@@ -42,7 +44,7 @@ def scene(tmp_path: Path) -> Iterator[Scene]:
 
 
 def test_a_former_leader_releases_its_callers(scene: Scene) -> None:
-    """03/E-1854, 03/E-1855: the limits of their own end these waits, and not the general one."""
+    """03/E-1854, 03/E-1855: with an unknown outcome if it has proposed their commands, or else with none."""
     servers, stub, probes = scene
     delay(servers, 0, 3600)
     with pytest.raises(grpc.RpcError, match="its result is late; the command may still take effect") as raised:
@@ -53,14 +55,17 @@ def test_a_former_leader_releases_its_callers(scene: Scene) -> None:
     for other in servers.servers[1:]:
         other.kill()
     eventually(lambda: "shard 0 has no leader" in fetch_probe(probes, "readiness")[1], "it knows no leader")
-    ended: list[str] = []
-    earlier = stub.StopWfRun.future(StopWfRunRequest(wf_run_id=WfRunId(id="any")), timeout=DEADLINE_SECONDS)
-    earlier.add_done_callback(lambda _: ended.append("earlier"))
+    eventually(lambda: not any(shard.leader for shard in status_at(servers.servers[0].address).shards), "of any shard")
+    # The clock is a later start: other calls wait no longer than it does, also a read that is queued behind another.
+    earlier: list[Any] = [
+        stub.StopWfRun.future(StopWfRunRequest(wf_run_id=WfRunId(id="any")), timeout=DEADLINE_SECONDS),
+        *(stub.PutTaskDef.future(PutTaskDefRequest(name=name), timeout=DEADLINE_SECONDS) for name in "ab"),
+    ]
     with pytest.raises(grpc.FutureTimeoutError):
-        earlier.result(0.2)
+        earlier[0].result(2.5)
     with pytest.raises(grpc.RpcError, match="nothing was done"):
         stub.RunWf(START, timeout=DEADLINE_SECONDS)
-    assert not ended
+    assert [call.done() and "nothing was done" in call.details() for call in earlier] == [True] * 3
 
 
 def test_a_server_whose_disk_hangs_leaves(scene: Scene) -> None:
@@ -77,11 +82,11 @@ def test_a_server_whose_disk_hangs_leaves(scene: Scene) -> None:
     assert "The stop was cut short, because its disk hangs" in first.log()
 
 
-def test_the_log_names_the_metadata(scene: Scene) -> None:
-    """03/E-1335: as `lh cluster status` does."""
+def test_a_deployment_ends_although_the_disk_hangs(scene: Scene) -> None:
+    """03/E-1335, E-1902, E-1903: the log names the metadata as `lh cluster status` does."""
     servers, stub, _ = scene
     delay(servers, 0, 3600)
-    with contextlib.suppress(grpc.RpcError):
-        stub.PutWfSpec(Workflow("other", lambda thread: thread.sleep(1)).compile(), timeout=1)
+    with pytest.raises(grpc.RpcError, match="may still take effect"):
+        stub.PutWfSpec(Workflow("other", lambda thread: thread.sleep(1)).compile(), timeout=DEADLINE_SECONDS)
     eventually(lambda: "the disk hangs" in servers.servers[0].log(), "it hands over")
     assert "shard metadata: the disk hangs" in servers.servers[0].log()

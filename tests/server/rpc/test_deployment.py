@@ -130,6 +130,18 @@ def test_a_deployment_waits_for_the_working_shards_only(scene: Scene) -> None:
     assert (list(scene.steps), scene.is_stored) == ([], False)
 
 
+def test_a_stored_change_is_not_refused(scene: Scene) -> None:
+    """03/E-1903: the client would repeat the call."""
+
+    def lose_leader() -> None:
+        raise RpcError(Code.RESOURCE_EXHAUSTED, "the shard has no leader at the moment; nothing was done")
+
+    scene.steps = iter([lose_leader])
+    with pytest.raises(RpcError, match=r"UNAVAILABLE: .* may still take effect"):
+        scene.put()
+    assert scene.is_stored
+
+
 @pytest.mark.parametrize(
     ("rpc", "request_", "response"),
     [

@@ -251,7 +251,7 @@ impl Follower {
     /// Retries queued requests, as another replica may lead by now, and fails expired ones.
     pub fn retry_held<C: Consensus>(&mut self, core: &mut ReplicaCore<C>) {
         self.leaderless_requests.fail_expired();
-        if self.uncertain_batch.as_ref().is_some_and(|(since, _)| since.elapsed() >= limits::LEADERLESS_TIMEOUT) {
+        if self.uncertain_batch.as_ref().is_some_and(|(since, _)| since.elapsed() >= limits::UNCERTAIN_BATCH_TIMEOUT) {
             self.abandon_uncertain_batch(core);
         }
         // The batch stays, so that its claims still reach their workers if it was committed.

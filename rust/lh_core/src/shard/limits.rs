@@ -244,12 +244,16 @@ pub const LOG_CACHE_BYTES: usize = 8 << 20;
 pub const LEADERLESS_REQUESTS_MAX: usize = 16_384;
 
 /// Time for which they are queued: some elections, as two candidates may block each other. Published workers give up a
-/// report after three refusals, so that waiting is better than refusing.
-pub const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(10);
+/// report after three refusals, so that waiting is better than refusing. But a leader that is cut off needs up to two
+/// seconds to step down, and its callers must reach another server within ten (03/E-1855).
+pub const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// The same for starts. At a server that is cut off, they are refused early enough to succeed at another one within ten
-/// seconds (03/E-1855).
-pub const LEADERLESS_START_TIMEOUT: Duration = Duration::from_secs(7);
+/// The same for reads at a replica that knows a leader, but makes no progress. If it has led and its disk hangs, they
+/// have already waited for the [`HANDOVER_TICKS`].
+pub const STALLED_READ_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Time for which a former leader keeps its last batch, whose claims still reach their workers if it was committed.
+pub const UNCERTAIN_BATCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time for which the callers of a former leader wait for the outcome of its last batch: two elections. It learns none
 /// if it is cut off or its disk hangs (03/E-1854).

@@ -1,9 +1,8 @@
 //! Queues requests while the shard has no known leader. An election takes one to two seconds, so waiting is better than
 //! an error.
 
-use std::{collections::VecDeque, time::Duration};
+use std::collections::VecDeque;
 
-use lh_machine::internal::command::Kind;
 use tokio::time::Instant;
 
 use crate::ports::{ShardError, ShardMessage};
@@ -34,21 +33,12 @@ impl LeaderlessRequests {
     /// Rejects expired requests, and drops those whose callers have disconnected.
     pub fn fail_expired(&mut self) {
         for (since, message) in std::mem::take(&mut self.0) {
-            if since.elapsed() >= timeout_of(&message) {
+            if since.elapsed() >= limits::LEADERLESS_TIMEOUT {
                 message.reject(no_leader());
             } else if !message.is_abandoned() {
                 self.0.push_back((since, message));
             }
         }
-    }
-}
-
-fn timeout_of(message: &ShardMessage) -> Duration {
-    match message {
-        ShardMessage::Propose { command, .. } if matches!(command.kind, Some(Kind::RunWf(_) | Kind::StartWfRun(_))) => {
-            limits::LEADERLESS_START_TIMEOUT
-        }
-        _ => limits::LEADERLESS_TIMEOUT,
     }
 }
 

@@ -20,14 +20,14 @@ use crate::shard::{
 pub struct ReadIndexQueue {
     /// Token of the latest read-index request.
     token: u64,
-    /// Requests that arrived before it was sent.
-    waiting: Vec<ShardMessage>,
+    /// Requests that arrived before it was sent, each with the time from which its timeout counts.
+    waiting: Vec<(Instant, ShardMessage)>,
     /// Requests that arrived after it was sent. They need another one.
-    next_round: Vec<ShardMessage>,
+    next_round: Vec<(Instant, ShardMessage)>,
     /// The confirmed read index: `waiting` requests may be served once this index is applied.
     confirmed_index: Option<u64>,
-    /// Time at which the current read-index request was first sent.
-    since: Option<Instant>,
+    /// The applied index at the latest tick.
+    applied_index: u64,
 }
 
 impl ReadIndexQueue {
@@ -35,13 +35,13 @@ impl ReadIndexQueue {
     /// Returns the message if it can be served at once, as in a group of one.
     pub fn push<C: Consensus>(&mut self, core: &mut ReplicaCore<C>, message: ShardMessage) -> Option<ShardMessage> {
         if !self.waiting.is_empty() {
-            self.next_round.push(message);
+            self.next_round.push((Instant::now(), message));
             return None;
         }
         if self.request(core) {
             return Some(message);
         }
-        self.waiting.push(message);
+        self.waiting.push((Instant::now(), message));
         if mutants::is_on(Mutant::ReadWithoutBarrier) {
             self.confirmed_index = Some(0);
         }
@@ -53,11 +53,7 @@ impl ReadIndexQueue {
     fn request<C: Consensus>(&mut self, core: &mut ReplicaCore<C>) -> bool {
         core.last_read_token = core.last_read_token.wrapping_add(1);
         self.token = core.last_read_token;
-        let is_confirmed = core.parts.consensus.read_index(self.token) == ReadIndexOutcome::Confirmed;
-        if !is_confirmed {
-            self.since = Some(Instant::now());
-        }
-        is_confirmed
+        core.parts.consensus.read_index(self.token) == ReadIndexOutcome::Confirmed
     }
 
     /// Records the read index that the leader has confirmed.
@@ -72,9 +68,18 @@ impl ReadIndexQueue {
         if self.confirmed_index.is_none_or(|index| index > applied_entry(&core.parts.state).index) {
             return Vec::new();
         }
+        self.restart_timeouts();
         let ready = std::mem::take(&mut self.waiting);
         self.start_next_round(core);
-        ready
+        ready.into_iter().map(|(_, message)| message).collect()
+    }
+
+    /// Call this on progress: a replica that is only busy rejects nothing.
+    fn restart_timeouts(&mut self) {
+        let now = Instant::now();
+        for (since, _) in self.waiting.iter_mut().chain(&mut self.next_round) {
+            *since = now;
+        }
     }
 
     fn start_next_round<C: Consensus>(&mut self, core: &mut ReplicaCore<C>) {
@@ -85,16 +90,24 @@ impl ReadIndexQueue {
         }
     }
 
-    /// Repeats the read-index request, as messages get lost, and rejects requests that have waited too long. The token
-    /// stays the same, because a reply to an earlier attempt is as good.
+    /// Repeats the read-index request, as messages get lost. The token stays the same, because a reply to an earlier
+    /// attempt is as good. Rejects requests that have waited too long for the index, or for a replica that applies
+    /// nothing because it was cut off or its disk hangs.
     pub fn retry<C: Consensus>(&mut self, core: &mut ReplicaCore<C>) {
-        if self.waiting.is_empty() || self.confirmed_index.is_some() {
-            return;
+        let applied_index = applied_entry(&core.parts.state).index;
+        let has_applied = std::mem::replace(&mut self.applied_index, applied_index) != applied_index;
+        let is_confirmed = self.confirmed_index.is_some();
+        if is_confirmed && has_applied {
+            self.restart_timeouts();
         }
-        if self.since.is_some_and(|since| since.elapsed() >= limits::LEADERLESS_TIMEOUT) {
-            std::mem::take(&mut self.waiting).into_iter().for_each(|message| message.reject(no_leader()));
+        let has_leader = core.parts.consensus.leader_id() != 0;
+        let timeout = if has_leader { limits::STALLED_READ_TIMEOUT } else { limits::LEADERLESS_TIMEOUT };
+        for (_, message) in self.waiting.extract_if(.., |(since, _)| since.elapsed() >= timeout) {
+            message.reject(no_leader());
+        }
+        if self.waiting.is_empty() {
             self.start_next_round(core);
-        } else if core.parts.consensus.read_index(self.token) == ReadIndexOutcome::Confirmed {
+        } else if !is_confirmed && core.parts.consensus.read_index(self.token) == ReadIndexOutcome::Confirmed {
             self.confirmed_index = Some(0);
         }
     }
@@ -102,6 +115,6 @@ impl ReadIndexQueue {
     /// Removes and returns all requests.
     pub fn drain(&mut self) -> Vec<ShardMessage> {
         let Self { waiting, next_round, .. } = std::mem::take(self);
-        waiting.into_iter().chain(next_round).collect()
+        waiting.into_iter().chain(next_round).map(|(_, message)| message).collect()
     }
 }
