@@ -2,7 +2,8 @@
 
     assert simulate(checkout, "ann", mode=Mode.RELOADED) == {"total": 3}
 
-It executes tasks, child runs, timers and events. It takes no shortcuts, and has no retries.
+It executes tasks, child runs, timers and events. It takes no shortcuts, and has no retries. After each activation, it
+checks that the worker agrees with it about what the run waits for.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from littlehorse.definitions.spec_extensions import RAISE, RETURN_NODE
 from littlehorse.durable.activation.borders import json_data, json_value, read_value
 from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
+from littlehorse.durable.machine.operations import HANDLE
 from littlehorse.model import VariableAssignment, VariableValue
 from littlehorse.model.wf_spec_pb2 import Node
 from littlehorse.values.passing.passage import Passage
@@ -27,6 +29,9 @@ from littlehorse.worker.calling.exception_details import describe
 from littlehorse.worker.task_definition import input_name
 from tests.durable.simulated.schedule import Open, Schedule
 from tests.durable.simulated.workers import Fleet, Mode
+
+_CHECKED_MAX = 256
+"""Number of operations up to which they are compared after each activation."""
 
 
 class Failed(Exception):
@@ -95,7 +100,10 @@ def _execute_task(task: TaskDefinition[..., Any], given: Sequence[VariableAssign
 
 
 class SimulatedRun:
-    """One run. `seed` is that of its Schedule, and `events` has the contents that `receive` gets, by name."""
+    """One run. `seed` is that of its Schedule, and `events` has the contents that `receive` gets, by name.
+
+    A client cancels the run before the batch of outcomes whose number is `cancelled_at`.
+    """
 
     def __init__(
         self,
@@ -103,7 +111,9 @@ class SimulatedRun:
         mode: Mode = Mode.CACHED,
         seed: int | None = None,
         events: Mapping[str, Sequence[Any]] | None = None,
+        cancelled_at: int | None = None,
     ) -> None:
+        self._cancelled_at = cancelled_at
         self._compiled, self._mode, self._seed = compiled(definition), mode, seed
         assert self._compiled.code is not None
         self.fleet, self.schedule = Fleet(self._compiled.code, mode), Schedule(seed)
@@ -134,7 +144,24 @@ class SimulatedRun:
                     self._take(step)
                 released = [it for it in postponed if it.operation not in result.postponed]
                 postponed = [it for it in (*postponed, *request.outcomes) if it.operation in result.postponed]
-                request = ActivationRequest(outcomes=released or map(self._outcome, self.schedule.next_batch()))
+                assert sorted(result.postponed) == sorted(it.operation for it in postponed)
+                self._require_agreement([it.operation for it in (*released, *postponed)])
+                request = ActivationRequest(outcomes=released or self._next_outcomes())
+
+    def _require_agreement(self, kept: list[int]) -> None:
+        """Checks that each operation is in one place, and that no thread is idle unless its failure is `kept`."""
+        loop = self.fleet.latest.loop
+        if len(loop.operations) <= _CHECKED_MAX:
+            begun = sorted([*self.schedule.open, *(number for number in kept if number in loop.operations)])
+            assert sorted(loop.operations) == sorted(begun + [it.number for it in loop.queued if not it.done()])
+            assert sorted(self._operation_of.values()) == begun
+
+    def _next_outcomes(self) -> list[OperationOutcome]:
+        outcomes = list(map(self._outcome, self.schedule.next_batch()))
+        if self._cancelled_at is not None and self._cancelled_at <= self.schedule.count:
+            self._cancelled_at = None
+            outcomes.insert(0, OperationOutcome(kind=OperationOutcome.RUN_CANCELLED, branch=1))
+        return outcomes
 
     def _take(self, step: BranchStep) -> None:
         if step.action == BranchStep.CANCEL:
@@ -170,6 +197,8 @@ class SimulatedRun:
                 outcome.value.CopyFrom(operation.execute())
             except Failed as failed:
                 outcome.kind, outcome.value.json_obj = OperationOutcome.FAILED, json.dumps(failed.failure)
+        if self._nodes[step.node_name]["kind"] == HANDLE:  # 03/E-1104
+            self._take(step)
         return outcome
 
     def variable(self, name: str) -> Any:

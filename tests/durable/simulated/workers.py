@@ -35,6 +35,9 @@ class MissedChange(AssertionError):
 class Fleet:
     """The workers of one run, with the changes that the server has stored."""
 
+    latest: RunState
+    """The state that the latest activation has left."""
+
     def __init__(self, code: OwnCode, mode: Mode) -> None:
         self.changes: list[StateChange] = []
         self._mode, self._count = mode, 0
@@ -56,7 +59,7 @@ class Fleet:
         """Executes an activation, and stores its change."""
         self._count += 1
         worker = self._count % len(self.programs)
-        state = self._states[worker] = self._state(worker)
+        state = self.latest = self._states[worker] = self._state(worker)
         request.state = state.id
         result = activate(state, request)
         if result.HasField("change"):
