@@ -3,14 +3,21 @@
 import asyncio
 import itertools
 import random
+from typing import Any
 
 import pytest
 
-from littlehorse.durable import each, task, workflow
+from littlehorse.durable import each, task, until, workflow
+from littlehorse.durable.activation import steps
+from littlehorse.exceptions import LHTaskException
+from tests.durable.simulated import runs
+from tests.durable.simulated.reference import in_cpython
 from tests.durable.simulated.runs import Failed, simulate
+from tests.durable.simulated.schedule import Open, Schedule
 from tests.durable.simulated.workers import Mode
 
 CALLS: list[tuple[int, int]] = []
+NAMES: list[str] = []
 
 
 @task
@@ -51,3 +58,149 @@ def test_the_calls_that_have_begun_end_and_then_one_failure_is_raised(mode: Mode
         begun = range(1 + max(item for item, _ in CALLS))
         assert text in [f"item {item}" for item in begun if items[item][-1]], seed
         assert sorted(CALLS) == [*itertools.chain(*([(it, n) for n in range(len(items[it]))] for it in begun))], seed
+
+
+def _end(name: str) -> None:
+    NAMES.append(name)
+    if name.startswith("outage"):
+        raise ConnectionError(name)
+    if name.startswith("declined"):
+        raise LHTaskException("declined", name)
+
+
+@task
+async def call(name: str) -> None:
+    _end(name)
+
+
+@task
+def blocking_call(name: str) -> None:
+    _end(name)
+
+
+@workflow
+async def child(name: str) -> None:
+    await call(name)
+
+
+async def execute(plan: list[Any], slots: asyncio.Semaphore) -> None:
+    """Executes a plan, which is a kind of statement, a name or a number, and further plans."""
+    kind, detail, *parts = plan
+    calls = (execute(part, slots) for part in parts)
+    if kind in ("call", "blocking", "child"):
+        await {"call": call, "blocking": blocking_call, "child": child}[kind](detail)
+    elif kind == "limited":
+        await asyncio.wait_for(blocking_call(detail), 2)
+    elif kind == "sleep":
+        await asyncio.sleep(detail)
+    elif kind == "never":
+        await until(lambda: False)
+    elif kind == "each":
+        await each(calls, at_once=detail)
+    elif kind == "gather":
+        await asyncio.gather(*calls)
+    elif kind == "group":
+        async with asyncio.TaskGroup() as group:
+            for it in calls:
+                group.create_task(it)
+    elif kind in ("race", "background"):
+        tasks = [asyncio.create_task(it) for it in calls]
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        for it in tasks if kind == "race" else ():
+            it.cancel()
+    elif kind == "timeout":
+        async with asyncio.timeout(detail):
+            await execute(["sequence", 0, *parts], slots)
+    elif kind == "lock":
+        async with slots:
+            await execute(["sequence", 0, *parts], asyncio.Semaphore(2))
+    elif kind == "finally":
+        try:
+            await next(calls)
+        finally:
+            await next(calls)
+    else:
+        for it in calls:
+            await it
+
+
+@workflow
+async def planned(plan: list[Any]) -> str:
+    try:
+        await execute(plan, asyncio.Semaphore(2))
+    except Exception as error:
+        return f"{type(error).__name__} {error}"
+    return "no failure"
+
+
+def calls(*names: str) -> list[list[Any]]:
+    return [["call", name] for name in names]
+
+
+def test_the_first_failure_is_raised() -> None:
+    """03/E-1910"""
+    for seed in range(24):
+        draw = random.Random(seed)
+        names = [[f"ok {n}", f"{draw.choice(('ok', 'outage', 'outage', 'declined'))} at {n}"] for n in range(5)]
+        plan = ["each", 4, *(["sequence", 0, *calls(*it)] for it in names)]
+        assert simulate(planned, plan, seed=seed) == in_cpython(planned, plan, seed=seed), seed
+
+
+@pytest.mark.parametrize("kind", ["call", "child"])
+def test_failures_make_room_for_queued_calls(monkeypatch: pytest.MonkeyPatch, kind: str) -> None:
+    """03/E-1911"""
+    monkeypatch.setattr(steps, "OPEN_TASKS_MAX", 2)
+    monkeypatch.setattr(steps, "OPEN_CHILDREN_MAX", 2)
+    NAMES.clear()
+    assert simulate(planned, ["each", 5, *([kind, f"outage {n}"] for n in range(9))]) == "ConnectionError outage 0"
+    assert sorted(NAMES) == [f"outage {n}" for n in range(5)]
+
+
+def test_a_call_that_has_failed_in_time_does_not_time_out() -> None:
+    """03/E-1911"""
+    assert simulate(planned, ["each", 2, ["limited", "outage"], ["sleep", 60]]) == "ConnectionError outage"
+
+
+def test_a_failure_in_the_background_does_not_keep_the_run_open() -> None:
+    """03/E-1911"""
+    assert (
+        simulate(planned, ["background", 0, ["sleep", 1], ["each", 2, *calls("outage"), ["never", 0]]]) == "no failure"
+    )
+
+
+class Crowded(Schedule):
+    """Its workers are late, so that an activation may get timers and tasks in any order."""
+
+    def next_batch(self) -> list[Open]:
+        batch = super().next_batch()
+        while self.open and self._draw and self._draw.random() < 0.3:
+            batch += super().next_batch()
+        return batch
+
+
+def random_plan(draw: random.Random, numbers: Any, depth: int = 0) -> list[Any]:
+    if depth > 1 and (depth == 4 or draw.random() < 0.6):
+        kind = draw.choice(("call", "call", "call", "blocking", "limited", "child", "sleep"))
+        ending = draw.choice(("ok", "ok", "ok", "outage", "outage", "declined"))
+        return [kind, draw.randint(1, 3) if kind == "sleep" else f"{ending} {next(numbers)}"]
+    kinds = ("gather", "group", "race", "background", "timeout", "lock", "finally", "sequence")
+    kind = "each" if draw.random() < (0.8 if depth == 1 else 0.3) else draw.choice(kinds)
+    return [kind, draw.randint(2, 4), *(random_plan(draw, numbers, depth + 1) for _ in range(draw.randint(2, 3)))]
+
+
+@pytest.mark.parametrize("seeds", [range(20), pytest.param(range(20, 200), marks=pytest.mark.slow)], ids=str)
+def test_any_plan_ends_and_repeats_nothing(monkeypatch: pytest.MonkeyPatch, seeds: range) -> None:
+    """03/E-1151: the simulated server also checks after each activation that no outcome is lost."""
+    monkeypatch.setattr(runs, "Schedule", Crowded)
+    for seed in seeds:
+        draw, mode = random.Random(seed), Mode.RELOADED if seed % 4 == 0 else Mode.CACHED
+        monkeypatch.setattr(steps, "OPEN_TASKS_MAX", draw.choice((2, 100)))
+        monkeypatch.setattr(Open, "is_interruptible", draw.random() < 0.5)
+        plan, cancelled_at = random_plan(draw, itertools.count()), draw.choice((None, None, draw.randint(1, 9)))
+        NAMES.clear()
+        try:
+            simulate(planned, plan, seed=seed, mode=mode, cancelled_at=cancelled_at)
+        except Failed as failed:
+            if cancelled_at is None or failed.failure["name"] != "cancelled":
+                raise
+        assert len(NAMES) == len(set(NAMES)), seed

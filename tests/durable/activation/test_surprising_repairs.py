@@ -155,6 +155,15 @@ async def throttled(slots: int) -> None:
 
 
 @workflow
+async def paired() -> None:
+    async def item(name: str) -> None:
+        await do(name)
+        await do(f"{name}+")
+
+    await each(map(item, "xy"), at_once=2)
+
+
+@workflow
 async def siblings() -> None:
     async with asyncio.TaskGroup() as group:
         for name, after in (("x", "a"), ("a", "")):
@@ -186,7 +195,7 @@ async def raising_later() -> None:
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     workflows = [enclosing, siblings, reserving_first, fleeting, raising_later, reassigning, racing]
-    workflows += [approving, member, above_tidy, single, team, throttled]
+    workflows += [approving, member, above_tidy, single, team, throttled, paired]
     with site_with(workflows, tmp_path_factory.mktemp("surprises"), "--movable-clock") as found:
         yield found
 
@@ -320,6 +329,34 @@ def test_a_semaphore_in_each_is_no_handler(site: Site) -> None:
     assert sorted(DONE) == ["a", "a+", "x", "x+"]
     with pytest.raises(Conflict, match="has begun or cancelled do, which"):
         failed(site, throttled, 1).rescue()
+
+
+@pytest.mark.parametrize("repair", ["rescue", "rerun"])
+@pytest.mark.parametrize(("down", "slow"), ["xy", "yx"])
+def test_a_call_of_each_that_fails_again_waits_for_the_other_retry(
+    site: Site, repair: str, down: str, slow: str
+) -> None:
+    """03/E-1912"""
+    HELD.add("y")
+    DOWN.update("xy")
+    run = site.client.start(paired)
+    eventually(lambda: tasks_with(site, run, TASK_FAILED) == 1)
+    HELD.clear()
+    with pytest.raises(RunFailed, match="cannot x"):
+        run.result(timeout=SECONDS)
+    HELD.add(slow)
+    DOWN.remove(slow)
+    if repair == "rescue":
+        run.rescue()
+    else:
+        run = run.rerun("do")
+    eventually(lambda: tasks_with(site, run, TASK_FAILED) == 3)
+    HELD.clear()
+    assert run.wait(SECONDS) == "ERROR"
+    DOWN.clear()
+    run.rescue()
+    run.result(timeout=SECONDS)
+    assert sorted(DONE) == ["x", "x+", "y", "y+"]
 
 
 def test_a_rerun_by_name_begins_at_the_failed_call_of_a_task_group(site: Site) -> None:

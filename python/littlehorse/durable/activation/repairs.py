@@ -97,6 +97,9 @@ class Repairs:
         self._has_timed_out = False
         self._without_result: list[int] = []
         self._postponed: list[int] = self._notes.pop("postponed", [])
+        if self._notes.pop("postponed_in", None) != request.run_id or request.is_rescued:
+            self._postponed = []  # a repair may have retried them, and the server returns the others (03/E-1912)
+        scope.postponed = self._postponed
         self._unhandled: dict[int, tuple[Any, set[Future]]] = {}
         """The operations that have failed with an error for which their branch has no `try`, each with the classes of
         that error and with what may catch it above the branch."""
@@ -147,22 +150,28 @@ class Repairs:
     def postpones(self, operation: Operation) -> bool:
         """Returns whether the workflow gets a failure only later, because other calls of its `each` have not ended.
 
-        These may start further operations, which a rescue could not undo (03/E-1151).
+        These may start further operations, which a rescue could not undo (03/E-1151). Later failures wait for the
+        first one, because `each` raises the one that it gets first (03/E-1910).
         """
-        frames = self._frames(operation)
+        frames, main = self._frames(operation), self._loop.main
         cell = frames[0].cells().get("_pool_") if frames else None
-        if cell is None or operation.number not in (*self._unhandled, *self._postponed) or operation.is_stopping:
+        if cell is None or operation.is_stopping or main is None or main.done():
             return False
         busy, failed = touch(cell.cell_contents)
+        stopped = {*self._unhandled, *self._postponed}
+        still_failed = (it for it in failed if it.error is not None or (it.number in stopped and not it.done()))
+        first = next(still_failed, operation)  # a repair has retried or skipped the others
+        is_behind = first is not operation and not first.done()
+        if operation.number not in stopped and (not is_behind or any(map(_may_handle, self._own_frames(operation)))):
+            return False
         if operation not in failed:
             failed.append(operation)
-        stopped = {*self._unhandled, *self._postponed}
-        waiters = [task.waiter for task in busy]
+        self._postponed += [operation.number] * (operation.number not in self._postponed)
+        waiters = [task.waiter for task in busy if task.waiter is not operation]
         if any(frame.blocks for frame in self._own_frames(operation)):  # anything but a task may wait for its lock
             waiters = [it for it in waiters if isinstance(it, Operation) and it.kind == TASK]
-        if is_postponed := any(getattr(it, "number", None) not in stopped for it in waiters):
-            self._postponed += [operation.number] * (operation.number not in self._postponed)
-        return is_postponed
+        is_early = any(getattr(it, "number", None) not in stopped for it in waiters)
+        return is_early or (is_behind and not self.postpones(first))
 
     def on_expired(self, timer: Operation) -> None:
         """Records the end of a timer, which a rescue starts again if its TimeoutError ends the run."""
@@ -251,5 +260,5 @@ class Repairs:
             return []
         operations = filter(None, map(self._loop.operations.get, list(self._postponed)))
         numbers = [each.number for each in operations if self.postpones(each)]
-        self._notes |= {"postponed": numbers} if numbers else {}
+        self._notes |= {"postponed": numbers, "postponed_in": self._request.run_id} if numbers else {}
         return numbers

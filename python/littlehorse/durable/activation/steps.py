@@ -160,8 +160,9 @@ class Steps:
         if len(loop.operations) > OPERATIONS_MAX:
             raise Fault(f"A run can wait for {OPERATIONS_MAX:,} operations at a time: use each(), or child workflows")
         begun: dict[str, int] = defaultdict(int)
+        ended = set(scope.postponed)  # their failures may wait for the queued ones
         for each in loop.operations.values():
-            begun[each.kind] += each.arguments is None
+            begun[each.kind] += each.arguments is None and each.number not in ended
         limits, queued, size = {TASK: OPEN_TASKS_MAX, CHILD: OPEN_CHILDREN_MAX}, [], 0
         for operation in dict.fromkeys((*loop.queued, *new)):
             if operation.done() or operation.arguments is None:

@@ -168,11 +168,12 @@ class Operation(Future):
     def cancel(self, msg: Any = None) -> bool:
         """Cancels it. A task or a child run that has begun is done only when the server reports its end.
 
-        A timeout does not wait for a function that its worker cannot interrupt.
+        A timeout does not wait for a function that its worker cannot interrupt, unless that has already failed.
         """
         if self.done():
             return False
         is_left = self.kind == TASK and scope.is_deadline and not self.target.is_interruptible
+        is_left = is_left and self.number not in scope.postponed
         if self.kind not in (TASK, CHILD) or self.arguments is not None or is_left:
             return super().cancel(msg)
         if not self.is_stopping:

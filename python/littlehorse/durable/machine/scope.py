@@ -87,6 +87,8 @@ class Scope(threading.local):
         """The branches whose threads may need a step."""
         self.cancelled: list[Operation] = []
         """Operations that the server must stop."""
+        self.postponed: list[int] = []
+        """Numbers of the operations that have failed, although the workflow does not know it yet (03/E-1151)."""
         self.is_deadline = False
         """Whether a timeout causes the current cancellation."""
         self.event = self.next_event = ""
