@@ -241,7 +241,8 @@ def test_a_clone_stops_and_an_unrelated_server_does_not(servers: Cluster, tmp_pa
         clone.start()
         wait_expelled(clone)
         assert "This server is a duplicate: another process runs as server 3" in clone.log()
-        assert "it is a duplicate of server 3, which is connected from" in servers.servers[0].log()
+        refusal = "it is a duplicate of server 3, which is connected from"
+        eventually(lambda: refusal in servers.servers[0].log(), "the first server logs it")
         assert third.terminate() == 0
 
         unrelated.start()

@@ -57,7 +57,7 @@ def test_only_a_leader_with_a_worse_disk_hands_over(servers: Cluster) -> None:
         for at in range(3):
             delay(servers, at, 1.5 if at == slow else 0)
         eventually(lambda: start(client) and servers.leader() != slow, "the slow leader hands over")
-        assert HANDOVER in servers.servers[slow].log()
+        eventually(lambda: HANDOVER in servers.servers[slow].log(), "it logs the reason")
         delay(servers, slow, 0)
 
         hanging = servers.leader()

@@ -212,7 +212,7 @@ pub const DISK_RECOVERY_TICKS: u32 = 50;
 pub const IDLE_TICK_MS: u64 = 1_000;
 
 /// Ticks without a request after which such a shard is idle: by then, a queued request has expired.
-pub const TICKS_BEFORE_IDLE: u64 = LEADERLESS_TIMEOUT.as_secs() * 1_000 / TICK_MS;
+pub const TICKS_BEFORE_IDLE: u64 = LEADERLESS_REPORT_TIMEOUT.as_secs() * 1_000 / TICK_MS;
 
 /// Longest time between two ticks that counts towards heartbeat timeouts, in ms. After a longer one, the process was
 /// paused, and heartbeats may still wait in its sockets.
@@ -243,10 +243,12 @@ pub const LOG_CACHE_BYTES: usize = 8 << 20;
 /// of requests that the next leader receives at once.
 pub const LEADERLESS_REQUESTS_MAX: usize = 16_384;
 
-/// Time for which they are queued: some elections, as two candidates may block each other. Published workers give up a
-/// report after three refusals, so that waiting is better than refusing. But a leader that is cut off needs up to two
-/// seconds to step down, and its callers must reach another server within ten (03/E-1855).
+/// Time for which they are queued: some elections, as two candidates may block each other. But a leader that is cut off
+/// needs up to two seconds to step down, and its callers must reach another server within ten (03/E-1855).
 pub const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(7);
+
+/// The same for reports. Published workers give one up after three refusals, and ours do not wait for a single server.
+pub const LEADERLESS_REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The same for reads at a replica that knows a leader, but makes no progress. If it has led and its disk hangs, they
 /// have already waited for the [`HANDOVER_TICKS`].
