@@ -86,7 +86,10 @@ groups:
           summary: "The latest backup of {{ $labels.lh_cluster_id }} is {{ $value | humanizeDuration }} old"
       # Only the server that made a backup knows its age, and that server may be lost.
       - alert: LittleHorseBackupMissing
-        expr: count by (lh_cluster_id) (lh_ready) unless on (lh_cluster_id) (lh_backup_age_seconds or lh_archive_lag_seconds)
+        # The hour keeps a failed scrape from beginning the 26 hours again.
+        expr: >-
+          count by (lh_cluster_id) (count_over_time(lh_ready[1h]))
+          unless on (lh_cluster_id) (lh_backup_age_seconds or lh_archive_lag_seconds)
         for: 26h
         labels: {severity: warning}
         annotations:

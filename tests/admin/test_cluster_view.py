@@ -102,7 +102,7 @@ def test_a_busy_leader_is_not_silent() -> None:
     """It responds to the other servers, but not with its status."""
     cluster = view({2: group(1), 1: [], 3: group(1)})
     assert cluster.servers_without_details == [1]
-    assert texts(cluster) == "1 of 3 servers may fail."
+    assert texts(cluster) == "Stop no other server yet: wait for server 1 to be ready."
     unstored = view({2: [group(2, [2, 3, 4]), ShardStatus(shard="1", leader=1)], 1: [], 3: group(2), 4: group(2)}, 4)
     assert unstored.leaderless_shards == []
 
@@ -113,6 +113,19 @@ def test_a_shard_without_any_running_server_has_stopped() -> None:
     cluster = view({1: [group(1), lost], 2: group(1), 3: group(1)}, 6)
     assert (cluster.stopped_shards, cluster.led(4)) == (["1"], [])
     assert summary(cluster).text.startswith("WORK HAS STOPPED in shard 1")
+
+
+def test_only_ready_servers_allow_the_next_restart() -> None:
+    """03/E-1942: the leader still counts server 3 as heard and up to date in each case."""
+    groups = {1: group(1, others=peers()), 2: group(1), 3: group(1)}
+    unready = view(groups, health={3: ServerHealth(obstacle="it is stopping", reached=[1, 2])})
+    assert texts(unready) == "Stop no other server yet: wait for server 3 to be ready."
+    assert "may fail" not in texts(view(groups, health={3: ServerHealth(reached=[1])}))
+    stopped = texts(view({1: groups[1], 2: groups[2]}))
+    assert stopped.startswith("If one more voting server fails")
+    assert "Server 3 does not answer" in stopped
+    five = dict.fromkeys(range(1, 6), group(1, range(1, 6)))
+    assert texts(view(five, 5, health={3: ServerHealth(obstacle="it waits", reached=five)})).startswith("1 of 5")
 
 
 def test_a_lagging_server_is_no_spare() -> None:
@@ -192,8 +205,8 @@ def test_a_stopped_shard_needs_its_servers(seconds: float) -> None:
     for server in (2, 3):
         assert f"Server {server} does not answer: start it again with its data" in said
     assert "Runs in shard 1 continue." in said
-    assert "`lh cluster recover` on server 1" in said
-    for wrong in ("need not start", "take over", "taking over", "lh cluster remove", "it stops when"):
+    assert "`lh cluster recover-shards`" in said
+    for wrong in ("--unsafe", "need not start", "take over", "taking over", "lh cluster remove", "it stops when"):
         assert wrong not in said
 
 
@@ -210,6 +223,7 @@ def test_an_election_is_no_incident() -> None:
     said = summary(view({1: group(0, term=5), 2: group(1), 3: group(0, term=5)}))
     assert said.tone == "busy"
     assert said.text.startswith("Shard 0 elects a new leader, which takes a second or two.")
+    assert "network" not in said.text
 
 
 def test_each_state_of_a_server_has_a_name() -> None:

@@ -56,6 +56,7 @@ READY = {f"lh_ready{{{SERVER}}}": "1x1800"}
 # The same after 1,800 minutes (03/E-1859). In the second case, the server that made the backups is lost.
 LONG_CASES: list[tuple[dict[str, str], set[str]]] = [
     (READY, {"BackupMissing"}),
+    ({f"lh_ready{{{SERVER}}}": "1x899 stale 1x900"}, {"BackupMissing"}),  # one failed scrape
     (READY | {f"lh_backup_age_seconds{{{OTHER}}}": "7x10 stale"}, {"BackupMissing"}),
     (READY | {f"lh_backup_age_seconds{{{OTHER}}}": "7x1800"}, set()),
     (READY | {f"lh_archive_lag_seconds{{{OTHER}}}": "7x1800"}, set()),

@@ -13,7 +13,11 @@ NOT_SENT = "failed to connect"
 _CLOSED = "Socket closed"
 # Part of gRPC's error message for a failed connection -> its meaning.
 _MEANINGS = (
-    (NO_LEADER, "a shard has no leader, so nothing was done: most of its servers are down or cut off from this one"),
+    (
+        NO_LEADER,
+        "a shard has no leader that this server reaches, so nothing was done: servers are down, slow or cut off, and "
+        "`lh cluster status` says which",
+    ),
     ("WRONG_VERSION_NUMBER", "it does not speak TLS there: set LHC_API_PROTOCOL to PLAINTEXT, or name another port"),
     ("certificate has expired", "its certificate has expired"),
     ("certificate is not yet valid", "its certificate is not valid yet, or the clock of this machine is behind"),
@@ -67,6 +71,17 @@ def explained(details: str, address: str = "") -> str | None:
     if sign == _CLOSED and NOT_SENT not in details:  # the connection had worked, so its protocol is right
         meaning = "it closed the connection. It may have stopped"
     return f"{server} was reached, but {meaning}" if sign else None
+
+
+def is_tls_refusal(details: str) -> bool:
+    """Returns whether the details of an UNAVAILABLE error show a server that does not fit the client's TLS settings."""
+    return NOT_SENT in details and any(sign in details for sign, _ in _MEANINGS if sign not in (NO_LEADER, _CLOSED))
+
+
+def is_closed_at_once(details: str) -> bool:
+    """Returns whether they show a connection that was accepted, but never began: by a server that needs other TLS
+    settings, or by a proxy without a server."""
+    return NOT_SENT in details and any(sign in details for sign in (_CLOSED, "Connection reset", "Broken pipe"))
 
 
 def has_no_leader(details: str | None) -> bool:

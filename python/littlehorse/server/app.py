@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
+import errno
 import logging
 import os
 import signal
@@ -16,7 +17,7 @@ from typing import NoReturn, TextIO
 from littlehorse.server import engine
 from littlehorse.server.cluster.bootstrap import configured_servers
 from littlehorse.server.cluster.failure_report import report_failure
-from littlehorse.server.cluster.replacement import START_FAILED, WAY_OUT
+from littlehorse.server.cluster.replacement import START_FAILED
 from littlehorse.server.cluster.resync import Resync
 from littlehorse.server.errors import EngineFailed, ServerExpelled, StartError
 from littlehorse.server.monitoring.audit import AuditLog
@@ -77,6 +78,7 @@ def main(arguments: Sequence[str], program: str = "lh server start") -> int:
     except StartError as error:
         if damage.is_damage(str(error)):
             return _on_damage(config, log, program, str(error), is_stopping=False, has_started=False)
+        _report_full_disk(config.data_dir, str(error))
         log.write_exit_reason(f"{program}: {error}")
         return EXIT_CONFIG if error.is_permanent else 1
     except Exception:  # a bug; threads of the engine would keep the process alive, which no supervisor could notice
@@ -92,9 +94,16 @@ def main(arguments: Sequence[str], program: str = "lh server start") -> int:
     if failure is not None and damage.is_damage(failure):
         os._exit(_on_damage(config, log, program, failure, is_stopping=resync.is_cancelled, has_started=has_started))
     if failure is not None:
+        _report_full_disk(config.data_dir, failure)
         _exit_now(log, f"{program}: {failure}", exit_code)
     logger.info("stopped")
     return 0
+
+
+def _report_full_disk(data_dir: Path, failure: str) -> None:
+    """Tells the other members if a full disk is why this server ends: a restart alone does not help then."""
+    if os.strerror(errno.ENOSPC) in failure or " is full: free " in failure:
+        report_failure(data_dir, f"the disk under {data_dir} is full: free some space, then start the server again")
 
 
 def _is_lost(data_dir: Path) -> bool:
@@ -199,7 +208,7 @@ def _on_damage(
     # An operator has put an older copy there, perhaps to restore all servers, and decides whether it is discarded.
     if not is_stopping and damage.OLDER_COPY not in cause:
         logger.error("%s", sentence := f"{cause}: this server restarts to replace itself")
-        report_failure(data_dir, f"{sentence}, for which it needs a majority. {WAY_OUT}")
+        report_failure(data_dir, f"{sentence}. If it does not return, its log says what it waits for")
         environment = os.environ | {START_FAILED: "" if has_started else "1"}
         os.execve(sys.executable, [sys.executable, *sys.orig_argv[1:]], environment)
     sentence = f"{cause}. At its next start, this server sets this data aside and gets a new copy from the others"

@@ -29,7 +29,7 @@ from littlehorse.server.cluster.membership.expulsion import require_no_expulsion
 from littlehorse.server.cluster.membership.member_registry import ServerDescription
 from littlehorse.server.cluster.membership.peer_address import PeerListenConfig
 from littlehorse.server.cluster.placement.replica_service import ReplicaService
-from littlehorse.server.cluster.replacement import DamageWatch, replace_if_damaged
+from littlehorse.server.cluster.replacement import DamageWatch, has_restarted_itself, replace_if_damaged
 from littlehorse.server.cluster.resharding import shard_growth
 from littlehorse.server.cluster.resharding.cluster_shards import ClusterShards
 from littlehorse.server.cluster.resharding.shard_opener import ShardOpener
@@ -171,7 +171,7 @@ class Server:
         # Before the stores are opened: opening changes files, which another server may be using.
         killed = unclean_holder(config.data_dir)
         self._lock = engine.lock(str(config.data_dir))
-        if killed is not None:
+        if killed is not None and not has_restarted_itself():
             logger.warning("the previous process %s was killed or crashed", killed)
         atomic_replace.recover(config.data_dir)
         # That may have installed another number, with which the next start succeeds.
@@ -379,6 +379,7 @@ class Server:
             self._threads,
         )
         member.all_problems = lambda: self.lifecycle.status().problems
+        member.obstacle = lambda: self.lifecycle.status().unready_reason
         member.is_damaged = lambda: self.damage.cause is not None
         if self._is_new:
             member.new_until = time.monotonic() + NEW_SECONDS

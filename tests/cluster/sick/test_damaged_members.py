@@ -16,10 +16,12 @@ import pytest
 from littlehorse import create_workflow_spec
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
+from littlehorse.server.storage.damage import stored_members
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.cluster.servers import JOIN_SECONDS, Cluster, cluster, fetch_probe, is_running, wait_expelled
 from tests.faults.backups import run_lh
 from tests.faults.data_dirs import doctor, flip, segments, table_list
+from tests.security.certificates import Authority
 from tests.support.driver import ServerProcess, eventually
 from tests.support.ports import free_port
 
@@ -117,6 +119,8 @@ def test_a_failed_read_heals(servers: Cluster) -> None:
     await_replacement(servers, 2, former=3)
     assert "store: reading failed" in third.log()
     assert is_running(third)
+    for wrong in ("--unsafe", "killed or crashed"):
+        assert wrong not in third.log()
 
 
 DAMAGES: dict[str, Callable[[Path, Path], object]] = {
@@ -226,6 +230,46 @@ def test_a_damaged_majority_waits_and_names_the_way_out(tmp_path: Path) -> None:
         finally:
             for server in (second, third):
                 server.process.kill()
+
+
+def test_a_first_server_without_credentials_names_them(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """03/E-1940, E-1942: it has never joined, so it has never needed them."""
+    authority = Authority(tmp_path / "certificates")
+    certificate, key = map(str, authority.issue("server", "server"))
+    own, own_key = map(str, authority.issue("ann", "ann"))
+    trusted = str(authority.certificate)
+    settings = {"LHC_API_PROTOCOL": "TLS", "LHC_CA_CERT": trusted, "LHC_CLIENT_CERT": own, "LHC_CLIENT_KEY": own_key}
+    lacks = "its environment lacks LHC_API_PROTOCOL=TLS, LHC_CA_CERT .*, LHC_CLIENT_CERT, LHC_CLIENT_KEY"
+    with cluster(tmp_path) as servers:
+        first, second, third = servers.servers
+
+        def whole_status() -> str | None:
+            status = servers.command(second, "status")
+            return status if "1 of 3 servers may fail." in status else None
+
+        for server in servers.servers:
+            server.arguments += ("--tls-cert", certificate, "--tls-key", key, "--client-ca", trusted)
+        servers.start_first()
+        with monkeypatch.context() as patch:
+            for name, value in settings.items():
+                patch.setenv(name, value)
+            servers.join(second)
+            servers.join(third)
+            status = eventually(whole_status, "all vote", JOIN_SECONDS, pause=2)
+            assert re.search(f"Server 1: this server could not replace itself .* {lacks}", status)
+            eventually(lambda: len(stored_members(first.data_dir)) == 2, "it knows the others")
+            first.terminate()
+            assert whole_status() is None
+        (first.data_dir / "shards/0/CURRENT").write_text("")
+        with pytest.raises(AssertionError, match="ended with 78"):
+            first.start()
+        assert re.search(lacks, first.log().splitlines()[-1])
+        assert "--unsafe" not in first.log()
+        for name, value in settings.items():
+            monkeypatch.setenv(name, value)
+        first.start()
+        assert REPLACED in first.log()
+        eventually(whole_status, "all vote again", JOIN_SECONDS, pause=2)
 
 
 def test_a_clone_stops_and_an_unrelated_server_does_not(servers: Cluster, tmp_path: Path) -> None:

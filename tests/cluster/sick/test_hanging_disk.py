@@ -54,7 +54,7 @@ def test_a_former_leader_releases_its_callers(scene: Scene) -> None:
 
     for other in servers.servers[1:]:
         other.kill()
-    eventually(lambda: "shard 0 has no leader" in fetch_probe(probes, "readiness")[1], "it knows no leader")
+    eventually(lambda: "knows no leader of shard 0" in fetch_probe(probes, "readiness")[1], "it knows no leader")
     eventually(lambda: not any(shard.leader for shard in status_at(servers.servers[0].address).shards), "of any shard")
     # The clock is a later start: other calls wait no longer than it does, also a read that is queued behind another.
     earlier: list[Any] = [

@@ -42,7 +42,7 @@ def test_a_busy_server_is_listed_without_its_status() -> None:
         slot_problems=lambda: ["new shards wait"],
         threads=2,
         all_problems=lambda: ["the disk is slow"],
-        readiness=SimpleNamespace(obstacle=None),
+        obstacle=lambda: None,
     )
     status = cluster_status(cluster, with_others=True)
     assert [(other.server, other.data_bytes) for other in status.others] == [(2, 5), (3, 0)]

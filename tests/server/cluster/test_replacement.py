@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -10,12 +11,12 @@ import pytest
 
 from littlehorse.connection.admin.admin_pb2 import ClusterServer, ClusterStatusResponse, MemberProgress, ShardStatus
 from littlehorse.connection.admin.cluster_view import ClusterView
-from littlehorse.server import engine
+from littlehorse.server import app, engine
 from littlehorse.server.cluster import replacement
 from littlehorse.server.cluster.replacement import ClusterSurvey, majority_obstacle, replace_if_damaged
 from littlehorse.server.errors import StartError
 from littlehorse.server.settings.config import from_arguments
-from littlehorse.server.storage import damage
+from littlehorse.server.storage import damage, data_copy
 
 TABLE = "the store in /data/shards/0 is damaged (Corruption: block checksum mismatch)"
 OLDER = f"shard 0: the log ends at entry 5, but this server has confirmed entry 9 to the others: {damage.OLDER_COPY}"
@@ -27,6 +28,7 @@ def view(
     leader: int = 1,
     damaged: int = 0,
     behind: int = 0,
+    name: str = "0",
 ) -> ClusterView:
     """Returns the status of a cluster with one shard."""
     others = [
@@ -34,7 +36,7 @@ def view(
         for it in voters
         if it != leader
     ]
-    shard = ShardStatus(shard="0", leader=leader, term=1, voters=voters, applied=9, last=9, others=others)
+    shard = ShardStatus(shard=name, leader=leader, term=1, voters=voters, applied=9, last=9, others=others)
     servers = [ClusterServer(number=number) for number in {*voters, 3}]
     first, *rest = (
         ClusterStatusResponse(server=it, shards=[shard], servers=servers, is_damaged=it == damaged) for it in answering
@@ -115,6 +117,38 @@ def test_only_a_server_with_all_its_entries_starts_meanwhile(
     damage.record(member, OLDER)
     start(cluster, cluster, view())
     assert (owners(member), owners(member / damage.SET_ASIDE)) == ({"4"}, {"3"})
+
+
+@pytest.mark.parametrize(
+    ("cluster", "expected"),
+    [
+        (view(answering=(1, 2, 3)), "the others have not noticed yet that server 3 has stopped"),
+        (view(leader=0), "shard 0 has no leader"),
+        (view((1,), leader=0), "only then, use `lh cluster recover-shards`, or restore a backup"),
+        (view((1,), leader=0, name="metadata"), "use `lh cluster recover --unsafe` on server 1"),
+    ],
+)
+def test_the_advice_fits_what_the_cluster_lacks(
+    member: Path, monkeypatch: pytest.MonkeyPatch, cluster: ClusterView, expected: str
+) -> None:
+    """03/E-1941."""
+    monkeypatch.setattr(ClusterSurvey, "ask", lambda _self: ("a:1", cluster))
+    survey = ClusterSurvey(from_arguments(["--data-dir", str(member)], "lh"), bytes(16), 3)
+    assert str(survey.obstacle(is_stopped=True)).endswith(expected)
+
+
+def test_a_full_disk_is_named(member: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """03/E-1943: a directory that is in use belongs to a server that runs, and must not be reported."""
+    reports: list[str] = []
+    monkeypatch.setattr(app, "report_failure", lambda _data_dir, failure: reports.append(failure))
+    app._report_full_disk(member, f"{member} is in use.")
+    app._report_full_disk(member, f"{member}/LOCK: No space left on device (os error 28).")
+    assert reports == [f"the disk under {member} is full: free some space, then start the server again"]
+    for error in (
+        OSError(errno.ENOSPC, "No space left on device", "/data/checkpoint"),
+        OSError(errno.ENOSPC, "The disk under /data/checkpoint is full: free some space"),
+    ):
+        assert data_copy.describe_error(error).startswith("The disk under /data/checkpoint is full")
 
 
 def test_an_older_copy_never_starts(member: Path, start: Callable[..., None]) -> None:

@@ -42,22 +42,33 @@ def summary(cluster: ClusterView) -> Advice:
         return Advice("bad", f"WORK HAS STOPPED in {_name('shard', stopped)}: there is no leader{reason}.")
     if leaderless:
         elect = f"{_name('shard', leaderless, is_first=True)} elect{'s' if len(leaderless) == 1 else ''}"
+        has_links = not (cluster.broken_links or cluster.silent_voters(leaderless))
+        suspect = "the disks and the load of the servers" if has_links else "the network and the disks of the servers"
         return Advice(
-            "busy",
-            f"{elect} a new leader, which takes a second or two. If it takes longer, check the network between the "
-            "servers.",
+            "busy", f"{elect} a new leader, which takes a second or two. If it takes longer, check {suspect}."
         )
     if len(cluster.servers) == 2:
         return Advice("wait", "With two servers, neither may fail: start a third one with --join.")
     critical = [shard for shard, spare in cluster.spare_servers.items() if spare <= 0]
     if not critical:
-        spare = min(cluster.spare_servers.values())
-        return Advice("good", f"{spare} of {len(cluster.all_voters)} servers may fail.")
+        return _tolerance(cluster)
     where = "" if len(critical) == len(cluster.shards) else f" in {len(critical)} of {len(cluster.shards)} shards"
     return Advice(
         "wait",
         f"If one more voting server fails, work stops{where} until it is back or the others are up to date.",
     )
+
+
+def _tolerance(cluster: ClusterView) -> Advice:
+    """Returns how many servers may fail. That is the signal for the next restart, so only sure voters count."""
+    doubtful = cluster.doubtful_servers & cluster.all_voters
+    spare = min(
+        spare - sum(cluster.is_up_to_date(shard, server) for server in doubtful & cluster.voters[shard])
+        for shard, spare in cluster.spare_servers.items()
+    )
+    if spare > 0:
+        return Advice("good", f"{spare} of {len(cluster.all_voters)} servers may fail.")
+    return Advice("wait", f"Stop no other server yet: wait for {_name('server', sorted(doubtful))} to be ready.")
 
 
 def advice(cluster: ClusterView) -> list[Advice]:
@@ -150,13 +161,19 @@ def _about_stopped_shards(cluster: ClusterView) -> Iterator[Advice]:
     working = [it for it in cluster.shards if it != METADATA and cluster.leaders[it]]
     if working and METADATA not in stopped:
         yield Advice("wait", f"Runs in {_name('shard', working)} continue.")
-    complete = [server for server in sorted(cluster.reports) if len(cluster.stored(server)) == len(cluster.shards)]
-    recovery = f", or stop all servers and use `lh cluster recover` on server {complete[0]}" if complete else ""
-    if METADATA not in stopped:
-        recovery = f", or use `lh cluster recover-shards`{recovery}"
     yield Advice(
-        "wait", f"If the data of the silent servers is permanently lost, and only then, restore a backup{recovery}."
+        "wait", f"If the data of the silent servers is permanently lost, and only then, {last_resort(cluster)}."
     )
+
+
+def last_resort(cluster: ClusterView) -> str:
+    """Returns what an operator can do if the stopped shards never get their majority back."""
+    if METADATA not in cluster.stopped_shards:
+        return "use `lh cluster recover-shards`, or restore a backup"
+    for server, report in sorted(cluster.reports.items()):
+        if len(cluster.stored(server)) == len(cluster.shards) and not report.is_damaged:
+            return f"restore a backup, or stop all servers and use `lh cluster recover --unsafe` on server {server}"
+    return "restore a backup"
 
 
 def _about_failed_servers(cluster: ClusterView) -> Iterator[Advice]:

@@ -160,8 +160,15 @@ class ClusterView:
 
     def is_silent(self, server: int) -> bool:
         """Returns whether neither the caller nor another server gets an answer from a server."""
-        responses = (self._progress[shard].get(server, MemberProgress()).is_heard for shard in self.stored(server))
-        return server not in self.reports and server not in self._reached and not any(responses)
+        if server in self.reports or server in self._reached:
+            return False
+        # A leader's memory of an answer outlasts a stop, so it only counts if that leader does not report its links.
+        shards = (shard for shard in self.stored(server) if self.leaders[shard] not in self._with_health)
+        return not any(self._progress[shard].get(server, MemberProgress()).is_heard for shard in shards)
+
+    @cached_property
+    def _with_health(self) -> set[int]:
+        return {server for server, report in self.reports.items() if report.HasField("health")}
 
     @cached_property
     def _reached(self) -> set[int]:
@@ -190,8 +197,14 @@ class ClusterView:
     @cached_property
     def servers_without_health(self) -> list[int]:
         """The servers whose problems and links are unknown, so that this view is partial."""
-        known = {server for server, report in self.reports.items() if report.HasField("health")}
-        return sorted((self.servers.keys() or self.reports.keys()) - known)
+        return sorted((self.servers.keys() or self.reports.keys()) - self._with_health)
+
+    @cached_property
+    def doubtful_servers(self) -> set[int]:
+        """The members on which a restart of another one must not rely: they are not ready, have a broken link, or have
+        not reported. Reports may be missing for good if all servers have an older release."""
+        unready = {server for server, report in self.reports.items() if report.health.obstacle}
+        return unready.union(self.broken_links, self.servers_without_details if self._with_health else ())
 
     @cached_property
     def silent_servers(self) -> list[int]:
@@ -202,13 +215,13 @@ class ClusterView:
         """Returns whether a voter could continue a shard at once if another one failed."""
         peer, report = self._progress[shard].get(server), self._reported[shard].get(server)
         last = self.groups[shard].last
-        if peer is not None and (not peer.is_heard or peer.lacks_entries):
+        if self.is_silent(server) or (peer is not None and (not peer.is_heard or peer.lacks_entries)):
             return False
         if report is not None:
             return last - report.applied <= LAG_ENTRIES
         if peer is not None:
             return last - peer.matched <= LAG_ENTRIES
-        return server == self.leaders[shard] and not self.is_silent(server)
+        return server == self.leaders[shard]
 
     @cached_property
     def spare_servers(self) -> dict[str, int]:

@@ -52,7 +52,7 @@ def server_status(cluster: Membership, groups: Iterable[GroupStatus]) -> Cluster
         disk_space=int(samples.total("lh_disk_space")),
         health=ServerHealth(
             problems=cluster.all_problems(),
-            obstacle=cluster.readiness.obstacle,
+            obstacle=cluster.obstacle(),
             reached=sorted(cluster.responding_servers()),
         ),
     )

@@ -113,6 +113,8 @@ class Membership:
         """Returns the move of runs between shards that this server executes."""
         self.slot_problems: Callable[[], list[str]] = list
         """Returns what new shards wait for."""
+        self.obstacle: Callable[[], str | None] = lambda: self.readiness.obstacle
+        """Returns why this server is not ready, also for reasons outside its groups."""
         self.all_problems: Callable[[], list[str]] = list
         """Returns the problems of all parts of this server, as its probes report them."""
         self.is_damaged: Callable[[], bool] = lambda: False

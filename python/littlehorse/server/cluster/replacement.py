@@ -25,17 +25,19 @@ from littlehorse.connection.admin.admin_pb2 import (
     ClusterStatusResponse,
     CopyForMemberRequest,
 )
+from littlehorse.connection.admin.cluster_advice import last_resort
 from littlehorse.connection.admin.cluster_view import ClusterView
 from littlehorse.server import engine
 from littlehorse.server.cluster.bootstrap import configured_servers, find_or_begin_cluster
 from littlehorse.server.cluster.failure_report import report_failure
 from littlehorse.server.cluster.local_member import Membership
+from littlehorse.server.cluster.membership.client_access import lacking_settings, refusal
 from littlehorse.server.cluster.transfer.copy_client import CopySource
 from littlehorse.server.cluster.transfer.join import is_new
 from littlehorse.server.errors import StartError
 from littlehorse.server.internal.cluster_pb2 import SERVER_MEMBER
 from littlehorse.server.settings.config import ServerConfig
-from littlehorse.server.settings.listeners import Listener
+from littlehorse.server.settings.listeners import Listener, listeners_of
 from littlehorse.server.storage import atomic_replace, damage
 from littlehorse.server.storage.data_dir import DATA_PARTS, SETTING_ASIDE
 from littlehorse.shard.durable import sync
@@ -46,19 +48,21 @@ logger = logging.getLogger(__name__)
 CHECK_SECONDS = 1.0
 ANSWER_TIMEOUT = 5.0
 ASKED_MAX = 4
-"""Addresses that are tried in one round."""
+"""Addresses that are tried in one round, beside those that refuse this server."""
 WAIT_SECONDS = 20.0
 """How long a start waits for a sound majority. The others may need this server's log for theirs, so it then starts with
 what it has, unless it has lost entries or has just failed to start. It then repeats its report at this interval."""
 START_FAILED = "LITTLEHORSE_START_FAILED"
 """Environment variable by which a process tells its successor that the data cannot be opened. An operator's start tries
-again, since the files may have been repaired."""
-WAY_OUT = (
-    "Start the other servers that are sound. If most are damaged or lost, no restart helps: stop all, and use "
-    "`lh cluster recover --unsafe` on a sound one, or restore a backup"
-)
+again, since the files may have been repaired. It is empty after any other restart for a replacement."""
+START_OTHERS = "Start the other servers that are sound"
 STATE_PARTS = (damage.MARKER, "PEERS", "SHARDS", "TABLES", "archive.json", "recovery", atomic_replace.READY)
 """What belongs to the data of a member, beside `DATA_PARTS`. Other files, such as an operator's, stay in place."""
+
+
+def has_restarted_itself() -> bool:
+    """Returns whether this process has started again in order to replace its data."""
+    return START_FAILED in os.environ
 
 
 def majority_obstacle(cluster: ClusterView, this: int) -> str | None:
@@ -84,17 +88,30 @@ class ClusterSurvey:
         self._config = config
         self._cluster = cluster.hex()
         self._this = this
+        self._patient_until = time.monotonic() + WAIT_SECONDS / 2
+        self.refusal: StartError | None = None
+        """The error to exit with, if the latest round has failed because of the `LHC_` settings."""
 
     def ask(self) -> tuple[str, ClusterView]:
         """Returns the address of a sound member, and the status that it has collected. Raises StartError."""
         known = [address for line in damage.stored_members(self._config.data_dir) for address in line.split(",")]
         addresses = list({*known, *configured_servers(self._config)})
-        reasons = []
-        for address in random.sample(addresses, min(len(addresses), ASKED_MAX)):
+        reasons, refusals, self.refusal = list[str](), list[str](), None
+        for address in random.sample(addresses, len(addresses)):
+            if len(reasons) == ASKED_MAX:
+                break
             try:
                 return address, self._ask_at(address)
             except (StartError, OSError, ValueError) as error:  # the last two come from invalid LHC_ settings
-                reasons.append(str(error).removesuffix("."))
+                if refused := refusal(address, error, listeners_of(self._config)):
+                    refusals.append(refused)
+                else:
+                    reasons.append(str(error).removesuffix("."))
+        if refusals:
+            text = f"it cannot call the other servers, because {min(refusals)}: start it with the right settings"
+            # Without the damage itself, which would make the process start again.
+            self.refusal = StartError(f"This server must replace its data, but {text}.", is_permanent=True)
+            raise StartError(text)
         raise StartError(f"no sound server answers ({'; '.join(sorted(reasons)) or 'no other server is known'})")
 
     def _ask_at(self, address: str) -> ClusterView:
@@ -112,11 +129,13 @@ class ClusterSurvey:
         return ClusterView(status, status.others)
 
     def obstacle(self, *, is_stopped: bool) -> str | None:
-        """Returns why this server must keep its data for now; None if it need not. Raises StartError if it has stopped
-        and was removed."""
+        """Returns why this server must keep its data for now; None if it need not. One that has stopped also gets
+        advice, unless waiting is enough. Raises StartError if it has stopped and was removed."""
         try:
             _, cluster = self.ask()
         except StartError as error:
+            if is_stopped and not self.refusal:
+                return f"{error}. {START_OTHERS}, and check the network. If there is none, restore a backup"
             return str(error)
         entry = cluster.servers.get(self._this)
         if entry is None or entry.state == SERVER_LEAVING:
@@ -125,8 +144,13 @@ class ClusterSurvey:
                 raise StartError(text, is_permanent=True)
             return "it is being removed from the cluster"
         if is_stopped and not cluster.is_silent(self._this):
+            if time.monotonic() < self._patient_until:
+                return f"the others have not noticed yet that server {self._this} has stopped"
             return f"server {self._this} still answers: if that lasts, this directory is a duplicate of that server's"
-        return majority_obstacle(cluster, self._this)
+        obstacle = majority_obstacle(cluster, self._this)
+        if obstacle and is_stopped and cluster.stopped_shards:
+            return f"{obstacle}. {START_OTHERS}. If most are damaged or lost, and only then, {last_resort(cluster)}"
+        return obstacle
 
 
 class DamageWatch:
@@ -138,6 +162,7 @@ class DamageWatch:
         self._stop_server = stop_server
         self._recorded = damage.recorded(config.data_dir)
         self._problem: str | None = None
+        self._lacking = lacking_settings(listeners_of(config))
         self.is_due = False
         """Whether the server was stopped to be replaced."""
 
@@ -147,11 +172,14 @@ class DamageWatch:
         return next((store.damage for store in self._stores if store.damage), self._recorded)
 
     def problems(self) -> list[str]:
-        """Returns the damage with what happens next, and reminds of data that was set aside."""
+        """Returns the damage with what happens next, or else what would prevent a replacement."""
         if cause := self.cause:
             return [self._problem or cause]
         aside = self._config.data_dir / damage.SET_ASIDE
-        return [f"this server has replaced its damaged data: check its disk, then delete {aside}"] * aside.exists()
+        found = [f"this server has replaced its damaged data: check its disk, then delete {aside}"] * aside.exists()
+        if self._lacking and len(damage.stored_members(self._config.data_dir)) >= damage.OTHERS_MIN:
+            found.append(f"this server could not replace itself if its data were damaged, because {self._lacking}")
+        return found
 
     def step(self, member: Membership) -> float | None:
         """Advances the replacement; returns the seconds to pause. Raises RpcError, OSError."""
@@ -218,7 +246,9 @@ def replace_if_damaged(
 
 def _await_majority(config: ServerConfig, sources: list[Callable[[], list[str]]]) -> bool:
     """Returns whether the server has recorded damage and can be replaced. Raises StartError if it cannot start."""
-    cause, has_failed = damage.recorded(config.data_dir), bool(os.environ.pop(START_FAILED, ""))
+    cause, has_failed = damage.recorded(config.data_dir), bool(os.environ.get(START_FAILED))
+    if has_failed:
+        os.environ[START_FAILED] = ""
     if cause is None:
         return False
     has_lost_entries = damage.OLDER_COPY in cause
@@ -232,13 +262,15 @@ def _await_majority(config: ServerConfig, sources: list[Callable[[], list[str]]]
     deadline, logged = time.monotonic() + WAIT_SECONDS, set[str]()
     sources.append(source := lambda: problems)
     while obstacle := survey.obstacle(is_stopped=True):
-        problems[:] = [problem := f"{_waiting(cause, obstacle)}. {WAY_OUT}"]
+        problems[:] = [problem := _waiting(cause, obstacle)]
         if problem not in logged:
             logger.warning("%s", problem)
             logged.add(problem)
         if time.monotonic() >= deadline:
             if not (has_lost_entries or has_failed):
                 break
+            if survey.refusal:
+                raise survey.refusal
             report_failure(config.data_dir, problem)
             deadline = time.monotonic() + WAIT_SECONDS
         time.sleep(CHECK_SECONDS)
@@ -262,11 +294,13 @@ def _set_aside(data_dir: Path, aside: Path) -> None:
 
 
 def _await_member(survey: ClusterSurvey) -> str:
-    logged = ""
+    logged, deadline = "", time.monotonic() + WAIT_SECONDS
     while True:
         try:
             return survey.ask()[0]
         except StartError as error:
+            if survey.refusal and time.monotonic() >= deadline:
+                raise survey.refusal from error
             if str(error) != logged:
                 logger.warning("this server has set its data aside and waits, because %s", error)
             logged = str(error)

@@ -60,6 +60,13 @@ class Status:
         """Whether the server serves its callers, and another server of its cluster may stop (08/H-2)."""
         return self.state is State.RUNNING and self.obstacle is None
 
+    @property
+    def unready_reason(self) -> str | None:
+        """Why the server is not ready; None if it is."""
+        if self.state is State.RUNNING:
+            return self.obstacle
+        return "it is starting" if self.state is State.STARTING else "it is stopping"
+
 
 def disk_space_problem(samples: MetricSamples) -> str | None:
     """Returns which requests are rejected for lack of disk space; None while there is enough."""

@@ -303,7 +303,10 @@ def as_copy_errors() -> Iterator[None]:
 
 def describe_error(error: OSError) -> str:
     """Describes why a copy failed, and where."""
-    if error.errno == errno.ENOSPC:
-        return "The disk is full: free some space, or copy to another one."
+    if error.errno == errno.ENOSPC and error.filename:
+        return f"The disk under {error.filename2 or error.filename} is full: free some space there."
+    # The errors of stores and of the log name their place.
+    if error.errno == errno.ENOSPC and "/" not in (error.strerror or ""):
+        return "The disk is full, either that of the copy or that of the data directory: free some space there."
     text = f"{error.filename}: {error.strerror}" if error.filename else (error.strerror or str(error))
     return text.rstrip(".") + "."

@@ -106,7 +106,7 @@ def test_lasting_problems_are_reported() -> None:
     assert group_controller.problems == []
     group_controller._update_problems(groups, 100.0 + PROBLEM_AFTER_SECONDS)
     assert [problem.partition(":")[0] for problem in group_controller.problems] == [
-        "shard 0 has no leader",
+        "this server knows no leader of shard 0",
         "server 3 lacks entries of shard 1 that the others no longer keep",
     ]
     group_controller._update_problems(parse_groups([row(0, 2), row(1, 1)]), 200.0)

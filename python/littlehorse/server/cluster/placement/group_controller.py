@@ -161,9 +161,10 @@ class GroupController:
     def _update_problems(self, groups: Sequence[GroupStatus], now: float) -> None:
         """`now` is in seconds of a monotonic clock."""
         found = [
-            f"shard {group.name} has no leader: too few of servers {', '.join(map(str, sorted(group.voters)))} answer"
+            f"this server knows no leader of shard {group.name}: it is cut off from the leader, or most of servers "
+            f"{', '.join(map(str, sorted(group.voters)))} are down, cut off or slowed by their disks"
             if group.is_stored
-            else f"shard {group.name}, which only other servers store, has no leader"
+            else f"this server knows no leader of shard {group.name}, which only other servers store"
             for group in groups
             if group.leader == 0
         ]
