@@ -207,6 +207,8 @@ def _on_damage(
         return EXIT_CONFIG
     # An operator has put an older copy there, perhaps to restore all servers, and decides whether it is discarded.
     if not is_stopping and damage.OLDER_COPY not in cause:
+        if damage.LOST_WRITES in cause:
+            logger.error("%s. After the restart, %s", cause, damage.last_copy(data_dir / damage.SET_ASIDE))
         logger.error("%s", sentence := f"{cause}: this server restarts to replace itself")
         report_failure(data_dir, f"{sentence}. If it does not return, its log says what it waits for")
         environment = os.environ | {START_FAILED: "" if has_started else "1"}

@@ -175,8 +175,8 @@ class DamageWatch:
         """Returns the damage with what happens next, or else what would prevent a replacement."""
         if cause := self.cause:
             return [self._problem or cause]
-        aside = self._config.data_dir / damage.SET_ASIDE
-        found = [f"this server has replaced its damaged data: check its disk, then delete {aside}"] * aside.exists()
+        reminder = damage.set_aside_problem(self._config.data_dir)
+        found = [reminder] if reminder else []
         if self._lacking and len(damage.stored_members(self._config.data_dir)) >= damage.OTHERS_MIN:
             found.append(f"this server could not replace itself if its data were damaged, because {self._lacking}")
         return found
@@ -251,7 +251,7 @@ def _await_majority(config: ServerConfig, sources: list[Callable[[], list[str]]]
         os.environ[START_FAILED] = ""
     if cause is None:
         return False
-    has_lost_entries = damage.OLDER_COPY in cause
+    has_lost_entries = damage.has_left_history(cause)
     if damage.replacement_obstacle(config.data_dir):
         if has_lost_entries:
             raise StartError(cause, is_permanent=True)

@@ -21,6 +21,8 @@ OTHERS_MIN = 2
 """Fewer other servers are no majority."""
 OLDER_COPY = "its data directory is an older copy or has lost files"
 """End of the engine's message for a replica that has lost entries which it had confirmed."""
+LOST_WRITES = "the cluster has lost acknowledged writes"
+"""End of the engine's message for a replica with committed entries that its leader lacks."""
 
 SALVAGE = "save the undamaged data with `lh doctor DIR --salvage TARGET`"
 RESTORE = f"restore the whole data directory from a backup, or {SALVAGE}"
@@ -42,7 +44,28 @@ _PREAMBLE = re.compile(r"The server (?:failed|did not)[^:]{0,80}: ")
 
 def is_damage(failure: str) -> bool:
     """Returns whether a server has failed because its files are damaged, missing or outdated."""
-    return _STORE_DAMAGE in failure or OLDER_COPY in failure or bool(_RESTORE_ADVICE.search(failure))
+    return _STORE_DAMAGE in failure or has_left_history(failure) or bool(_RESTORE_ADVICE.search(failure))
+
+
+def has_left_history(failure: str) -> bool:
+    """Returns whether a member and its cluster disagree on what was confirmed, so that it must never run again."""
+    return OLDER_COPY in failure or LOST_WRITES in failure
+
+
+def last_copy(directory: Path) -> str:
+    """Returns the advice that follows `LOST_WRITES`."""
+    return (
+        f'{directory} may have their last copy: keep it until you have saved them (see "Lost writes" in '
+        "docs/operating/cluster.md)"
+    )
+
+
+def set_aside_problem(data_dir: Path) -> str | None:
+    """Returns the reminder of the data that a server has set aside; None if there is none."""
+    aside = data_dir / SET_ASIDE
+    if LOST_WRITES in (cause := recorded(aside) or ""):
+        return f"{cause}. {last_copy(aside)}"
+    return f"this server has replaced its damaged data: check its disk, then delete {aside}" if aside.exists() else None
 
 
 def cause_of(failure: str) -> str:
@@ -57,6 +80,9 @@ def with_advice(data_dir: Path, failure: str) -> str:
     if is_member(data_dir):
         obstacle = replacement_obstacle(data_dir)
         reason = f", and this server cannot replace itself, because {obstacle}" if obstacle else ""
+        if LOST_WRITES in failure:
+            rejoin = "Start this server with another, empty --data-dir and --join"
+            return f"{cause_of(failure)}{reason}. {last_copy(data_dir)}. {rejoin}"
         return f"{cause_of(failure)}{reason}: {REJOIN}"
     return failure.removesuffix(".") if _RESTORE_ADVICE.search(failure) else f"{cause_of(failure)}: {RESTORE}"
 
@@ -92,6 +118,8 @@ def replacement_obstacle(data_dir: Path) -> str | None:
     """Returns why a member cannot replace itself, whatever the state of the others; None if it can."""
     if len(stored_members(data_dir)) < OTHERS_MIN:
         return "it knows fewer than two other servers"
+    if LOST_WRITES in (recorded(data_dir / SET_ASIDE) or ""):
+        return f"it has done so before ({data_dir / SET_ASIDE} has writes that the cluster has lost)"
     if (data_dir / SET_ASIDE).exists():
         return f"it has done so before (check its disk, then delete {data_dir / SET_ASIDE})"
     try:

@@ -27,10 +27,13 @@ pub struct ConsensusError(pub String);
 /// End of the error of a peer that has lost entries. `server/storage/damage.py` recognises it, too.
 pub const OLDER_COPY: &str = "its data directory is an older copy or has lost files";
 
+/// End of the error of a peer whose group has lost committed entries. `server/storage/damage.py` recognises it, too.
+pub const LOST_WRITES: &str = "the cluster has lost acknowledged writes";
+
 impl ConsensusError {
-    /// Returns whether this peer has lost entries that it had confirmed, so that it must never vote again.
+    /// Returns whether this peer or its group has lost confirmed entries, so that it must never vote again.
     pub fn is_fatal(&self) -> bool {
-        self.0.ends_with(OLDER_COPY)
+        self.0.ends_with(OLDER_COPY) || self.0.ends_with(LOST_WRITES)
     }
 }
 

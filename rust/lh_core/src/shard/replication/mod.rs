@@ -3,6 +3,7 @@
 pub(super) mod compatibility;
 pub mod consensus;
 pub(super) mod disk_watch;
+mod divergence;
 pub(super) mod leaderless_requests;
 pub(super) mod membership;
 mod peer_id;

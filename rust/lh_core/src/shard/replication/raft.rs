@@ -1,5 +1,5 @@
-//! Implements [`Consensus`] with TiKV's raft-rs. Only this file and its storage, [`super::raft_storage`], use its
-//! types.
+//! Implements [`Consensus`] with TiKV's raft-rs. Only this file, its storage, [`super::raft_storage`], and
+//! [`super::divergence`] use its types.
 
 use std::{
     cmp::Ordering,
@@ -21,9 +21,10 @@ use crate::shard::{
     log::{ClusterId, HardState, LogEntry},
     replication::{
         consensus::{
-            CommittedEntry, Consensus, ConsensusError, EntryId, EntryPayload, MemberChange, OLDER_COPY, RaftMessage,
-            ReadIndexOutcome, Ready,
+            CommittedEntry, Consensus, ConsensusError, EntryId, EntryPayload, LOST_WRITES, MemberChange, OLDER_COPY,
+            RaftMessage, ReadIndexOutcome, Ready,
         },
+        divergence::{Conflict, find_conflict},
         peer_id::{new_peer, server_of},
         raft_storage::RaftStorage,
     },
@@ -262,6 +263,19 @@ impl Consensus for Raft {
 
     fn step(&mut self, message: &[u8]) -> Result<(), ConsensusError> {
         let message = Message::decode(message).map_err(|error| ConsensusError(error.to_string()))?;
+        match find_conflict(&self.node.raft.raft_log, &message) {
+            Some(Conflict { entry, is_committed: true }) => {
+                let (own, leader) = (self.node.raft.raft_log.committed, server_of(message.from));
+                return Err(ConsensusError(format!(
+                    "entry {} of server {leader} contradicts the {own} committed entries of this server, so \
+                     {LOST_WRITES}",
+                    entry.index
+                )));
+            }
+            // Nothing is confirmed, so the leader repeats it.
+            Some(_) => return Ok(()),
+            None => {}
+        }
         if message.to != self.node.raft.id {
             // The message is for a former replica of this server, or for one that shall replace this one.
             self.is_superseded |= message.to > self.node.raft.id;
