@@ -32,6 +32,11 @@ pub fn copy_for_other_thread(bytes: &[u8]) -> Vec<u8> {
     bytes.to_vec()
 }
 
+/// Returns the memory that this thread has freed to the system at once.
+pub fn release_freed() {
+    mi_collect(true);
+}
+
 /// Size from which the C library returns blocks to the system as soon as they are freed. RocksDB allocates its write
 /// buffers and batches in blocks of half a megabyte and more; by default, the library would retain all memory that it
 /// ever had.

@@ -48,7 +48,7 @@ def test_only_a_leader_with_a_worse_disk_hands_over(servers: Cluster) -> None:
     """03/E-1335: first all disks are slow, then that of one leader, then that of the next one hangs."""
     with Client() as client:
         for at in range(3):
-            delay(servers, at, 0.8)  # from a second on, Raft replaces the leader for lack of replies
+            delay(servers, at, 0.8)
         for _ in range(15):
             start(client)
         assert not any(HANDOVER in server.log() for server in servers.servers)
@@ -66,6 +66,28 @@ def test_only_a_leader_with_a_worse_disk_hands_over(servers: Cluster) -> None:
         assert servers.leader() != hanging
     with grpc.insecure_channel(servers.servers[hanging].address) as channel:  # 03/E-1330
         eventually(lambda: probe_channel(channel, DEADLINE_SECONDS) is Health.NOT_SERVING, "clients avoid it")
+
+
+def test_a_leader_stays_if_all_disks_are_slow(servers: Cluster) -> None:
+    """03/E-1930: each sync outlasts the longest election timeout."""
+    leader, term = servers.leader(), servers.shards()["0"]["term"]
+    for at in range(3):
+        delay(servers, at, 3)
+    with grpc.insecure_channel(servers.servers[leader].address) as channel:
+        for _ in range(3):
+            LittleHorseStub(channel).RunWf(RunWfRequest(wf_spec_name="nap"), timeout=DEADLINE_SECONDS)
+    assert servers.shards()["0"]["term"] == term
+
+
+@pytest.mark.parametrize("syncs", [(0, 5), (5, 5)])
+def test_slow_disks_elect_a_leader(servers: Cluster, syncs: tuple[int, int]) -> None:
+    """03/E-1930, 03/E-1931: the leader dies, and one or both of the others are slow."""
+    leader = servers.leader()
+    for offset, seconds in enumerate(syncs, 1):
+        delay(servers, (leader + offset) % 3, seconds)
+    servers.servers[leader].kill()
+    with Client() as client:
+        eventually(lambda: start(client), "a new leader commits", 120)
 
 
 def test_a_follower_whose_disk_hangs_delays_no_write(servers: Cluster) -> None:

@@ -20,8 +20,18 @@ use crate::ports::{BackgroundJob, JobSpawner, NextRun, Store};
 /// Stored values by key; `None` if the store has no such key.
 pub type FetchReply = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
+/// Which of the requested records a fetch returns.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum FetchExtent {
+    /// All of them.
+    All,
+    /// The first ones, until they have [`limits::PREFETCH_BYTES`].
+    Bounded,
+}
+
 struct FetchRequest {
     ticket: u64,
+    extent: FetchExtent,
     keys: Vec<Vec<u8>>,
 }
 
@@ -45,9 +55,9 @@ impl Fetcher {
     }
 
     /// Requests the values of these keys. The event contains `ticket`.
-    pub fn fetch(&self, ticket: u64, keys: Vec<Vec<u8>>) {
+    pub fn fetch(&self, ticket: u64, keys: Vec<Vec<u8>>, extent: FetchExtent) {
         // The job ends only with the shard, so a failed send needs no handling.
-        self.requests.send(FetchRequest { ticket, keys });
+        self.requests.send(FetchRequest { ticket, extent, keys });
     }
 
     /// Returns at most `limit` entries with start <= key < end, ascending. Reads the store on the caller's thread.
@@ -81,16 +91,41 @@ impl FetchJob {
         let mut tickets: Vec<(u64, usize)> = Vec::new();
         let mut keys: Vec<Vec<u8>> = Vec::new();
         let mut next = Some(first);
-        while let Some(FetchRequest { ticket, keys: more }) = next {
+        while let Some(FetchRequest { ticket, extent, keys: more }) = next {
+            if extent == FetchExtent::Bounded {
+                // A follower has one fetch at a time, so there is none to combine it with.
+                if !self.reply(self.look_up_first(&more).map(|values| vec![(ticket, values)])) {
+                    return false;
+                }
+                break;
+            }
             tickets.push((ticket, more.len()));
             keys.extend(more);
             next = if keys.len() < limits::FETCH_KEYS { self.inbox.try_recv().ok() } else { None };
         }
-        let event = match self.look_up(keys) {
-            Ok(values) => ShardEvent::Fetched(split(tickets, values)),
+        tickets.is_empty() || self.reply(self.look_up(keys).map(|values| split(tickets, values)))
+    }
+
+    /// Returns false if the shard has stopped.
+    fn reply(&self, results: io::Result<Vec<(u64, FetchReply)>>) -> bool {
+        let event = match results {
+            Ok(results) => ShardEvent::Fetched(results),
             Err(error) => ShardEvent::Failed(format!("store: reading failed: {error}")),
         };
         self.events.send(event).is_ok()
+    }
+
+    fn look_up_first(&self, keys: &[Vec<u8>]) -> io::Result<FetchReply> {
+        let (mut values, mut bytes) = (Vec::new(), 0);
+        for slice in keys.chunks(limits::PREFETCH_SLICE_KEYS) {
+            let found = self.look_up(slice.to_vec())?;
+            bytes += found.iter().filter_map(|(_, value)| value.as_ref()).map(Vec::len).sum::<usize>();
+            values.extend(found);
+            if bytes >= limits::PREFETCH_BYTES {
+                break;
+            }
+        }
+        Ok(values)
     }
 
     fn look_up(&self, keys: Vec<Vec<u8>>) -> io::Result<FetchReply> {

@@ -183,6 +183,15 @@ impl<C: Consensus> ReplicaCore<C> {
         has_space && self.flushes.flushing.is_some() && self.exceeds_memory_by(limits::OVERSIZE_REFUSE_DIVISOR)
     }
 
+    /// Starts a flush if runs take too much memory, and returns whether a follower must wait for it. One with a backlog
+    /// is otherwise always amid an entry, and could neither flush nor evict (03/E-1932).
+    pub(super) fn flush_before_entry(&mut self) -> bool {
+        if self.flushes.is_idle() && self.exceeds_memory_by(limits::OVERSIZE_FLUSH_DIVISOR) {
+            self.flush_if_due();
+        }
+        self.blocks_on_flush()
+    }
+
     fn flush(&mut self, persist: bool) {
         self.parts.state.begin_flush();
         self.flushes.dirty_since = None;

@@ -6,7 +6,7 @@
 //! each entry would take longer than the leader needs for the entry, and the next leader must apply all queued entries
 //! first.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use lh_machine::{
     internal::{Batch, command::Kind},
@@ -18,7 +18,7 @@ use tokio::{sync::oneshot, time::Instant};
 
 use super::{
     commit::{BatchEffects, InFlightBatch},
-    fetch::FetchReply,
+    fetch::{FetchExtent, FetchReply},
     limits,
     replica_core::{ReplicaCore, applied_entry},
 };
@@ -54,8 +54,8 @@ pub struct Follower {
     /// Number of them whose missing records have been requested.
     prefetched_entries: usize,
     applying: Option<PartlyAppliedBatch>,
-    /// Ticket of the fetch that the next command waits for.
-    fetching: Option<u64>,
+    /// Ticket of the fetch that the next command waits for, and the number of its keys.
+    fetching: Option<(u64, usize)>,
 }
 
 /// A committed entry that is not applied yet.
@@ -97,12 +97,15 @@ impl Follower {
     }
 
     /// Applies the next entry without those effects that only the leader executes. Returns `None` if there is no entry,
-    /// or if its records are being fetched.
+    /// if its records are being fetched, or if a flush must free memory first.
     pub async fn apply_next<C: Consensus>(&mut self, core: &mut ReplicaCore<C>) -> Option<EntryId> {
         if self.fetching.is_some() || core.has_failed {
             return None;
         }
         if self.applying.is_none() {
+            if self.unapplied_entries.is_empty() || core.flush_before_entry() {
+                return None;
+            }
             let UnappliedEntry { entry: CommittedEntry { id: entry_id, payload }, batch } =
                 self.unapplied_entries.pop_front()?;
             self.prefetched_entries = self.prefetched_entries.saturating_sub(1);
@@ -138,9 +141,10 @@ impl Follower {
                     &mut self.prefetched_entries,
                     &mut keys,
                 );
-                keys.sort_unstable();
-                keys.dedup();
-                self.fetching = Some(core.fetch(keys));
+                // The keys stay in the order of their use, because only the first ones may be read.
+                let mut seen = BTreeSet::new();
+                keys.retain(|key| seen.insert(key.clone()));
+                self.fetching = Some((core.fetch(keys, FetchExtent::Bounded), seen.len()));
                 return None;
             }
             let effects = core.apply(&stamp, command)?;
@@ -295,8 +299,13 @@ impl Follower {
     /// Loads fetched records. Replies to fetches that this replica started as a leader are ignored.
     pub async fn on_fetched<C: Consensus>(&mut self, core: &mut ReplicaCore<C>, ticket: u64, values: &FetchReply) {
         // Nothing is evicted while an entry is partly applied, so the fetched values are still current.
-        if self.fetching == Some(ticket) && core.insert(values).await {
+        if let Some((_, requested)) = self.fetching.filter(|(awaited, _)| *awaited == ticket)
+            && core.insert(values).await
+        {
             self.fetching = None;
+            if values.len() < requested {
+                self.prefetched_entries = 0;
+            }
         }
     }
 }
@@ -317,6 +326,7 @@ fn collect_prefetch_keys<'a, C>(
         *prefetched += 1;
         if let EntryPayload::Batch(bytes) = &entry.payload
             && !bytes.is_empty()
+            && batch.is_none()
         {
             // A decoding error is reported when the entry is applied.
             *batch = Batch::decode(bytes.as_slice()).ok();

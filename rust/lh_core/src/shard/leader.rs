@@ -17,7 +17,7 @@ use lh_machine::{
 
 use super::{
     commit::{BatchEffects, InFlightBatch},
-    fetch::FetchReply,
+    fetch::{FetchExtent, FetchReply},
     heartbeats::Heartbeats,
     limits, moving_trees,
     reads::PendingRead,
@@ -306,7 +306,7 @@ impl Leader {
         is_repeated: bool,
     ) {
         self.fetching_commands += usize::from(matches!(purpose, FetchPurpose::Command(_)));
-        let ticket = core.fetch(keys);
+        let ticket = core.fetch(keys, FetchExtent::All);
         self.fetching.insert(ticket, RunningFetch { purpose, generation: core.flush_generation, is_repeated });
     }
 

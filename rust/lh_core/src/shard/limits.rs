@@ -175,6 +175,12 @@ pub const RETRY_CACHE_BYTES: usize = 4 << 20;
 /// Keys per read of the store: bounds how long one fetch delays the others.
 pub const FETCH_KEYS: usize = 1024;
 
+/// Bytes of records after which a follower's fetch ends. It requests the others when it has applied what it could.
+pub const PREFETCH_BYTES: usize = 4 << 20;
+
+/// Keys per read of such a fetch: the size of a record is known only when it was read.
+pub const PREFETCH_SLICE_KEYS: usize = 16;
+
 /// Objects (runs, their NodeRuns, ThreadRuns, ...) of a flush set that are encoded, or evicted, before the loop checks
 /// for events: some 0.2 ms.
 pub const FLUSH_SLICE: usize = 64;
@@ -201,6 +207,13 @@ pub const TICK_MS: u64 = 100;
 
 /// Ticks after which a sync counts as slow: a hundred times the usual duration.
 pub const SLOW_SYNC_TICKS: u32 = 5;
+
+/// Ticks after which a sync delays a replica's messages noticeably, and between its signs of life from then on: three
+/// fit into the shortest election timeout.
+pub const DELAYING_SYNC_TICKS: u32 = 3;
+
+/// Ticks for which a group waits for one sync: five seconds, after as long for that of another shard, and a margin.
+pub const SYNC_PATIENCE_TICKS: u32 = 120;
 
 /// Ticks that slow syncs may cost a shard before its leader hands over: several times the cost of the handover.
 pub const HANDOVER_TICKS: u32 = 30;

@@ -133,6 +133,8 @@ impl<C: Consensus> Replica<C> {
             // Evicting first avoids that commands which are found ready are checked a second time.
             if self.may_release() {
                 self.core.release_memory(|| matches!(&self.role, Role::Leader(leader) if leader.has_repeated_fetch()));
+                // A follower may have waited for that.
+                self.apply_as_follower().await;
             }
             self.process_messages().await;
             if let Role::Leader(leader) = &mut self.role {
@@ -278,7 +280,9 @@ impl<C: Consensus> Replica<C> {
     fn tick(&mut self) {
         if Instant::now() >= self.next_tick {
             self.next_tick = next_tick(self.core.parts.clock.as_ref(), limits::TICK_MS);
-            self.core.parts.consensus.tick();
+            if !self.disk_watch.pauses_election(self.core.parts.consensus.leader_id() != 0) {
+                self.core.parts.consensus.tick();
+            }
             self.watch_disk();
             self.core.flushes.check_log_length = true;
             membership::update_metrics(&self.core);
@@ -305,7 +309,7 @@ impl<C: Consensus> Replica<C> {
         metrics.stalled_ms.store(stalled_ms, Relaxed);
     }
 
-    /// Hands the leadership over if the disk holds the shard up.
+    /// Hands the leadership over if the disk holds the shard up. Other replicas show that they still live.
     fn watch_disk(&mut self) {
         let sync = self.core.oldest_sync();
         let ReplicaParts { consensus, leader, shard, .. } = &mut self.core.parts;
@@ -315,6 +319,9 @@ impl<C: Consensus> Replica<C> {
             consensus.transfer_leader(successor);
         }
         leader.set_disk_hanging(self.disk_watch.is_hanging());
+        if self.disk_watch.is_keep_alive_due() && !consensus.is_leader() {
+            self.core.send(self.core.parts.consensus.keep_alive());
+        }
     }
 
     fn handle_event(&mut self, event: ShardEvent) {

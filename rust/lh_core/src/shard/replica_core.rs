@@ -23,7 +23,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use super::{
     commit::PendingReplies,
     event::ShardEvent,
-    fetch::{FetchReply, Fetcher},
+    fetch::{FetchExtent, FetchReply, Fetcher},
     flush::Flusher,
     flush_scheduler::FlushScheduler,
     limits,
@@ -161,10 +161,10 @@ impl<C> ReplicaCore<C> {
 
     /// Requests records from the fetch job. Returns the ticket under which [`ShardEvent::Fetched`] delivers their
     /// values.
-    pub(super) fn fetch(&mut self, keys: Vec<Vec<u8>>) -> u64 {
+    pub(super) fn fetch(&mut self, keys: Vec<Vec<u8>>, extent: FetchExtent) -> u64 {
         self.last_ticket += 1;
         self.open_fetches += 1;
-        self.parts.fetcher.fetch(self.last_ticket, keys);
+        self.parts.fetcher.fetch(self.last_ticket, keys, extent);
         self.last_ticket
     }
 
@@ -292,7 +292,8 @@ impl<C: Consensus> ReplicaCore<C> {
         self.syncing.front().map(|(number, _)| *number)
     }
 
-    fn send(&self, messages: Vec<RaftMessage>) {
+    /// Sends messages to the other replicas.
+    pub(super) fn send(&self, messages: Vec<RaftMessage>) {
         for RaftMessage { to, bytes } in messages {
             self.parts.network.send(self.parts.shard, to, bytes);
         }

@@ -17,7 +17,7 @@ use super::{
     ClusterId, LogEntry, LogError, LogRecord, RecordKind, RecoveredShards,
     format::{self, ALIGNMENT, DecodedRecord, RECORD_HEADER, SEGMENT_HEADER, SegmentHeader},
 };
-use crate::ports::Disk;
+use crate::{allocator, ports::Disk};
 
 /// A segment that contains records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -82,7 +82,10 @@ const ZERO_BLOCK: [u8; 4096] = [0; 4096];
 
 /// Reads and checks the whole log. Changes nothing on the disk.
 pub fn scan(disk: &Arc<dyn Disk>, cluster: &ClusterId) -> Result<LogScan, LogError> {
-    read(disk, cluster)?.finish()
+    let scan = read(disk, cluster, drop_compacted)?.finish();
+    // Other threads apply the log next, and cannot reuse what this one has freed.
+    allocator::release_freed();
+    scan
 }
 
 /// Returns all entries in the files, including compacted ones, for a replay from the beginning.
@@ -90,7 +93,7 @@ pub fn scan(disk: &Arc<dyn Disk>, cluster: &ClusterId) -> Result<LogScan, LogErr
 /// # Errors
 /// As for opening the log.
 pub fn all_entries(disk: &Arc<dyn Disk>, cluster: &ClusterId) -> Result<BTreeMap<u32, Vec<LogEntry>>, LogError> {
-    let shards = read(disk, cluster)?.scan.shards;
+    let shards = read(disk, cluster, |_| {})?.scan.shards;
     Ok(shards.into_iter().map(|(shard, recovered)| (shard, recovered.entries)).collect())
 }
 
@@ -109,13 +112,26 @@ pub fn sequences(disk: &dyn Disk) -> Result<Vec<u64>, LogError> {
     Ok(sequences)
 }
 
-fn read(disk: &Arc<dyn Disk>, cluster: &ClusterId) -> Result<SegmentReader, LogError> {
+/// Frees the entries that are known to be compacted: another shard may have kept many of their segments (03/E-1933).
+/// The last of them stays, so that the next entry is checked against it.
+fn drop_compacted(shards: &mut RecoveredShards) {
+    for shard in shards.values_mut() {
+        shard.entries.retain(|entry| entry.index >= shard.compacted_to.0);
+    }
+}
+
+fn read(
+    disk: &Arc<dyn Disk>,
+    cluster: &ClusterId,
+    after_segment: fn(&mut RecoveredShards),
+) -> Result<SegmentReader, LogError> {
     let sequences = sequences(disk.as_ref())?;
     let mut reader = SegmentReader::new(cluster);
     for (position, sequence) in sequences.iter().enumerate() {
         let name = format::segment_name(*sequence);
         let bytes = disk.read(&name).map_err(LogError::io(&name))?;
         reader.read_segment(&name, *sequence, &bytes, position + 1 == sequences.len())?;
+        after_segment(&mut reader.scan.shards);
     }
     Ok(reader)
 }

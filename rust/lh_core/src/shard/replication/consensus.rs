@@ -118,7 +118,7 @@ pub trait Consensus {
     /// Advances the logical clock by one tick.
     fn tick(&mut self);
     /// Returns messages that show the group that this peer works, although it is too busy for ticks and for messages of
-    /// others. They promise nothing, so they may be sent at once.
+    /// others, or waits for a sync. They promise nothing, so they may be sent at once.
     fn keep_alive(&self) -> Vec<RaftMessage>;
     /// Requests a read index, at a leader or a follower. `token` is returned in [`Ready::read_states`], and must be
     /// unique among all peers.

@@ -3,6 +3,9 @@
 //!
 //! Time is counted in ticks, so a paused process counts none. A leader hands over only while the others could commit
 //! without it, so it stays if all disks are slow.
+//!
+//! Votes and the replies of followers wait for syncs. Lest a group take slow disks for dead servers, such a replica
+//! shows that it lives, and gives an election more time (03/E-1930, E-1931).
 
 use crate::ports::GroupStatus;
 use crate::shard::limits;
@@ -18,6 +21,8 @@ pub struct DiskWatch {
     lost_ticks: u32,
     /// Ticks since the latest of them.
     quiet_ticks: u32,
+    /// Ticks for which the election timeout still pauses after a slow sync.
+    election_pause_ticks: u32,
 }
 
 impl DiskWatch {
@@ -39,6 +44,25 @@ impl DiskWatch {
         }
         self.lost_ticks = 0;
         successor
+    }
+
+    /// Returns whether the peer that waits for this replica should be told now that it lives.
+    pub fn is_keep_alive_due(&self) -> bool {
+        (1..=limits::SYNC_PATIENCE_TICKS).contains(&self.waited_ticks)
+            && self.waited_ticks.is_multiple_of(limits::DELAYING_SYNC_TICKS)
+    }
+
+    /// Returns whether the election timeout pauses in this tick. Without a leader it does so during a slow sync, and
+    /// twice as long afterwards: the voters sync next, and their disks may be as slow.
+    pub fn pauses_election(&mut self, has_leader: bool) -> bool {
+        self.election_pause_ticks = if has_leader {
+            0
+        } else if self.waited_ticks >= limits::DELAYING_SYNC_TICKS {
+            self.waited_ticks.saturating_mul(2).min(limits::SYNC_PATIENCE_TICKS)
+        } else {
+            self.election_pause_ticks.saturating_sub(1)
+        };
+        self.election_pause_ticks > 0
     }
 
     /// Returns whether one sync has taken so long that callers should use another server.

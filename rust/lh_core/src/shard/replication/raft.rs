@@ -192,6 +192,15 @@ impl Raft {
         }
     }
 
+    /// Returns whether this peer is a candidate, and the message is the sign of life of one that still syncs its vote.
+    fn announces_vote(&self, message: &Message) -> bool {
+        let raft = &self.node.raft;
+        raft.state == StateRole::Candidate
+            && message.msg_type == MessageType::MsgHeartbeatResponse as i32
+            && message.term == raft.term
+            && !raft.prs().votes().contains_key(&message.from)
+    }
+
     /// Drops the heartbeats to learners that a read has added behind the first `queued` messages. Only voters confirm a
     /// read, and the metadata group has nearly all servers as learners.
     fn drop_heartbeats_to_learners(&mut self, queued: usize) {
@@ -288,6 +297,9 @@ impl Consensus for Raft {
         if self.has_priority_over(&message) {
             return self.campaign();
         }
+        if self.announces_vote(&message) {
+            self.node.raft.election_elapsed = 0;
+        }
         // A heartbeat never commits more than this peer has confirmed. The library would panic here.
         let last = self.node.raft.raft_log.last_index();
         let is_heartbeat = message.msg_type == MessageType::MsgHeartbeat as i32 && message.term >= self.term();
@@ -336,13 +348,14 @@ impl Consensus for Raft {
     }
 
     fn keep_alive(&self) -> Vec<RaftMessage> {
-        // Without a commit index and a context, these messages commit no entry and confirm no read.
+        // Without a commit index and a context, these messages commit no entry and confirm no read. None is a vote.
         let raft = &self.node.raft;
         let message = |kind: MessageType, to| {
             encode_message(&Message { msg_type: kind as i32, from: raft.id, to, term: raft.term, ..Message::default() })
         };
         match raft.leader_id {
-            0 => Vec::new(),
+            0 if raft.vote == 0 || raft.vote == raft.id => Vec::new(),
+            0 => vec![message(MessageType::MsgHeartbeatResponse, raft.vote)],
             leader if leader != raft.id => vec![message(MessageType::MsgHeartbeatResponse, leader)],
             _ => {
                 let others = raft.prs().iter().map(|(peer, _)| *peer).filter(|peer| *peer != raft.id);
