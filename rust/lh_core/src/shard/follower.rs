@@ -141,10 +141,7 @@ impl Follower {
                     &mut self.prefetched_entries,
                     &mut keys,
                 );
-                // The keys stay in the order of their use, because only the first ones may be read.
-                let mut seen = BTreeSet::new();
-                keys.retain(|key| seen.insert(key.clone()));
-                self.fetching = Some((core.fetch(keys, FetchExtent::Bounded), seen.len()));
+                self.fetching = Some(fetch_in_order(core, keys));
                 return None;
             }
             let effects = core.apply(&stamp, command)?;
@@ -308,6 +305,14 @@ impl Follower {
             }
         }
     }
+}
+
+/// Requests each key once, in the order of their use, because only the first ones may be read. Returns the ticket and the
+/// number of keys.
+fn fetch_in_order<C>(core: &mut ReplicaCore<C>, mut keys: Vec<Vec<u8>>) -> (u64, usize) {
+    let mut seen = BTreeSet::new();
+    keys.retain(|key| seen.insert(key.clone()));
+    (core.fetch(keys, FetchExtent::Bounded), seen.len())
 }
 
 /// Adds the keys that these entries need, as far as they are known before the preceding entries are applied, and counts
