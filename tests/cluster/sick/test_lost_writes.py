@@ -30,9 +30,9 @@ def start_runs(prefix: str, number: int) -> None:
             client.start("wait", key=f"{prefix}-{at}")
 
 
-@pytest.mark.parametrize("later_runs", [0, 30], ids=["shorter log", "longer log"])
-def test_the_last_copy_is_kept_and_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, later_runs: int) -> None:
-    """03/E-1920, E-1921."""
+@pytest.mark.parametrize("same_term", [False, True], ids=["crash, later term, shorter log", "same term, longer log"])
+def test_the_last_copy_is_kept_and_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, same_term: bool) -> None:
+    """03/E-1920, E-1921, E-1950, E-1951, E-1952."""
     with cluster(tmp_path) as servers:
         first, second, third = servers.servers
         servers.start_first()
@@ -47,30 +47,35 @@ def test_the_last_copy_is_kept_and_reported(tmp_path: Path, monkeypatch: pytest.
         second.terminate()
         shutil.copytree(second.data_dir, older := tmp_path / "older")
         second.start()
+        for _ in range(2 if same_term else 0):  # the others can then reach this term exactly
+            leader = servers.leader()
+            servers.command(servers.servers[leader], "transfer", 0, "--to", 2 if leader == 0 else 1)
         start_runs("paid", 10)
+        lost_term = next(it["term"] for it in servers.call_admin(first)["shards"] if it["shard"] == "0")
         second.kill()
-        first.terminate()
+        (first.terminate if same_term else first.kill)()
         shutil.rmtree(second.data_dir)
         older.rename(second.data_dir)
 
-        # The first two may have had elections of their own, and a loss within one term cannot be detected.
         def term() -> int:
             return int(servers.shards().get("0", {}).get("term", 0))
 
-        first.start()
-        lost_term = next(it["term"] for it in servers.call_admin(first)["shards"] if it["shard"] == "0")
-        first.terminate()
+        def elect_other() -> None:
+            servers.command(second, "transfer", 0, "--to", 2 if servers.leader() == 2 else 3)
+
         with ThreadPoolExecutor() as executor:
             list(executor.map(ServerProcess.start, (second, third)))
-        while eventually(term, "the others elect a leader") <= lost_term:
-            servers.command(second, "transfer", 0, "--to", 2 if servers.leader() == 2 else 3)
-        start_runs("later", later_runs)
+        while eventually(term, "the others elect a leader") < lost_term + (not same_term):
+            elect_other()
+        if same_term:
+            start_runs("later", 30)
+            elect_other()  # this leader sends none of the entries that differ
 
         health, aside = f"127.0.0.1:{free_port()}", first.data_dir / "set-aside"
         first.arguments += ("--health", health)
         with contextlib.suppress(AssertionError):  # it may restart before it is ready
             first.start()
-        eventually(lambda: re.search(f"ERROR .*{LOST}.*{aside}", first.log()), "the loss is logged")
+        eventually(lambda: re.search(rf"ERROR .*is from \d+-.*{LOST}.*{aside}", first.log()), "the loss is logged")
         eventually(aside.exists, "the data is kept", JOIN_SECONDS)
         first.kill()
         first.start()

@@ -284,6 +284,7 @@ impl<C: Consensus> Replica<C> {
                 self.core.parts.consensus.tick();
             }
             self.watch_disk();
+            self.core.store_commit_if_due();
             self.core.flushes.check_log_length = true;
             membership::update_metrics(&self.core);
             self.count_stalled_time();

@@ -27,7 +27,7 @@ use super::{
     flush::Flusher,
     flush_scheduler::FlushScheduler,
     limits,
-    log::LogHandle,
+    log::{HardState, LogHandle},
 };
 use crate::ports::{
     ClaimSource, Clock, ClusterMachineVersion, EffectExecutor, Entropy, NewRunGate, PeerNetwork, RunMemoryShare,
@@ -35,7 +35,10 @@ use crate::ports::{
 };
 use crate::shard::{
     batching::chunks::ChunkAssembler,
-    replication::consensus::{Consensus, EntryId, RaftMessage, Ready},
+    replication::{
+        consensus::{Consensus, EntryId, RaftMessage, Ready},
+        stored_commit::StoredCommit,
+    },
 };
 
 /// Dependencies and settings of a replica.
@@ -115,6 +118,7 @@ pub struct ReplicaCore<C> {
     pub(super) is_amid_entry: bool,
     /// Number of each `Ready` whose records are being synced, with the messages that must not be sent before that.
     syncing: VecDeque<(u64, Vec<RaftMessage>)>,
+    stored_commit: StoredCommit,
     last_ticket: u64,
     /// Fetches without a reply yet, whatever their purpose: the store must not be closed before they end.
     pub(super) open_fetches: usize,
@@ -132,7 +136,10 @@ pub struct ReplicaCore<C> {
 
 impl<C> ReplicaCore<C> {
     /// Creates the core of a replica that has not started.
-    pub fn new(parts: ReplicaParts<C>) -> Self {
+    pub fn new(parts: ReplicaParts<C>) -> Self
+    where
+        C: Consensus,
+    {
         Self {
             flushes: FlushScheduler::new(parts.compacted_to),
             pending_replies: PendingReplies::default(),
@@ -141,6 +148,7 @@ impl<C> ReplicaCore<C> {
             evictions: 0,
             is_amid_entry: false,
             syncing: VecDeque::new(),
+            stored_commit: StoredCommit::new(parts.consensus.hard_state().commit),
             last_ticket: 0,
             open_fetches: 0,
             last_read_token: parts.entropy.next_u64(),
@@ -270,12 +278,27 @@ impl<C: Consensus> ReplicaCore<C> {
             return self.send(messages);
         }
         self.syncing.push_back((number, messages));
-        let hard_state = ready.hard_state.take().into_iter().map(|state| state.into_record(shard));
-        let entries = std::mem::take(&mut ready.entries).into_iter().map(|entry| entry.into_record(shard));
+        let hard_state = ready.hard_state.take().or_else(|| self.unstored_commit());
+        let records = self.stored_commit.records(shard, hard_state, std::mem::take(&mut ready.entries));
         let events = self.parts.events.0.clone();
         // The shard may have stopped when the log job calls this.
         let done = move || drop(events.send(ShardEvent::Persisted(number)));
-        self.parts.log.append(hard_state.chain(entries).collect(), Some(Box::new(done)));
+        self.parts.log.append(records, Some(Box::new(done)));
+    }
+
+    /// Returns the hard state if the log lacks its commit index. Nobody can replace the entries of a sole voter.
+    fn unstored_commit(&self) -> Option<HardState> {
+        let state = self.parts.consensus.hard_state();
+        (self.stored_commit.lags(state) && !self.parts.consensus.is_sole_voter()).then_some(state)
+    }
+
+    /// Counts a tick, and writes a commit index that no entries have taken along. Nothing waits for its sync.
+    pub(super) fn store_commit_if_due(&mut self) {
+        if let Some(state) = self.unstored_commit()
+            && self.stored_commit.on_tick(state)
+        {
+            self.parts.log.append(self.stored_commit.records(self.parts.shard, Some(state), Vec::new()), None);
+        }
     }
 
     /// Tells the consensus that everything up to this `Ready` is synced, and sends the messages that waited for it.

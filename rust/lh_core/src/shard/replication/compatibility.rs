@@ -40,12 +40,17 @@ struct BatchStamp {
     stamp: Option<Stamp>,
 }
 
+/// Returns the stamp of an encoded batch.
+pub fn stamp_of(batch: &[u8]) -> Option<Stamp> {
+    BatchStamp::decode(batch).ok()?.stamp
+}
+
 /// Checks the machine versions of all these entries. Entries that cannot be decoded are reported when they are applied.
 ///
 /// # Errors
 /// A version is not supported.
 pub fn check_entries(entries: &[LogEntry]) -> Result<(), UnsupportedVersion> {
     let batches = entries.iter().filter(|entry| !entry.is_membership);
-    let stamps = batches.filter_map(|entry| BatchStamp::decode(entry.data.as_slice()).ok()?.stamp);
+    let stamps = batches.filter_map(|entry| stamp_of(&entry.data));
     check_version(stamps.map(|stamp| stamp.machine_version).max().unwrap_or_default())
 }

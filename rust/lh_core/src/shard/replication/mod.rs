@@ -10,5 +10,6 @@ mod peer_id;
 pub mod raft;
 pub(super) mod raft_storage;
 pub(super) mod read_index;
+pub mod stored_commit;
 pub mod ticks;
 pub mod vote_transfer;

@@ -21,10 +21,10 @@ use crate::shard::{
     log::{ClusterId, HardState, LogEntry},
     replication::{
         consensus::{
-            CommittedEntry, Consensus, ConsensusError, EntryId, EntryPayload, LOST_WRITES, MemberChange, OLDER_COPY,
-            RaftMessage, ReadIndexOutcome, Ready,
+            CommittedEntry, Consensus, ConsensusError, EntryId, EntryPayload, MemberChange, OLDER_COPY, RaftMessage,
+            ReadIndexOutcome, Ready,
         },
-        divergence::{Conflict, find_conflict},
+        divergence::{Conflict, confirms_unknown_entries, find_conflict, lost_writes, with_fingerprint},
         peer_id::{new_peer, server_of},
         raft_storage::RaftStorage,
     },
@@ -272,17 +272,12 @@ impl Consensus for Raft {
 
     fn step(&mut self, message: &[u8]) -> Result<(), ConsensusError> {
         let message = Message::decode(message).map_err(|error| ConsensusError(error.to_string()))?;
-        match find_conflict(&self.node.raft.raft_log, &message) {
-            Some(Conflict { entry, is_committed: true }) => {
-                let (own, leader) = (self.node.raft.raft_log.committed, server_of(message.from));
-                return Err(ConsensusError(format!(
-                    "entry {} of server {leader} contradicts the {own} committed entries of this server, so \
-                     {LOST_WRITES}",
-                    entry.index
-                )));
-            }
+        let log = &self.node.raft.raft_log;
+        match find_conflict(log, &message) {
+            Some(Conflict { is_committed: true }) => return Err(lost_writes(log, message.from)),
             // Nothing is confirmed, so the leader repeats it.
             Some(_) => return Ok(()),
+            None if self.is_leader() && confirms_unknown_entries(log, self.term(), &message) => return Ok(()),
             None => {}
         }
         if message.to != self.node.raft.id {
@@ -407,7 +402,8 @@ impl Consensus for Raft {
         }
         let mut ready = self.node.ready();
         let mut out = Ready { number: ready.number(), ..Ready::default() };
-        out.messages = ready.take_messages().iter().map(encode_message).collect();
+        let encode = |message| encode_message(&with_fingerprint(self.node.store(), message));
+        out.messages = ready.take_messages().into_iter().map(encode).collect();
         out.persisted_messages = ready.take_persisted_messages().iter().map(encode_message).collect();
         let entries = ready.take_entries();
         if let Some(state) = ready.hs() {

@@ -48,6 +48,12 @@ impl RaftStorage {
         self.compacted_to
     }
 
+    /// Returns the payload of an entry, if it is in memory.
+    pub fn payload(&self, id: EntryId) -> Option<&[u8]> {
+        let entry = self.entries.get(id.index.checked_sub(self.compacted_to.index + 1)? as usize)?;
+        (entry.term == id.term).then_some(entry.data.as_slice())
+    }
+
     /// Returns the latest hard state.
     pub fn hard_state(&self) -> HardState {
         self.hard_state
