@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -25,9 +26,9 @@ HANDOVER = "the disk hangs or is very slow"
 
 
 @pytest.fixture
-def servers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
-    """Three servers with a workflow, whose disks `delay` controls."""
-    with cluster(tmp_path) as servers:
+def servers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> Iterator[Cluster]:
+    """Three servers with a workflow, whose disks `delay` controls. The parameter is the number of shards."""
+    with cluster(tmp_path, shards=getattr(request, "param", 1)) as servers:
         control_disks(servers, tmp_path)
         servers.start_first()
         servers.grow()
@@ -68,15 +69,28 @@ def test_only_a_leader_with_a_worse_disk_hands_over(servers: Cluster) -> None:
         eventually(lambda: probe_channel(channel, DEADLINE_SECONDS) is Health.NOT_SERVING, "clients avoid it")
 
 
-def test_a_leader_stays_if_all_disks_are_slow(servers: Cluster) -> None:
-    """03/E-1930: each sync outlasts the longest election timeout."""
-    leader, term = servers.leader(), servers.shards()["0"]["term"]
+@pytest.mark.parametrize("servers", [3], indirect=True)
+def test_leaders_stay_if_all_disks_are_slow(servers: Cluster) -> None:
+    """03/E-1930, 03/E-1955: each sync outlasts the longest election timeout, and the shards share the log."""
     for at in range(3):
-        delay(servers, at, 3)
-    with grpc.insecure_channel(servers.servers[leader].address) as channel:
-        for _ in range(3):
-            LittleHorseStub(channel).RunWf(RunWfRequest(wf_spec_name="nap"), timeout=DEADLINE_SECONDS)
-    assert servers.shards()["0"]["term"] == term
+        if servers.leader(str(at)) != at:
+            servers.command(servers.servers[0], "transfer", at, "--to", servers.number(at))
+    terms = {name: shard["term"] for name, shard in servers.shards().items()}
+    with grpc.insecure_channel(servers.servers[0].address) as channel:
+        stub, request, starts = LittleHorseStub(channel), RunWfRequest(wf_spec_name="nap"), []
+        # One longer sync brings the first disk out of phase with the others, and a steady load keeps it so.
+        for syncs, count in ((5.2, 3, 3), 60), ((3, 3, 3), 160):
+            for at, seconds in enumerate(syncs):
+                delay(servers, at, seconds)
+            for _ in range(count):
+                starts.append(stub.RunWf.future(request, timeout=DEADLINE_SECONDS))
+                time.sleep(0.1)
+        for at in range(3):
+            delay(servers, at, 0)
+        failures = [error for call in starts if (error := call.exception())]
+    assert not any(HANDOVER in server.log() for server in servers.servers)
+    assert {name: shard["term"] for name, shard in servers.shards().items()} == terms
+    assert not failures
 
 
 @pytest.mark.parametrize("syncs", [(0, 5), (5, 5)])

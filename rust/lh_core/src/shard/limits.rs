@@ -218,7 +218,11 @@ pub const SYNC_PATIENCE_TICKS: u32 = 120;
 /// Ticks that slow syncs may cost a shard before its leader hands over: several times the cost of the handover.
 pub const HANDOVER_TICKS: u32 = 30;
 
-/// Ticks without such a loss after which the earlier ones no longer count.
+/// How many times as long as the others a leader must take to store an entry for its disk to count as slower. With
+/// equal disks it may take twice as long: the entry waits for the sync of another shard first.
+pub const SLOWER_DISK_FACTOR: u32 = 4;
+
+/// Ticks without a loss by slow syncs after which the earlier ones no longer count.
 pub const DISK_RECOVERY_TICKS: u32 = 50;
 
 /// Tick in ms of a shard that only other servers store, while it has no requests. A server may have a thousand.

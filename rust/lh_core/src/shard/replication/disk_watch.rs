@@ -2,10 +2,12 @@
 //! keep such a leader for ever.
 //!
 //! Time is counted in ticks, so a paused process counts none. A leader hands over only while the others could commit
-//! without it, so it stays if all disks are slow.
+//! without it, and have stored its entries several times as fast, so it stays if all disks are slow (03/E-1955).
 //!
 //! Votes and the replies of followers wait for syncs. Lest a group take slow disks for dead servers, such a replica
 //! shows that it lives, and gives an election more time (03/E-1930, E-1931).
+
+use std::mem;
 
 use crate::ports::GroupStatus;
 use crate::shard::limits;
@@ -17,7 +19,14 @@ pub struct DiskWatch {
     sync: Option<u64>,
     /// Ticks for which it has been the oldest one.
     waited_ticks: u32,
-    /// Ticks in which a slow sync has held up entries that a majority had.
+    /// End of the log at the latest tick of a sync.
+    last_index: u64,
+    /// Ticks for which a majority of the others has lacked the entries that this leader is waiting for.
+    others_ticks: u32,
+    /// Ticks in which the oldest sync, being slow, has held up entries that a majority had. They count as lost only
+    /// once the others prove to be clearly faster.
+    held_ticks: u32,
+    /// Ticks that were lost in this way.
     lost_ticks: u32,
     /// Ticks since the latest of them.
     quiet_ticks: u32,
@@ -30,9 +39,12 @@ impl DiskWatch {
     pub fn on_tick(&mut self, sync: Option<u64>, status: impl FnOnce() -> GroupStatus) -> Option<u64> {
         self.waited_ticks = if sync.is_some() && sync == self.sync { self.waited_ticks.saturating_add(1) } else { 0 };
         self.sync = sync;
-        let successor = if self.waited_ticks >= limits::SLOW_SYNC_TICKS { successor(&status()) } else { None };
-        if successor.is_some() {
-            self.lost_ticks += 1;
+        let status = sync.map(|_| status()).unwrap_or_default();
+        self.time_others(&status);
+        let successor = if self.waited_ticks >= limits::SLOW_SYNC_TICKS { successor(&status) } else { None };
+        self.held_ticks = if successor.is_some() { self.held_ticks + 1 } else { 0 };
+        if successor.is_some() && self.are_others_faster() {
+            self.lost_ticks += mem::take(&mut self.held_ticks);
             self.quiet_ticks = 0;
         } else if self.quiet_ticks < limits::DISK_RECOVERY_TICKS {
             self.quiet_ticks += 1;
@@ -44,6 +56,26 @@ impl DiskWatch {
         }
         self.lost_ticks = 0;
         successor
+    }
+
+    /// Counts the tick if the others still store entries. The count continues for entries that were appended behind
+    /// unapplied ones, because the others began with them before their sync became the oldest one here.
+    fn time_others(&mut self, status: &GroupStatus) {
+        if status.progress.is_empty() || status.applied_index >= self.last_index {
+            self.others_ticks = 0;
+        }
+        self.last_index = status.last_index;
+        let voters = status.progress.iter().filter(|peer| status.voters.contains(&peer.id));
+        let complete = voters.filter(|peer| peer.matched >= status.last_index).count();
+        if !status.progress.is_empty() && 2 * complete <= status.voters.len() {
+            self.others_ticks = self.others_ticks.saturating_add(1);
+        }
+    }
+
+    /// Returns whether the oldest sync has taken too long for a disk like those of the others.
+    fn are_others_faster(&self) -> bool {
+        self.waited_ticks
+            >= self.others_ticks.saturating_mul(limits::SLOWER_DISK_FACTOR).min(limits::SYNC_PATIENCE_TICKS)
     }
 
     /// Returns whether the peer that waits for this replica should be told now that it lives.
@@ -79,3 +111,7 @@ fn successor(status: &GroupStatus) -> Option<u64> {
     let best = ahead.iter().max_by_key(|peer| peer.matched).map(|peer| peer.id);
     best.filter(|_| 2 * ahead.len() > status.voters.len())
 }
+
+#[cfg(test)]
+#[path = "../tests/disk_watch.rs"]
+mod tests;
