@@ -81,7 +81,7 @@ def test_problems_are_listed_as_far_as_they_are_known() -> None:
     groups: Any = {1: group(1), 2: group(1), 3: group(1), 4: []}
     cluster = view(groups, 5, health=health, replica_problems={1: ["own"], 3: ["old"]})
     assert [one.text for one in reported_problems(cluster)] == [
-        "Servers 1 and 2: shared.",
+        "Servers 1 and 2 each report: shared.",
         "Server 1: own.",
         "Server 2: it is not ready, because it waits.",
         "Server 3: old.",
@@ -222,7 +222,7 @@ def test_an_election_is_no_incident() -> None:
     """Each transfer of leadership and each restart causes one."""
     said = summary(view({1: group(0, term=5), 2: group(1), 3: group(0, term=5)}))
     assert said.tone == "busy"
-    assert said.text.startswith("Shard 0 elects a new leader, which takes a second or two.")
+    assert said.text.startswith("Shard 0 elects a new leader, which takes a second or two with fast disks.")
     assert "network" not in said.text
 
 

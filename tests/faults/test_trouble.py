@@ -31,7 +31,10 @@ def test_process_records_are_read_from_the_log() -> None:
         "saved a backup of 1 MiB in x",
     ]
     for number in (2, 3):
-        lines += [f"process {number} is starting; settings: x", "this server was restored from a backup at noon"]
+        lines += [
+            f"process {number} is starting; settings: x",
+            "this server was restored from a backup or recovered at noon",
+        ]
     lines += ["the previous process 2 was killed or crashed", "SIGHUP: the log continues", "stopped"]
     assert read_log("\n".join(f'{{"message": "{line}"}}' for line in lines)) == [
         ProcessRecord(was_full=True, backups=1, end="lost"),

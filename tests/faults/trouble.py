@@ -60,7 +60,7 @@ def read_log(log: str) -> list[ProcessRecord]:
             processes.append(ProcessRecord(end="unknown"))
         elif message.endswith("was killed or crashed"):
             processes[-2].end = "killed"
-        elif message.startswith("this server was restored from a backup at"):
+        elif message.startswith("this server was restored from a backup or recovered at"):
             # The message is repeated at each later start.
             processes[-1].was_restored = message != origin
             if processes[-1].was_restored and processes[-2].end == "unknown":

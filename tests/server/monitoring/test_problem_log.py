@@ -42,9 +42,11 @@ def test_a_slow_disk_is_logged(caplog: pytest.LogCaptureFixture) -> None:
     quick: list[Sample] = [("lh_log_write_seconds_bucket", [("le", "1")], 9), ("lh_log_write_seconds_count", [], 9)]
     slow: list[Sample] = [("lh_log_write_seconds_bucket", [("le", "1")], 9), ("lh_log_write_seconds_count", [], 11)]
     waits: Sample = ("lh_log_write_pending_seconds", [], 12)
-    assert logged(caplog, quick, [*quick, waits], [*quick, waits], slow, slow) == [
+    later: list[Sample] = [slow[0], ("lh_log_write_seconds_count", [], 12)]
+    assert logged(caplog, quick, [*quick, waits], [*quick, waits], slow, slow, later) == [
         "the disk is slow: one write of the log has taken 12 s so far",
         "the disk is slow: 2 writes of the log took more than 1 s each",
+        "the disk is slow: 1 write of the log took more than 1 s",
     ]
 
 

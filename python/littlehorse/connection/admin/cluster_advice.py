@@ -45,7 +45,8 @@ def summary(cluster: ClusterView) -> Advice:
         has_links = not (cluster.broken_links or cluster.silent_voters(leaderless))
         suspect = "the disks and the load of the servers" if has_links else "the network and the disks of the servers"
         return Advice(
-            "busy", f"{elect} a new leader, which takes a second or two. If it takes longer, check {suspect}."
+            "busy",
+            f"{elect} a new leader, which takes a second or two with fast disks. If it takes longer, check {suspect}.",
         )
     if len(cluster.servers) == 2:
         return Advice("wait", "With two servers, neither may fail: start a third one with --join.")
@@ -94,7 +95,10 @@ def reported_problems(cluster: ClusterView) -> list[Advice]:
     for server in sorted(cluster.reports):
         for problem in cluster.problems(server):
             servers.setdefault(problem, []).append(server)
-    found = [Advice("wait", f"{_name('server', some, is_first=True)}: {text}.") for text, some in servers.items()]
+    found = [
+        Advice("wait", f"{_name('server', some, is_first=True)}{' each report' if len(some) > 1 else ''}: {text}.")
+        for text, some in servers.items()
+    ]
     reasons: dict[str, list[int]] = {}
     for server in cluster.servers_without_health:
         reasons.setdefault(_missing_reason(cluster, server), []).append(server)

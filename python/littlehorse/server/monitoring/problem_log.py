@@ -94,10 +94,10 @@ class ProblemLog:
             "lh_log_write_seconds_bucket", le=f"{SLOW_WRITE_SECONDS:g}"
         )
         if slow > self._slow:
+            count = round(slow - self._slow)
+            writes, each = ("write", "") if count == 1 else ("writes", " each")
             logger.warning(
-                "the disk is slow: %.0f writes of the log took more than %g s each",
-                slow - self._slow,
-                SLOW_WRITE_SECONDS,
+                "the disk is slow: %d %s of the log took more than %g s%s", count, writes, SLOW_WRITE_SECONDS, each
             )
         self._slow = slow
         pending_seconds = samples.total("lh_log_write_pending_seconds")

@@ -56,7 +56,7 @@ def log_origin(data_dir: Path) -> None:
     """Logs when the data were restored or copied, because the original may still be in use. Raises OSError."""
     identity = engine.stored_identity(str(data_dir))
     if identity is not None and identity.copy_of is not None:
-        logger.info("this server was restored from a backup at %s", _format_time(identity.created_ms))
+        logger.info("this server was restored from a backup or recovered at %s", _format_time(identity.created_ms))
     copied_ms = engine.copied_ms(str(data_dir))
     if copied_ms is not None:
         logger.info(

@@ -19,7 +19,7 @@ GROUPS = [GROUP, replace(GROUP, shard=METADATA_SHARD)]
 @pytest.mark.parametrize(
     ("change", "obstacle"),
     [
-        ({"leader": 0}, "it cannot reach the leader of shard metadata"),
+        ({"leader": 0}, "it knows no leader of shard metadata"),
         ({"needs_data_copy": True}, "it lacks entries of shard metadata that the others no longer keep"),
         ({"voters": frozenset((2, 3, 4))}, "it has no replica of shard metadata"),
         ({"voters": frozenset((2, 3)), "learners": frozenset((1,))}, "it is not yet a voter in shard metadata"),

@@ -93,7 +93,7 @@ class Readiness:
 
     def _obstacle(self, group: GroupStatus, *, is_needed: bool = False) -> str | None:
         if group.leader == 0:
-            return f"it cannot reach the leader of shard {group.name}"
+            return f"it knows no leader of shard {group.name}"
         if not (group.is_stored or is_needed):
             return None
         if group.needs_data_copy:
