@@ -92,7 +92,7 @@ pub enum EngineError {
     #[error("the engine did not answer in time")]
     TimedOut,
     /// A fatal error has occurred, so no reply can come; a write may still take effect.
-    #[error("the server has failed and must be restarted")]
+    #[error("the server is stopping after a failure")]
     FatalError,
     /// The error of a shard.
     #[error(transparent)]
