@@ -35,6 +35,7 @@ class Link:
         self.is_open.set()
         self.delay_seconds = 0.0
         """Maximum of the random delay of each chunk."""
+        self.accepts_connections = True
         self.disturbed = 0
         """Number of delayed chunks."""
 
@@ -107,6 +108,8 @@ class Links:
             body = await reader.readexactly(int.from_bytes(head[len(MAGIC) :][:4], "little"))
             hello = Hello.FromString(body)
             sender, receiver = getattr(hello, "from"), hello.to
+            if not self._links[sender, receiver].accepts_connections:
+                return
             other_reader, other_writer = await asyncio.open_connection(host, port)
             connection = Connection((other_writer, writer))
             with _closing(other_writer), self._registered(frozenset((sender, receiver)), connection):
@@ -161,6 +164,11 @@ class Links:
 
         self._do(close())
 
+    def refuse(self, sender: int, receiver: int) -> None:
+        """Lets only the second server connect to the first, as a firewall might."""
+        self._links[sender, receiver].accepts_connections = False
+        self.reset(sender, receiver)
+
     def slow(self, seconds: float, *pairs: tuple[int, int]) -> None:
         """Delays all data from the first to the second server of each pair by up to `seconds`."""
 
@@ -201,6 +209,7 @@ class Links:
                 disturbed += link.disturbed
                 link.disturbed, link.delay_seconds = 0, 0.0
                 link.is_open.set()
+                link.accepts_connections = True
             return disturbed
 
         return self._do(open_all())

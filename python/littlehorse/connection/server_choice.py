@@ -97,6 +97,7 @@ class ServerChoice:
 
     def __init__(self, chosen: str = "") -> None:
         self._chosen = chosen
+        self._failed = ""
         self._next_check = -math.inf
         self.left: dict[str, Health] = {}
         """The servers that a check has replaced, each with the reason, until they are chosen again."""
@@ -104,8 +105,10 @@ class ServerChoice:
     def server(self, addresses: Sequence[str], probe: Probe) -> str:
         """Returns the chosen server; chooses one if there is none."""
         if (chosen := self._chosen) not in addresses:
-            # A server that was left would delay each choice if it came first.
-            chosen = self._choose(best_server(sorted(addresses, key=self.left.__contains__), probe))
+            # A server that was left would delay each choice if it came first. One at which a call has just failed may
+            # not know yet that it is cut off.
+            ranked = sorted(addresses, key=lambda address: (address in self.left, address == self._failed))
+            chosen = self._choose(best_server(ranked, probe))
         return chosen
 
     def _choose(self, server: str) -> str:
@@ -118,9 +121,9 @@ class ServerChoice:
         return server in self.left
 
     def forget(self, server: str) -> None:
-        """Chooses again before the next call, if this is the chosen server."""
+        """Chooses again before the next call, preferably another one, if this is the chosen server."""
         if self._chosen == server:
-            self._chosen = ""
+            self._chosen, self._failed = "", server
 
     def check_soon(self, server: str, addresses: Sequence[str], probe: Probe) -> None:
         """Probes a server in the background, and leaves it if another one is better."""

@@ -42,6 +42,8 @@ class FakeServer(grpc.GenericRpcHandler):
             self.released.wait(DEADLINE_SECONDS)
         if rpc == "Check":
             return b"\x08\x02" if self.state == "cut off" else b"\x08\x01"
+        if self.state == "losing writes":
+            context.abort(grpc.StatusCode.UNAVAILABLE, "the command may still take effect")
         if self.state == "cut off":
             status = Status()
             status.details.add().Pack(RetryInfo(retry_delay={"nanos": 10_000_000}))
@@ -117,6 +119,16 @@ def test_a_cut_off_server(servers: Servers, call: Call) -> None:
     call(lambda client: client.start("job"))
     assert second.calls.count("RunWf") == 1
     assert cli.ConnectionSettings.read().address == second.address
+
+
+def test_a_server_that_does_not_know_that_it_is_cut_off(servers: Servers, call: Call) -> None:
+    """03/E-1330: it still passes probes, but the caller's next attempt would wait there for a leader."""
+    first, second = servers
+    first.state = "losing writes"
+    with pytest.raises(Unreachable, match="may still take effect"):
+        call(lambda client: client.start("job"))
+    call(lambda client: client.start("job"))
+    assert (first.calls.count("RunWf"), second.calls.count("RunWf")) == (2, 1)
 
 
 @pytest.mark.parametrize("state", ["frozen", "cut off"])

@@ -17,7 +17,15 @@ from littlehorse import create_workflow_spec
 from littlehorse.client import AsyncClient, Client, TimedOut, Unreachable
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import ShardStatus
-from littlehorse.model import LittleHorseStub, PollTaskRequest, PutTaskDefRequest, RunWfRequest, TaskDefId
+from littlehorse.connection.server_choice import Health, probe_channel
+from littlehorse.model import (
+    LittleHorseStub,
+    PollTaskRequest,
+    PutTaskDefRequest,
+    RunWfRequest,
+    StopWfRunRequest,
+    TaskDefId,
+)
 from littlehorse.worker import Workers
 from littlehorse.workflow import Workflow
 from tests.cluster.growth.calls import Caller
@@ -155,3 +163,19 @@ def test_costly_commands_change_no_leader(tmp_path: Path) -> None:
         codes = {call.code() for call in calls}
         assert unplanned_terms() <= before
         assert codes - {grpc.StatusCode.RESOURCE_EXHAUSTED, grpc.StatusCode.DEADLINE_EXCEEDED} == {grpc.StatusCode.OK}
+
+
+def test_a_server_that_hears_its_leaders_but_cannot_reach_them(tmp_path: Path, links: Links) -> None:
+    """03/E-1330, E-1855: it says so, and refuses a write instead of trying to pass it on for ever."""
+    with cluster(tmp_path, links=links) as servers:
+        servers.start_first()
+        servers.grow()
+        with grpc.insecure_channel(servers.servers[2].address) as channel:
+            for other in (1, 2):
+                links.refuse(3, other)
+            eventually(lambda: all(it.leader in (1, 2) for it in status_at(servers.servers[2].address).shards), "leads")
+            with pytest.raises(grpc.RpcError, match="no leader at the moment; nothing was done"):
+                LittleHorseStub(channel).StopWfRun(StopWfRunRequest(wf_run_id={"id": "any"}), timeout=SECONDS)
+            assert probe_channel(channel, SECONDS) is Health.NOT_SERVING
+            links.heal()
+            eventually(lambda: probe_channel(channel, SECONDS) is Health.SERVING, "it serves again")

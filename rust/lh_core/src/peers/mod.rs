@@ -309,6 +309,10 @@ impl PeerNetwork for Peers {
         self.statuses.is_responsive(peer)
     }
 
+    fn is_unreachable(&self, peer: u64) -> bool {
+        self.lock().connections.get(&peer).is_some_and(|connection| connection.state() == ConnectionState::Broken)
+    }
+
     fn leader_of(&self, shard: u32) -> Option<u64> {
         self.statuses.leaders.get(shard)
     }

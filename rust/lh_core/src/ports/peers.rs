@@ -30,6 +30,11 @@ pub trait PeerNetwork: Send + Sync {
         false
     }
 
+    /// Returns whether no request can be sent to this peer at the moment. Its own messages may still arrive.
+    fn is_unreachable(&self, _peer: u64) -> bool {
+        false
+    }
+
     /// Returns the server that leads a shard, as far as the other servers have reported. For shards that this server
     /// does not store.
     fn leader_of(&self, _shard: u32) -> Option<u64> {
@@ -92,7 +97,7 @@ impl PeerHosts for () {
 #[derive(Clone, Debug, Default)]
 pub struct SharedLeader {
     peer: Arc<AtomicU64>,
-    is_disk_hanging: Arc<AtomicBool>,
+    is_out_of_reach: Arc<AtomicBool>,
 }
 
 impl SharedLeader {
@@ -111,14 +116,14 @@ impl SharedLeader {
         Some(self.peer.load(Ordering::Relaxed)).filter(|peer| *peer != 0)
     }
 
-    /// Records whether the replica on this server waits for its disk, and so cannot follow any leader.
-    pub fn set_disk_hanging(&self, is_hanging: bool) {
-        self.is_disk_hanging.store(is_hanging, Ordering::Relaxed);
+    /// Records whether this server cannot use the leader: it has no connection to it, or its replica waits for the disk.
+    pub fn set_out_of_reach(&self, is_out_of_reach: bool) {
+        self.is_out_of_reach.store(is_out_of_reach, Ordering::Relaxed);
     }
 
     /// Returns whether the shard can be used through this server.
     pub fn is_usable(&self) -> bool {
-        self.get().is_some() && !self.is_disk_hanging.load(Ordering::Relaxed)
+        self.get().is_some() && !self.is_out_of_reach.load(Ordering::Relaxed)
     }
 }
 

@@ -266,8 +266,9 @@ impl Follower {
                 let _ = reply.send(Err(ShardError::Unavailable(OUTCOME_LATE.to_owned())));
             }
         }
-        let consensus = &core.parts.consensus;
-        if consensus.leader_id() != 0 && !consensus.is_leader() {
+        let leader = core.parts.consensus.leader_id();
+        // Without a connection they would come back, and so never expire.
+        if leader != 0 && !core.parts.consensus.is_leader() && !core.parts.network.is_unreachable(leader) {
             self.leaderless_requests.drain().into_iter().for_each(|message| self.forward_to_leader(core, message));
         }
         self.read_index.retry(core);

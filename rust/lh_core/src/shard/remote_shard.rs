@@ -170,7 +170,10 @@ impl RequestForwarder {
         self.update_leader();
         let leader = self.leader.get().unwrap_or_default();
         self.former_leaders.abandon_silent(self.shard, leader, self.network.as_ref());
-        if leader != 0 {
+        let is_unreachable = self.network.is_unreachable(leader);
+        self.leader.set_out_of_reach(is_unreachable);
+        // Without a connection they would come back, and so never expire.
+        if leader != 0 && !is_unreachable {
             self.leaderless_requests.drain().into_iter().for_each(|message| self.forward(message));
         }
     }

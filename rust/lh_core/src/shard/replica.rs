@@ -151,7 +151,7 @@ impl<C: Consensus> Replica<C> {
             self.count_busy_time();
             self.wait(&mut timer).await;
         }
-        self.core.parts.leader.set_disk_hanging(false);
+        self.core.parts.leader.set_out_of_reach(false);
         match self.closing.take() {
             Some(PendingClose { unfinished, reply }) if !self.core.has_failed => {
                 let consensus = &self.core.parts.consensus;
@@ -289,7 +289,9 @@ impl<C: Consensus> Replica<C> {
             membership::update_metrics(&self.core);
             self.count_stalled_time();
             let (shard, leader) = (self.core.parts.shard, self.core.parts.consensus.leader_id());
-            self.former_leaders.abandon_silent(shard, leader, self.core.parts.network.as_ref());
+            let network = self.core.parts.network.as_ref();
+            self.former_leaders.abandon_silent(shard, leader, network);
+            self.core.parts.leader.set_out_of_reach(self.disk_watch.is_hanging() || network.is_unreachable(leader));
             match &mut self.role {
                 Role::Leader(leader) => {
                     leader.detect_clock_set_back(&self.core);
@@ -313,13 +315,12 @@ impl<C: Consensus> Replica<C> {
     /// Hands the leadership over if the disk holds the shard up. Other replicas show that they still live.
     fn watch_disk(&mut self) {
         let sync = self.core.oldest_sync();
-        let ReplicaParts { consensus, leader, shard, .. } = &mut self.core.parts;
+        let ReplicaParts { consensus, shard, .. } = &mut self.core.parts;
         if let Some(successor) = self.disk_watch.on_tick(sync, || consensus.status()) {
             let shard = name_of(*shard);
             warn(format_args!("shard {shard}: the disk hangs or is very slow, so server {successor} takes over"));
             consensus.transfer_leader(successor);
         }
-        leader.set_disk_hanging(self.disk_watch.is_hanging());
         if self.disk_watch.is_keep_alive_due() && !consensus.is_leader() {
             self.core.send(self.core.parts.consensus.keep_alive());
         }
