@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import argparse
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
@@ -49,11 +50,10 @@ class Kind:
     request: Callable[..., Message]
     show: Callable[..., Sequence[Block]] = message_blocks
 
-    def get(self, connection: Connection, id: list[str]) -> CommandResult:
-        """Fetches the object with this id, whose parts may be separate or joined with `/`."""
-        reply = connection.call(self.rpc, self.request(*id_parts(id, self.form)))
-        blocks: list[Block] = list(self.show(reply))
-        return CommandResult(reply, blocks)
+    def get(self, connection: Connection, arguments: argparse.Namespace) -> CommandResult:
+        """Fetches the object with the given id, whose parts may be separate or joined with `/`."""
+        reply = connection.call(self.rpc, self.request(*id_parts(arguments.id, self.form)))
+        return CommandResult(reply, self.show(reply))
 
 
 def _external_event(run: str, event: str, guid: str) -> ExternalEventId:
@@ -125,15 +125,15 @@ def correlated_event_id(id: list[str]) -> CorrelatedEventId:
     return CorrelatedEventId(key=key, external_event_def_id=ExternalEventDefId(name=event))
 
 
-def correlated_event(connection: Connection, id: list[str]) -> CommandResult:
+def correlated_event(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls GetCorrelatedEvent."""
-    reply = connection.call("GetCorrelatedEvent", correlated_event_id(id))
+    reply = connection.call("GetCorrelatedEvent", correlated_event_id(arguments.id))
     return CommandResult(reply, show.correlated_event(reply))
 
 
-def user_task_def(connection: Connection, id: list[str]) -> CommandResult:
+def user_task_def(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls GetLatestUserTaskDef, or GetUserTaskDef for NAME/VERSION."""
-    name, version = _versioned(id)
+    name, version = _versioned(arguments.id)
     if version is None:
         reply = connection.call("GetLatestUserTaskDef", GetLatestUserTaskDefRequest(name=name))
     else:
@@ -141,9 +141,9 @@ def user_task_def(connection: Connection, id: list[str]) -> CommandResult:
     return CommandResult(reply, message_blocks(reply))
 
 
-def struct_def(connection: Connection, id: list[str]) -> CommandResult:
+def struct_def(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls GetStructDef, for the latest version unless the id is NAME/VERSION."""
-    name, version = _versioned(id)
+    name, version = _versioned(arguments.id)
     if version is None:
         version = _latest_struct_def(connection, name)
     reply = connection.call("GetStructDef", StructDefId(name=name, version=version))

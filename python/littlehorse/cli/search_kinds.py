@@ -9,27 +9,8 @@ from typing import Any
 
 from littlehorse.cli.display.show import error_text
 from littlehorse.cli.input.values import value_text
-from littlehorse.model import (
-    BulkJobStatus,
-    ExternalEventDefId,
-    LHStatus,
-    NodeRun,
-    PrincipalId,
-    SearchBulkJobRequest,
-    SearchCorrelatedEventRequest,
-    SearchExternalEventDefRequest,
-    SearchExternalEventRequest,
-    SearchNodeRunRequest,
-    SearchPrincipalRequest,
-    SearchQuotaRequest,
-    SearchStructDefRequest,
-    SearchTenantRequest,
-    SearchUserTaskDefRequest,
-    SearchWorkflowEventDefRequest,
-    SearchWorkflowEventRequest,
-    SearchWorkflowMigrationPlanRequest,
-    WorkflowEventDefId,
-)
+from littlehorse.connection.admin.client import request_class
+from littlehorse.model import BulkJobStatus, ExternalEventDefId, LHStatus, NodeRun, PrincipalId, WorkflowEventDefId
 from littlehorse.runs.display.statuses import bulk_job_status, run_status
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.text.run_ids import run_name
@@ -64,11 +45,10 @@ class Filter:
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """A kind of object: the RPC that finds it, its request and filters, and the columns of the results."""
+    """A kind of object: the RPC that finds it, its filters, and the columns of the results."""
 
     text: str
     rpc: str
-    request: Callable[..., Any]
     filters: Sequence[Filter]
     columns: Sequence[str]
     row: Callable[[Any], list[str]]
@@ -85,7 +65,7 @@ class Kind:
             found.field: found.read(values[found.field]) for found in self.filters if values[found.field] is not None
         }
         span = {"earliest_start": arguments.earliest, "latest_start": arguments.latest} if self.has_span else {}
-        return self.request(**fields, **span, **page)
+        return request_class(self.rpc)(**fields, **span, **page)
 
 
 def _is_yes(text: str) -> bool:
@@ -109,10 +89,10 @@ _NAME = Filter("--name", "name", "all versions of this name")
 _YES_OR_NO = ("yes", "no")
 
 KINDS = {
+    "task-def": Kind("TaskDefs", "SearchTaskDef", [_PREFIX], ["TASK DEF"], lambda found: [found.name]),
     "node-run": Kind(
         "steps of runs",
         "SearchNodeRun",
-        SearchNodeRunRequest,
         [
             Filter(
                 "STATUS",
@@ -132,7 +112,6 @@ KINDS = {
     "external-event": Kind(
         "events that were sent to runs",
         "SearchExternalEvent",
-        SearchExternalEventRequest,
         [
             Filter("EVENT", "external_event_def_id", "name of the event", read=_event, is_required=True),
             Filter("--claimed", "is_claimed", "whether a step has taken the event", read=_is_yes, choices=_YES_OR_NO),
@@ -146,7 +125,6 @@ KINDS = {
     "correlated-event": Kind(
         "events that were sent with a key",
         "SearchCorrelatedEvent",
-        SearchCorrelatedEventRequest,
         [
             Filter("EVENT", "external_event_def_id", "name of the event", read=_event, is_required=True),
             Filter(
@@ -166,7 +144,6 @@ KINDS = {
     "workflow-event": Kind(
         "events that runs threw",
         "SearchWorkflowEvent",
-        SearchWorkflowEventRequest,
         [
             Filter(
                 "EVENT",
@@ -185,7 +162,6 @@ KINDS = {
     "external-event-def": Kind(
         "ExternalEventDefs",
         "SearchExternalEventDef",
-        SearchExternalEventDefRequest,
         [_PREFIX],
         ["EXTERNAL EVENT DEF"],
         lambda found: [found.name],
@@ -193,7 +169,6 @@ KINDS = {
     "workflow-event-def": Kind(
         "WorkflowEventDefs",
         "SearchWorkflowEventDef",
-        SearchWorkflowEventDefRequest,
         [_PREFIX],
         ["WORKFLOW EVENT DEF"],
         lambda found: [found.name],
@@ -201,7 +176,6 @@ KINDS = {
     "user-task-def": Kind(
         "forms",
         "SearchUserTaskDef",
-        SearchUserTaskDefRequest,
         [_PREFIX, _NAME],
         ["USER TASK DEF", "VERSION"],
         lambda found: [found.name, str(found.version)],
@@ -209,16 +183,14 @@ KINDS = {
     "struct-def": Kind(
         "StructDefs",
         "SearchStructDef",
-        SearchStructDefRequest,
         [_PREFIX, _NAME],
         ["STRUCT DEF", "VERSION"],
         lambda found: [found.name, str(found.version)],
     ),
-    "tenant": Kind("tenants", "SearchTenant", SearchTenantRequest, [], ["TENANT"], lambda found: [found.id]),
+    "tenant": Kind("tenants", "SearchTenant", [], ["TENANT"], lambda found: [found.id]),
     "principal": Kind(
         "principals",
         "SearchPrincipal",
-        SearchPrincipalRequest,
         [
             Filter("--admin", "is_admin", "whether they are administrators", read=_is_yes, choices=_YES_OR_NO),
             Filter("--tenant", "tenant_id", "only principals with their own rights in this tenant"),
@@ -230,7 +202,6 @@ KINDS = {
     "quota": Kind(
         "quotas",
         "SearchQuota",
-        SearchQuotaRequest,
         [
             Filter("--tenant", "tenant_id", "only quotas of this tenant"),
             Filter("--principal", "principal", "only quotas of this principal", read=lambda id: PrincipalId(id=id)),
@@ -241,7 +212,6 @@ KINDS = {
     "bulk-job": Kind(
         "bulk jobs",
         "SearchBulkJob",
-        SearchBulkJobRequest,
         [Filter("--status", "status", "e.g. running", choices=BulkJobStatus.keys(), to_choice=bulk_job_status)],
         ["BULK JOB"],
         lambda found: [found.id],
@@ -249,7 +219,6 @@ KINDS = {
     "migration-plan": Kind(
         "plans that move runs to another version",
         "SearchWorkflowMigrationPlan",
-        SearchWorkflowMigrationPlanRequest,
         [_PREFIX, Filter("--workflow --wf-spec", "wf_spec_name", "only plans of this workflow")],
         ["MIGRATION PLAN"],
         lambda found: [found.name],

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
+from typing import Any, TypeVar
 
 import grpc
 
 Call = Callable[[str, Any], Any]
 """Calls an RPC of the contract or an administrative one by name. Raises grpc.RpcError."""
+
+T = TypeVar("T")
 
 NOT_FOUND = grpc.StatusCode.NOT_FOUND
 PERMISSION_DENIED = grpc.StatusCode.PERMISSION_DENIED
@@ -35,6 +37,13 @@ def find(call: Call, rpc: str, request: Any, *others: grpc.StatusCode) -> Any:
     with ignoring(NOT_FOUND, *others):
         return call(rpc, request)
     return None
+
+
+def if_permitted(read: Callable[[], T], otherwise: T) -> T:
+    """Returns the result of `read`, or `otherwise` if the caller lacks the permission to read (08/A-4, A-7)."""
+    with ignoring(PERMISSION_DENIED):
+        return read()
+    return otherwise
 
 
 def all_results(call: Call, rpc: str, request: Any) -> list[Any]:

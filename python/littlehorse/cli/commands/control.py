@@ -24,6 +24,7 @@ from littlehorse.model import (
     HALTING,
     INTERRUPT,
     DeleteCorrelatedEventRequest,
+    DeleteScheduledWfRunRequest,
     DeleteWfRunRequest,
     RescueThreadRunRequest,
     ResumeWfRunRequest,
@@ -224,7 +225,7 @@ def delete_schedule(connection: Connection, arguments: argparse.Namespace) -> Co
     """Calls DeleteScheduledWfRun, which responds the same whether the schedule exists or not (07/SC-12)."""
     id = schedule.stored_id(connection, arguments)
     existed = if_permitted(lambda: find(connection, "GetScheduledWfRun", id) is not None, otherwise=True)
-    reply = schedule.delete(connection, arguments).message
+    reply = connection.call("DeleteScheduledWfRun", DeleteScheduledWfRunRequest(id=id))
     deleted = f"Deleted schedule {arguments.id}. The runs that it started continue."
     return CommandResult(reply, [], deleted if existed else f"There was no schedule {arguments.id}")
 

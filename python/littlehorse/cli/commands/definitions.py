@@ -14,15 +14,8 @@ from littlehorse.cli.input.ids import parse_quota_id
 from littlehorse.cli.input.values import id_number, id_parts
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.cli.waiting_work import work_that_needs
+from littlehorse.connection.admin.client import request_class
 from littlehorse.model import (
-    DeleteExternalEventDefRequest,
-    DeletePrincipalRequest,
-    DeleteQuotaRequest,
-    DeleteStructDefRequest,
-    DeleteTaskDefRequest,
-    DeleteUserTaskDefRequest,
-    DeleteWfSpecRequest,
-    DeleteWorkflowEventDefRequest,
     ExternalEventDefId,
     PrincipalId,
     StructDefId,
@@ -36,13 +29,12 @@ from littlehorse.runs.display.spelling import word
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """A kind of definition: its id, and the request that deletes it. `name` is part of the RPC's name."""
+    """A kind of definition: the form and the parser of its id. `name` is part of the RPC's name."""
 
     name: str
     noun: str
     form: str
     to_id: Callable[..., Any]
-    request: Callable[..., Any]
 
 
 def _wf_spec_id(name: str, version: str) -> WfSpecId:
@@ -55,38 +47,21 @@ def _wf_spec_id(name: str, version: str) -> WfSpecId:
 
 
 KINDS = {
-    "task-def": Kind("TaskDef", "task", "NAME", lambda name: TaskDefId(name=name), DeleteTaskDefRequest),
-    "wf-spec": Kind("WfSpec", "workflow", "NAME/VERSION", _wf_spec_id, DeleteWfSpecRequest),
+    "task-def": Kind("TaskDef", "task", "NAME", lambda name: TaskDefId(name=name)),
+    "wf-spec": Kind("WfSpec", "workflow", "NAME/VERSION", _wf_spec_id),
     "user-task-def": Kind(
         "UserTaskDef",
         "form",
         "NAME/VERSION",
         lambda name, version: UserTaskDefId(name=name, version=id_number(version)),
-        DeleteUserTaskDefRequest,
     ),
     "struct-def": Kind(
-        "StructDef",
-        "struct",
-        "NAME/VERSION",
-        lambda name, version: StructDefId(name=name, version=id_number(version)),
-        DeleteStructDefRequest,
+        "StructDef", "struct", "NAME/VERSION", lambda name, version: StructDefId(name=name, version=id_number(version))
     ),
-    "external-event-def": Kind(
-        "ExternalEventDef",
-        "event type",
-        "NAME",
-        lambda name: ExternalEventDefId(name=name),
-        DeleteExternalEventDefRequest,
-    ),
-    "workflow-event-def": Kind(
-        "WorkflowEventDef",
-        "event type",
-        "NAME",
-        lambda name: WorkflowEventDefId(name=name),
-        DeleteWorkflowEventDefRequest,
-    ),
-    "quota": Kind("Quota", "quota", "TENANT[/PRINCIPAL]", parse_quota_id, DeleteQuotaRequest),
-    "principal": Kind("Principal", "principal", "PRINCIPAL", lambda id: PrincipalId(id=id), DeletePrincipalRequest),
+    "external-event-def": Kind("ExternalEventDef", "event type", "NAME", lambda name: ExternalEventDefId(name=name)),
+    "workflow-event-def": Kind("WorkflowEventDef", "event type", "NAME", lambda name: WorkflowEventDefId(name=name)),
+    "quota": Kind("Quota", "quota", "TENANT[/PRINCIPAL]", parse_quota_id),
+    "principal": Kind("Principal", "principal", "PRINCIPAL", lambda id: PrincipalId(id=id)),
 }
 
 
@@ -95,7 +70,8 @@ def delete(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     kind = KINDS[arguments.kind]
     parts = id_parts(arguments.id, kind.form)
     remark = _check_task_def(connection, parts[0]) if arguments.kind == "task-def" and not arguments.force else ""
-    reply = connection.call(f"Delete{kind.name}", kind.request(id=kind.to_id(*parts)))
+    rpc = f"Delete{kind.name}"
+    reply = connection.call(rpc, request_class(rpc)(id=kind.to_id(*parts)))
     return CommandResult(reply, [], f"Deleted {word(kind.noun, kind.name)} {'/'.join(parts)}{remark}")
 
 

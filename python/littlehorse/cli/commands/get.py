@@ -23,40 +23,30 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     """Declares the kinds of objects. The parts of an id may be separate arguments or joined with `/` (08/K-3)."""
     kinds = parser.add_subparsers(required=True, metavar="KIND")
 
-    def kind(name: str, ids: str, text: str) -> argparse.ArgumentParser:
+    def kind(name: str, ids: str, text: str, carry_out: Callable[..., CommandResult]) -> argparse.ArgumentParser:
         parser = kinds.add_parser(name, parents=[output], help=text)
         parser.add_argument("id", nargs="+", metavar=ids, help="the id; separate its parts with / or spaces")
-        parser.set_defaults(carry_out=_GETTERS[name])
+        parser.set_defaults(carry_out=carry_out)
         return parser
 
-    kind("wf-run", "RUN", "a run with its threads")
-    kind("node-run", "RUN/THREAD/POSITION", "one step of a run")
-    kind("task-run", "RUN/GUID", "a task with its inputs and attempts")
-    kind("user-task-run", "RUN/GUID", "a user task with its results and audit log")
-    kind("variable", "RUN[/THREAD]/NAME", "the current value of a variable")
-    wf_spec = kind("wf-spec", "NAME", "a workflow with its variables and steps")
-    wf_spec.add_argument("--major", type=whole_number, help="major version (default: the latest)")
-    wf_spec.add_argument("--revision", type=whole_number, help="revision, with --major")
-    kind("task-def", "NAME", "a task with its inputs")
-    for name, form, text, get in (
-        ("correlated-event", "KEY/EVENT", "an event that was sent with a key", get_kinds.correlated_event),
-        ("user-task-def", "NAME[/VERSION]", "a form with its fields", get_kinds.user_task_def),
-        ("struct-def", "NAME[/VERSION]", "a struct with its fields", get_kinds.struct_def),
-        *((name, row.form, row.text, row.get) for name, row in get_kinds.KINDS.items()),
-    ):
-        simple = kinds.add_parser(name, parents=[output], help=text)
-        simple.add_argument("id", nargs="+", metavar=form, help="the id; separate its parts with / or spaces")
-        simple.set_defaults(carry_out=_by_id(get))
+    kind("wf-run", "RUN", "a run with its threads", wf_run)
+    kind("node-run", "RUN/THREAD/POSITION", "one step of a run", node_run)
+    kind("task-run", "RUN/GUID", "a task with its inputs and attempts", task_run)
+    kind("user-task-run", "RUN/GUID", "a user task with its results and audit log", user_task_run)
+    kind("variable", "RUN[/THREAD]/NAME", "the current value of a variable", variable)
+    workflow = kind("wf-spec", "NAME", "a workflow with its variables and steps", wf_spec)
+    workflow.add_argument("--major", type=whole_number, help="major version (default: the latest)")
+    workflow.add_argument("--revision", type=whole_number, help="revision, with --major")
+    kind("task-def", "NAME", "a task with its inputs", task_def)
+    kind("correlated-event", "KEY/EVENT", "an event that was sent with a key", get_kinds.correlated_event)
+    kind("user-task-def", "NAME[/VERSION]", "a form with its fields", get_kinds.user_task_def)
+    kind("struct-def", "NAME[/VERSION]", "a struct with its fields", get_kinds.struct_def)
+    for name, row in get_kinds.KINDS.items():
+        kind(name, row.form, row.text, row.get)
     limit.declare_get(kinds, output)
     schedules = kinds.add_parser("schedule", parents=[output], help="a schedule: which runs it starts, and when")
     schedules.add_argument("id", metavar="SCHEDULE", help="id of the schedule")
     schedules.set_defaults(carry_out=schedule.get)
-
-
-def _by_id(
-    get: Callable[[Connection, list[str]], CommandResult],
-) -> Callable[[Connection, argparse.Namespace], CommandResult]:
-    return lambda connection, arguments: get(connection, arguments.id)
 
 
 def wf_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -114,14 +104,3 @@ def task_def(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     (name,) = id_parts(arguments.id, "NAME")
     reply = connection.call("GetTaskDef", TaskDefId(name=name))
     return CommandResult(reply, show.task_def(reply))
-
-
-_GETTERS = {
-    "wf-run": wf_run,
-    "node-run": node_run,
-    "task-run": task_run,
-    "user-task-run": user_task_run,
-    "variable": variable,
-    "wf-spec": wf_spec,
-    "task-def": task_def,
-}

@@ -13,15 +13,10 @@ from littlehorse.cli.display import show, show_user_task
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.input.values import parse_wf_run_id
 from littlehorse.cli.parser import whole_number
+from littlehorse.connection.admin.client import request_class
 from littlehorse.connection.reads import all_results
 from littlehorse.model import (
     ExternalEventList,
-    ListExternalEventsRequest,
-    ListNodeRunsRequest,
-    ListTaskRunsRequest,
-    ListUserTaskRunRequest,
-    ListVariablesRequest,
-    ListWorkflowEventsRequest,
     NodeRunList,
     TaskRunList,
     UserTaskRunList,
@@ -58,17 +53,15 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
 
 def node_runs(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls ListNodeRuns."""
-    wf_run_id = parse_wf_run_id(arguments.wf_run)
-    request = ListNodeRunsRequest(wf_run_id=wf_run_id, thread_run_number=arguments.thread)
-    found = _by_time(_all_of_run(connection, "ListNodeRuns", request, NodeRunList()), "arrival_time")
-    return CommandResult(found, [show.node_runs(found.results, _program(connection, found.results))])
+    found = _all_of_run(connection, "ListNodeRuns", arguments.wf_run, thread_run_number=arguments.thread)
+    found = newest_first(found, lambda node: node.arrival_time.ToNanoseconds())
+    return CommandResult(NodeRunList(results=found), [show.node_runs(found, _program(connection, found))])
 
 
 def variables(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls ListVariables."""
-    request = ListVariablesRequest(wf_run_id=parse_wf_run_id(arguments.wf_run))
-    found = _all_of_run(connection, "ListVariables", request, VariableList())
-    return CommandResult(found, [show.variables(found.results, _program(connection, found.results))])
+    found = _all_of_run(connection, "ListVariables", arguments.wf_run)
+    return CommandResult(VariableList(results=found), [show.variables(found, _program(connection, found))])
 
 
 def _program(connection: Connection, parts: Sequence[Any]) -> Program | None:
@@ -78,38 +71,27 @@ def _program(connection: Connection, parts: Sequence[Any]) -> Program | None:
     return None if latest is None else fetch_program(connection.call, latest)
 
 
-def _parts(
-    rpc: str, request: Any, found: Any, table: Callable[[Any], Table], time: str
-) -> Callable[..., CommandResult]:
+def _parts(rpc: str, reply: Any, table: Callable[[Any], Table], time: str) -> Callable[..., CommandResult]:
     """Returns the command that lists one kind of parts of a WfRun; `time` is their field with a time."""
 
     def parts(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-        filled_request = request(wf_run_id=parse_wf_run_id(arguments.wf_run))
-        reply = _by_time(_all_of_run(connection, rpc, filled_request, found()), time)
-        return CommandResult(reply, [table(reply.results)])
+        found = _all_of_run(connection, rpc, arguments.wf_run)
+        found = newest_first(found, lambda part: getattr(part, time).ToNanoseconds())
+        return CommandResult(reply(results=found), [table(found)])
 
     return parts
 
 
-task_runs = _parts("ListTaskRuns", ListTaskRunsRequest, TaskRunList, show.task_runs, "scheduled_at")
-user_task_runs = _parts(
-    "ListUserTaskRuns", ListUserTaskRunRequest, UserTaskRunList, show_user_task.user_task_runs, "scheduled_time"
-)
-external_events = _parts(
-    "ListExternalEvents", ListExternalEventsRequest, ExternalEventList, show.external_events, "created_at"
-)
-workflow_events = _parts(
-    "ListWorkflowEvents", ListWorkflowEventsRequest, WorkflowEventList, show.workflow_events, "created_at"
-)
+task_runs = _parts("ListTaskRuns", TaskRunList, show.task_runs, "scheduled_at")
+user_task_runs = _parts("ListUserTaskRuns", UserTaskRunList, show_user_task.user_task_runs, "scheduled_time")
+external_events = _parts("ListExternalEvents", ExternalEventList, show.external_events, "created_at")
+workflow_events = _parts("ListWorkflowEvents", WorkflowEventList, show.workflow_events, "created_at")
 
 
-def _by_time(found: Any, time: str) -> Any:
-    return type(found)(results=newest_first(found.results, lambda part: getattr(part, time).ToNanoseconds()))
-
-
-def _all_of_run(connection: Connection, rpc: str, request: Any, found: Any) -> Any:
+def _all_of_run(connection: Connection, rpc: str, run: str, **filters: Any) -> list[Any]:
     """Fetches all pages. If they are empty, calls GetWfRun, because only it returns NOT_FOUND for a missing run."""
-    found.results.extend(all_results(connection.call, rpc, request))
-    if not found.results:
+    request = request_class(rpc)(wf_run_id=parse_wf_run_id(run), **filters)
+    found = all_results(connection.call, rpc, request)
+    if not found:
         connection.call("GetWfRun", request.wf_run_id)
     return found

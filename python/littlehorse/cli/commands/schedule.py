@@ -32,7 +32,6 @@ from littlehorse.connection.admin.schedules import (
 )
 from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, find, ignoring
 from littlehorse.model import (
-    DeleteScheduledWfRunRequest,
     ScheduledWfRun,
     ScheduledWfRunId,
     ScheduledWfRunIdList,
@@ -276,10 +275,3 @@ def search(connection: Connection, arguments: argparse.Namespace) -> CommandResu
 
 def _table(schedules: Iterable[Schedule]) -> Table:
     return Table(["SCHEDULE", "WF SPEC", "CRON", "NEXT START"], [_row(row) for row in schedules])
-
-
-def delete(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls DeleteScheduledWfRun. It succeeds even if the schedule does not exist."""
-    id = stored_id(connection, arguments)
-    reply = connection.call("DeleteScheduledWfRun", DeleteScheduledWfRunRequest(id=id))
-    return CommandResult(reply, [], f"Schedule {arguments.id} starts no more runs; those that it started continue.")

@@ -26,7 +26,6 @@ from littlehorse.cli.lookup import find
 from littlehorse.cli.parser import Parser, whole_number
 from littlehorse.model import (
     LHStatus,
-    SearchTaskDefRequest,
     SearchTaskRunRequest,
     SearchUserTaskRunRequest,
     SearchVariableRequest,
@@ -105,10 +104,6 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         "--task", "--task-def", dest="task_def", metavar="TASK", help="only workflows that use this task"
     )
     specs.set_defaults(carry_out=wf_spec)
-
-    definitions = kinds.add_parser("task-def", parents=[output, page], help="TaskDefs")
-    definitions.add_argument("prefix", nargs="?", metavar="PREFIX", help="only names that begin with this text")
-    definitions.set_defaults(carry_out=task_def)
 
     for name, kind in search_kinds.KINDS.items():
         parser_of_kind = kinds.add_parser(
@@ -254,12 +249,6 @@ def wf_spec(connection: Connection, arguments: argparse.Namespace) -> CommandRes
     reply = connection.call("SearchWfSpec", request)
     rows = [[found.name, f"{found.major_version}.{found.revision}"] for found in reply.results]
     return _result(reply, Table(["WF SPEC", "VERSION"], rows))
-
-
-def task_def(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls SearchTaskDef."""
-    reply = connection.call("SearchTaskDef", SearchTaskDefRequest(prefix=arguments.prefix, **_page(arguments)))
-    return _result(reply, Table(["TASK DEF"], [[found.name] for found in reply.results]))
 
 
 def _with_objects(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+from collections.abc import Callable
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display import show_user_task
@@ -34,31 +35,31 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     """Declares the subcommands of `lh user-tasks`."""
     actions = parser.add_subparsers(required=True, metavar="ACTION")
 
-    def action(name: str, text: str) -> argparse.ArgumentParser:
+    def action(name: str, text: str, carry_out: Callable[..., CommandResult]) -> argparse.ArgumentParser:
         parser = actions.add_parser(name, parents=[output], help=text)
         parser.add_argument("id", nargs="+", metavar="RUN/GUID", help="the id; separate its parts with / or spaces")
-        parser.set_defaults(carry_out=_ACTIONS[name])
+        parser.set_defaults(carry_out=carry_out)
         return parser
 
-    assigning = action("assign", "assign it to a user, a group, or a user of a group")
+    assigning = action("assign", "assign it to a user, a group, or a user of a group", assign)
     assigning.add_argument("--user", help="id of the user; without it, the task no longer has a user")
     assigning.add_argument("--group", help="id of the group; without it, the task no longer has a group")
     assigning.add_argument("--override", action="store_true", help="even if it is already assigned to a user")
-    claiming = action("claim", "take it, unless a user already has it; its group stays")
+    claiming = action("claim", "take it, unless a user already has it; its group stays", claim)
     claiming.add_argument("--user", required=True, help="id of the user who takes it")
-    for name, text in (
-        ("save", "save the given fields without completing it"),
-        ("complete", "complete it with the given fields"),
+    for name, text, carry_out in (
+        ("save", "save the given fields without completing it", save),
+        ("complete", "complete it with the given fields", complete),
     ):
-        filling = action(name, text)
+        filling = action(name, text, carry_out)
         filling.add_argument("--user", required=True, help="id of the user who answers")
         filling.add_argument(
             "--result", action=Assignments, default=[], metavar="FIELD=VALUE", help="a field of the form; repeatable"
         )
         if name == "save":
             filling.add_argument("--override", action="store_true", help="even if it belongs to another user")
-    action("cancel", "cancel it, because it is no longer needed")
-    commenting = action("comment", "add a comment")
+    action("cancel", "cancel it, because it is no longer needed", cancel)
+    commenting = action("comment", "add a comment", comment)
     commenting.add_argument("--user", required=True, help="id of the author")
     commenting.add_argument("--text", required=True, help="text of the comment")
 
@@ -181,13 +182,3 @@ def _updated_task(connection: Connection, user_task_run_id: UserTaskRunId) -> Co
 def _result(run: UserTaskRun, note: str = "") -> CommandResult:
     next_step = f"Next: lh runs describe {run_name(run.id.wf_run_id)}"
     return CommandResult(run, show_user_task.user_task_run(run), f"{note} {next_step}".lstrip())
-
-
-_ACTIONS = {
-    "assign": assign,
-    "claim": claim,
-    "save": save,
-    "complete": complete,
-    "cancel": cancel,
-    "comment": comment,
-}

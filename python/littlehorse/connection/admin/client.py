@@ -26,6 +26,11 @@ def is_admin_rpc(rpc: str) -> bool:
     return rpc in SERVICE.methods_by_name
 
 
+def request_class(rpc: str) -> Any:
+    """Returns the class of the request of an RPC of either service."""
+    return GetMessageClass((SERVICE if is_admin_rpc(rpc) else _CONTRACT).methods_by_name[rpc].input_type)
+
+
 def rpc_on(channel: Any, rpc: str) -> Any:
     """Returns a function that calls an RPC of either service on a channel, which may be synchronous or for asyncio."""
     method = (SERVICE if is_admin_rpc(rpc) else _CONTRACT).methods_by_name[rpc]

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import argparse
 from collections import defaultdict
-from collections.abc import Iterator
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.input.values import time_text
-from littlehorse.cli.lookup import find, if_permitted
+from littlehorse.connection.reads import PERMISSION_DENIED, all_results, find
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK
-from littlehorse.model import SearchTaskDefRequest, TaskDefId, TaskWorkerGroup, TaskWorkerMetadata
+from littlehorse.model import SearchTaskDefRequest, TaskWorkerGroup, TaskWorkerMetadata
 
 _OF_WORKFLOW = f"-{COMPUTING_TASK}"
 
@@ -20,8 +19,8 @@ def workers(connection: Connection, _arguments: argparse.Namespace) -> CommandRe
     """Calls GetTaskWorkerGroup for each TaskDef. The JSON has these groups by the names of their TaskDefs."""
     groups: dict[str, TaskWorkerGroup] = {}
     served: defaultdict[str, dict[str, TaskWorkerMetadata]] = defaultdict(dict)
-    for id in _task_defs(connection):
-        if (group := _group_of(connection, id)) is not None:
+    for id in all_results(connection.call, "SearchTaskDef", SearchTaskDefRequest()):
+        if (group := find(connection.call, "GetTaskWorkerGroup", id, PERMISSION_DENIED)) is not None:
             groups[id.name] = group
             for worker, metadata in group.task_workers.items():
                 served[worker][id.name] = metadata
@@ -32,18 +31,3 @@ def workers(connection: Connection, _arguments: argparse.Namespace) -> CommandRe
         tasks = [name for name in names if not name.endswith(COMPUTING_TASK)]
         table.rows.append([worker, time_text(seen), ", ".join(workflows), ", ".join(tasks)])
     return CommandResult(groups, [table])
-
-
-def _group_of(connection: Connection, id: TaskDefId) -> TaskWorkerGroup | None:
-    group: TaskWorkerGroup | None = if_permitted(lambda: find(connection, "GetTaskWorkerGroup", id), otherwise=None)
-    return group
-
-
-def _task_defs(connection: Connection) -> Iterator[TaskDefId]:
-    request = SearchTaskDefRequest()
-    while True:
-        page = connection.call("SearchTaskDef", request)
-        yield from page.results
-        if not page.bookmark:
-            return
-        request.bookmark = page.bookmark
