@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 
-from starlette.routing import BaseRoute, Mount, Router
+from starlette.routing import Mount, Router
 
 from littlehorse.web.api import create_application
 from littlehorse.web.dashboard_routes import DashboardRoutes
@@ -20,15 +20,11 @@ def start_listener(settings: WebSettings, listening: socket.socket) -> HttpListe
     certificate = Certificate(settings.certificate, settings.key) if settings.certificate and settings.key else None
     server = ServerAccess(settings)
     dashboard = DashboardRoutes(settings, server.shared, listening.getsockname()[1])
-    routes = Router(_mounts(server), redirect_slashes=False, default=dashboard)
+    api = Mount(API_PATH, create_application(server, settings.inbound_webhooks))
+    routes = Router([api], redirect_slashes=False, default=dashboard)
 
     async def close() -> None:
         await server.close()
         dashboard.close()
 
     return HttpListener(Guard(routes, server), listening, certificate, close)
-
-
-def _mounts(server: ServerAccess) -> list[BaseRoute]:
-    """Returns the applications beside the dashboard."""
-    return [Mount(API_PATH, create_application(server, server.settings.inbound_webhooks))]

@@ -23,7 +23,7 @@ from littlehorse.durable.job_workflow import register_if_missing
 from littlehorse.model import DeleteScheduledWfRunRequest, ScheduledWfRunId, ScheduleWfRequest
 from littlehorse.runs.fallback.names import named_task
 from littlehorse.values.converter import ValueMismatch
-from littlehorse.values.converter.json_schema import Schema
+from littlehorse.values.converter.json_schema import Schema, record_schema
 from littlehorse.web.api import response_schemas as schemas
 from littlehorse.web.api.interfaces import WorkflowInterface
 from littlehorse.web.api.operation import Call, Operation
@@ -143,10 +143,6 @@ async def _delete(call: Call) -> Response:
     return Response(status_code=204)
 
 
-def _body(properties: dict[str, Schema], *required: str) -> Schema:
-    return {"type": "object", "properties": properties, "required": list(required), "additionalProperties": False}
-
-
 _ONE: dict[int, tuple[str, Schema | None]] = {200: ("The schedule", _SCHEDULE)}
 OPERATIONS = [
     Operation(
@@ -166,9 +162,11 @@ OPERATIONS = [
         "Create a schedule, or replace its definition",
         _put,
         _ONE,
-        body=_body({"workflow": schemas.NAME, "inputs": {"type": "object"}, **_CHANGES}, "workflow"),
+        body=record_schema({"workflow": schemas.NAME, "inputs": {"type": "object"}, **_CHANGES}, ["workflow"]),
     ),
-    Operation("PATCH", _PATH, "update_schedule", "Change times or policies", _patch, _ONE, body=_body(_CHANGES)),
+    Operation(
+        "PATCH", _PATH, "update_schedule", "Change times or policies", _patch, _ONE, body=record_schema(_CHANGES)
+    ),
     Operation("DELETE", _PATH, "delete_schedule", "Delete a schedule", _delete, {204: ("It was deleted", None)}),
     Operation("POST", f"{_PATH}/pause", "pause_schedule", "Pause a schedule", _pausing(True), _ONE),
     Operation("POST", f"{_PATH}/resume", "resume_schedule", "Resume a schedule", _pausing(False), _ONE),

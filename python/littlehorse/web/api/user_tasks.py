@@ -30,7 +30,7 @@ _LISTS = {
 }
 
 
-def _describe(call: Call, found: InboxTask) -> dict[str, Any]:
+def _describe(found: InboxTask) -> dict[str, Any]:
     described = describe_user_task(found)
     described |= {
         "run": run_name(found.task.id.wf_run_id),
@@ -54,9 +54,7 @@ async def _search(call: Call) -> Response:
         bookmark=schemas.bookmark_in(query) or b"",
     )
     page = await call.connection.call_admin("SearchInbox", request)
-    tasks = [
-        {name: value for name, value in _describe(call, found).items() if name not in _DETAILS} for found in page.tasks
-    ]
+    tasks = [{name: value for name, value in _describe(found).items() if name not in _DETAILS} for found in page.tasks]
     content = {"user_tasks": tasks, "matches": page.matches, "missing_shards": list(page.missing_shards)}
     return json_response(content | schemas.next_page(page.bookmark))
 
@@ -66,7 +64,7 @@ async def _id(call: Call) -> UserTaskRunId:
 
 
 async def _get(call: Call) -> Response:
-    return json_response(_describe(call, await call.connection.call_admin("GetInboxTask", await _id(call))))
+    return json_response(_describe(await call.connection.call_admin("GetInboxTask", await _id(call))))
 
 
 async def _read_answers(call: Call, form: Answers, answers: dict[str, Any]) -> dict[str, VariableValue]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 
+from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.response import RequestError, Response, as_json
 from littlehorse.web.dashboard.response_cache import ExpiringCache, ResponseCache
 from littlehorse.web.dashboard.server_client import ServerClient
@@ -41,7 +42,6 @@ class DashboardApi:
 
     def view(self, viewer: Viewer, name: str, fields: dict[str, list[str]], known_tag: str | None) -> Response:
         """Returns the data of a page; 304 if the page has the current version already, which `known_tag` identifies."""
-        from littlehorse.web.dashboard.query import Query
         from littlehorse.web.dashboard.views import VIEWS
 
         view = VIEWS.get(name)
@@ -55,7 +55,6 @@ class DashboardApi:
 
     def progress(self, viewer: Viewer, fields: dict[str, list[str]]) -> Response:
         """Returns what the tasks of a run have reported, after a wait if necessary. Each page gets its own response."""
-        from littlehorse.web.dashboard.query import Query
         from littlehorse.web.dashboard.views.progress import fetch_progress
 
         return Response(200, "application/json", as_json(fetch_progress(viewer.client, Query(fields))))
@@ -63,7 +62,6 @@ class DashboardApi:
     def download(self, viewer: Viewer, name: str, fields: dict[str, list[str]]) -> Response:
         """Returns a file for download."""
         from littlehorse.web.dashboard.downloads import DOWNLOADS
-        from littlehorse.web.dashboard.query import Query
 
         make = DOWNLOADS.get(name)
         if make is None:

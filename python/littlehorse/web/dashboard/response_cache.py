@@ -52,17 +52,14 @@ class ResponseCache:
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
         self._lock = threading.Lock()
-        self._slots: OrderedDict[Hashable, _Slot] = OrderedDict()
+        self._slots: ExpiringCache[Hashable, _Slot] = ExpiringCache(RESPONSES_MAX)
         self._permits = threading.BoundedSemaphore(CONCURRENT_VIEWS)
         self._writes = 0
 
     def get(self, key: Hashable, make: Callable[[], bytes]) -> CachedResponse:
         """Returns the response with this key, recomputed if expired. Raises RequestError if the server is too busy."""
         with self._lock:
-            slot = self._slots.setdefault(key, _Slot())
-            self._slots.move_to_end(key)
-            while len(self._slots) > RESPONSES_MAX:
-                self._slots.popitem(last=False)
+            slot = self._slots.get(key, _Slot)
         with slot.lock:
             if slot.response is None or slot.writes != self._writes or self._clock() >= slot.expires_at:
                 # The response may lack changes that are written from now on.

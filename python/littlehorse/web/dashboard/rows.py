@@ -8,6 +8,7 @@ from typing import Any
 
 import grpc
 
+from littlehorse.connection.reads import PERMISSION_DENIED, if_permitted
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -57,13 +58,12 @@ def fetch_waits(client: ServerClient, data: RunData) -> list[dict[str, Any]]:
     if data.run.status not in (COMPLETED, ERROR, EXCEPTION):
         for node in data.nodes:
             if node.user_task.HasField("user_task_run_id"):
-                id = node.user_task.user_task_run_id
-                found = client.list_if_permitted(lambda id=id: client.find("GetUserTaskRun", id))  # type: ignore[misc]
-                data.user_tasks += [task for task in found if task is not None]
+                task = client.find("GetUserTaskRun", node.user_task.user_task_run_id, PERMISSION_DENIED)
+                data.user_tasks += [] if task is None else [task]
         if len(data.nodes) > 1:  # one of the threads may belong to a handler
             spec = data.run.wf_spec_id
             data.programs[spec.major_version, spec.revision] = client.program(spec)
-        add_workers(lambda name: client.list_if_permitted(lambda: client.workers(name)), data)
+        add_workers(lambda name: if_permitted(lambda: [client.workers(name)], otherwise=[]), data)
     return _waits(data)
 
 

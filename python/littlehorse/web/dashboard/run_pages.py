@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse, ListWfRunsResponse, WfRunRow
-from littlehorse.model import LHStatus, SearchWfRunRequest, WfSpecId
+from littlehorse.model import GetLatestWfSpecRequest, LHStatus, SearchWfRunRequest, WfSpec, WfSpecId
 from littlehorse.runs.story import RunData, fetch_permit_waits
 from littlehorse.web.dashboard.gaps import note_unexamined
 from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value
@@ -112,6 +112,13 @@ def fetch_page(
     return RunPage(runs, base64.urlsafe_b64encode(found.bookmark).decode(), found.looked_at, found.until_ms)
 
 
+def fetch_pages(client: ServerClient, search: SearchWfRunRequest, size: int, bookmark: str = "") -> Iterator[RunPage]:
+    """Yields the page at the bookmark, and each later one when it is asked for."""
+    yield (page := fetch_page(client, search, size, bookmark))
+    while page.bookmark:
+        yield (page := fetch_page(client, search, size, page.bookmark))
+
+
 def search_of_version(id: WfSpecId, status: LHStatus) -> SearchWfRunRequest:
     """Returns the search for the runs of one workflow version that have a status."""
     return SearchWfRunRequest(
@@ -169,6 +176,14 @@ def status_named(name: str) -> Any:
     if name not in _STATUSES:
         raise RequestError(400, "no status", f"{name[:50]!r} is not a status.")
     return _STATUSES[name]
+
+
+def chosen_version(client: ServerClient, workflow: str, text: str) -> WfSpec:
+    """Returns the version that a text names, or the latest one if it is empty. Raises RequestError."""
+    if text:
+        return client.wf_spec(version_named(workflow, text))
+    latest: WfSpec = client.call("GetLatestWfSpec", GetLatestWfSpecRequest(name=workflow))
+    return latest
 
 
 def version_named(workflow: str, text: str) -> WfSpecId:

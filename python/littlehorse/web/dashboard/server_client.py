@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterator
-from typing import TYPE_CHECKING, Any, TypeVar
+from collections.abc import Callable, Hashable, Iterable, Iterator
+from typing import TYPE_CHECKING, Any
 
+import grpc
 from google.protobuf.message import Message
 
 from littlehorse.connection.admin.client import is_admin_rpc
 from littlehorse.connection.event_ids import event_metadata
-from littlehorse.connection.reads import PERMISSION_DENIED, find, ignoring
+from littlehorse.connection.reads import find
 from littlehorse.model import (
     ListVariablesRequest,
     TaskDefId,
@@ -54,9 +55,6 @@ _RUN_EXAMPLES_CACHED = 5000
 _RUN_EXAMPLES_SECONDS = 600.0
 # The tenant of calls that name none (08/T-1).
 DEFAULT_TENANT = "default"
-
-
-T = TypeVar("T")
 
 
 class ServerClient:
@@ -123,15 +121,13 @@ class ServerClient:
         """Calls an administrative RPC; returns its response. Raises grpc.RpcError."""
         return self._channel.connect()[2].call(rpc, request, CALL_SECONDS, self._metadata())
 
-    def find(self, rpc: str, request: Any) -> Any:
-        """Calls an RPC; returns its response, or None if the object does not exist."""
-        return find(self.call, rpc, request)
+    def find(self, rpc: str, request: Any, *others: grpc.StatusCode) -> Any:
+        """Calls an RPC; returns its response, or None if the object does not exist, or for one of these statuses."""
+        return find(self.call, rpc, request, *others)
 
-    def list_if_permitted(self, read: Callable[[], T]) -> list[T]:
-        """Returns the result of `read` in a list; an empty list if the user may not read this part (08/A-7)."""
-        with ignoring(PERMISSION_DENIED):
-            return [read()]
-        return []
+    def find_each(self, rpc: str, ids: Iterable[Any]) -> list[Any]:
+        """Returns the objects that a search has found, without those that have been deleted since."""
+        return [found for id in ids if (found := self.find(rpc, id)) is not None]
 
     def results(self, rpc: str, request: Any, most: int) -> Iterator[Any]:
         """Yields up to `most` results of a search or list, page by page."""

@@ -6,34 +6,20 @@ import json
 import logging
 from typing import Any
 
-from google.protobuf import json_format, symbol_database
+from google.protobuf import json_format
 from google.protobuf.json_format import MessageToDict
 from google.protobuf.struct_pb2 import Struct
 
-from littlehorse.connection.admin.admin_pb2 import (
-    AcknowledgeCauseRequest,
-    CancelWfRunRequest,
-    ChangeInboxTaskRequest,
-    ChangeRepairRequest,
-    ChangeScheduleRequest,
-    CreateRepairRequest,
-    DeleteNotificationChannelRequest,
-    DeleteSavedViewRequest,
-    PutNotificationChannelRequest,
-    PutSavedViewRequest,
-    RerunWfRunRequest,
-    SetVariableRequest,
-    TestNotificationChannelRequest,
-)
+from littlehorse.connection.admin.client import request_class
 from littlehorse.connection.admin.struct_form import InvalidStruct, from_struct, to_struct
-from littlehorse.model import GetLatestWfSpecRequest, RescueThreadRunRequest, WfSpec, service_pb2
+from littlehorse.model import RescueThreadRunRequest, WfSpec
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.story.rescue_target import planned_request, refusal_of_request, rescue_further, rescue_plan
 from littlehorse.web.dashboard.forms import FORMS, FormInput, changed_values, switch_view
 from littlehorse.web.dashboard.graph import inputs_of
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.response import RequestError, as_json
-from littlehorse.web.dashboard.run_pages import version_named
+from littlehorse.web.dashboard.run_pages import chosen_version
 from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.dashboard.views.repairs import search_of
 
@@ -41,12 +27,19 @@ logger = logging.getLogger(__name__)
 
 # The RPCs that pages use. A page that needs another one must add it here.
 RPCS = (
+    "AcknowledgeCause",
     "AssignUserTaskRun",
+    "CancelWfRun",
+    "ChangeInboxTask",
     "CompleteUserTaskRun",
     "DeleteCorrelatedEvent",
+    "DeleteNotificationChannel",
+    "DeleteSavedView",
     "DeleteScheduledWfRun",
     "PutCorrelatedEvent",
     "PutExternalEvent",
+    "PutNotificationChannel",
+    "PutSavedView",
     "PutUserTaskRunComment",
     "RescueThreadRun",
     "ResumeWfRun",
@@ -54,25 +47,8 @@ RPCS = (
     "SaveUserTaskRunProgress",
     "ScheduleWf",
     "StopWfRun",
+    "TestNotificationChannel",
 )
-# The same for administrative RPCs, with their requests.
-ADMIN_RPCS = {
-    "AcknowledgeCause": AcknowledgeCauseRequest,
-    "CancelWfRun": CancelWfRunRequest,
-    "ChangeInboxTask": ChangeInboxTaskRequest,
-    "DeleteNotificationChannel": DeleteNotificationChannelRequest,
-    "DeleteSavedView": DeleteSavedViewRequest,
-    "PutNotificationChannel": PutNotificationChannelRequest,
-    "PutSavedView": PutSavedViewRequest,
-    "TestNotificationChannel": TestNotificationChannelRequest,
-}
-# Forms of administrative RPCs, with their requests.
-ADMIN_FORMS = {
-    "ChangeSchedule": ChangeScheduleRequest,
-    "RerunWfRun": RerunWfRunRequest,
-    "SetVariable": SetVariableRequest,
-}
-_METHODS = service_pb2.DESCRIPTOR.services_by_name["LittleHorse"].methods_by_name
 # The log contains the ids of changed objects, but no contents.
 _LOG_LENGTH_MAX = 200
 # Fields of repairs, which have no message in the contract.
@@ -88,19 +64,14 @@ def write(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:
             f"{name}={value}" for name, value in MessageToDict(request).items() if name in _LOGGED_FIELDS
         )
         logger.info("%s asks for %s of %s", user, rpc, ascii(summary)[1:-1][:_LOG_LENGTH_MAX])
-        kind = CreateRepairRequest if rpc == "CreateRepair" else ChangeRepairRequest
         try:
-            reply = client.call_admin(rpc, from_struct(request, kind, is_strict=True))
+            reply = client.call_admin(rpc, from_struct(request, request_class(rpc), is_strict=True))
         except InvalidStruct as error:
             raise RequestError(400, "INVALID_ARGUMENT", str(error)) from error
         return as_json(MessageToDict(to_struct(reply)))
-    if rpc in ADMIN_RPCS:
-        change = _parse(body, ADMIN_RPCS[rpc]())
-        logger.info("%s asks for %s of %s", user, rpc, _object_of(change))
-        return as_json(MessageToDict(client.call_admin(rpc, change)))
     if rpc not in RPCS:
         raise RequestError(404, "not found", f"The dashboard cannot call {rpc[:50]!r}.")
-    request = _parse(body, _message(rpc))
+    request = _parse(body, request_class(rpc)())
     logger.info("%s asks for %s of %s", user, rpc, _object_of(request))
     reply = _rescue(client, request) if rpc == "RescueThreadRun" else client.call(rpc, request)
     return as_json(MessageToDict(reply))
@@ -128,7 +99,7 @@ def submit(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:
     try:
         content = json.loads(body)
         form = FormInput.from_json(content)
-        request = Struct() if rpc == "switch" else ADMIN_FORMS[rpc]() if rpc in ADMIN_FORMS else _message(rpc)
+        request = Struct() if rpc == "switch" else request_class(rpc)()
         json_format.ParseDict(content["request"], request)
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError, json_format.ParseError) as error:
         raise RequestError(400, "bad request", f"This is not a form for {rpc}: {error}") from error
@@ -170,21 +141,12 @@ def repair_of(client: ServerClient, body: bytes) -> Struct:
     if arguments.get("does") == "cancel":
         request.update({"search": search})
     if arguments.get("does") == "rerun":
-        spec = _wf_spec_of(client, query)
+        spec = chosen_version(client, query.text("workflow"), query.text("version"))
         declared = (variable.var_def for variable in inputs_of(spec))
         values = changed_values(client, declared, FormInput.from_json(arguments))
         variables = {name: MessageToDict(value) for name, value in values.items()}
         request.update({"search": search, "step": _step_name(spec, str(arguments.get("step"))), "variables": variables})
     return request
-
-
-def _wf_spec_of(client: ServerClient, query: Query) -> WfSpec:
-    """Returns the version that a filter names, else the latest one."""
-    name = query.required_text("workflow")
-    if query.text("version"):
-        return client.wf_spec(version_named(name, query.text("version")))
-    latest: WfSpec = client.call("GetLatestWfSpec", GetLatestWfSpecRequest(name=name))
-    return latest
 
 
 def _step_name(spec: WfSpec, node: str) -> str:
@@ -196,11 +158,6 @@ def _step_name(spec: WfSpec, node: str) -> str:
     if node not in names:
         raise RequestError(400, "no step", "Choose the step from which the runs are repeated.")
     return node_title(node) if sum(node_title(name) == node_title(node) for name in names) == 1 else node
-
-
-def _message(rpc: str) -> Any:
-    """Returns an empty request of an RPC."""
-    return symbol_database.Default().GetSymbol(_METHODS[rpc].input_type.full_name)()
 
 
 def _parse(body: bytes, request: Any) -> Any:

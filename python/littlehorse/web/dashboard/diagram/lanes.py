@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from littlehorse.connection.reads import PERMISSION_DENIED
 from littlehorse.model import GetLatestWfSpecRequest, LHStatus, NodeRun, RunChildWfNode, ThreadRun, WfRun, WfSpec
 from littlehorse.runs.story.outcome import FAILED
 from littlehorse.text.run_ids import run_name
@@ -142,10 +143,7 @@ def _child_of(place: Place, node: RunChildWfNode, visits: Sequence[NodeRun]) -> 
     client = place.scene.client
     if place.progress is None:
         request = GetLatestWfSpecRequest(name=node.wf_spec_name, major_version=node.major_version)
-        found = client.list_if_permitted(lambda: client.find("GetLatestWfSpec", request)) if node.wf_spec_name else []
-        return None, next(iter(found), None)
+        return None, client.find("GetLatestWfSpec", request, PERMISSION_DENIED) if node.wf_spec_name else None
     ids = [it.run_child_wf.child_wf_run_id for it in visits if it.run_child_wf.HasField("child_wf_run_id")]
-    run: WfRun | None = next(
-        iter(client.list_if_permitted(lambda: client.find("GetWfRun", ids[-1])) if ids else []), None
-    )
+    run: WfRun | None = client.find("GetWfRun", ids[-1], PERMISSION_DENIED) if ids else None
     return run, None if run is None else client.wf_spec(run.wf_spec_id)

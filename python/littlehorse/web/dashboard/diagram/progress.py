@@ -126,14 +126,17 @@ class Progress:
 
     @cached_property
     def _all_steps(self) -> dict[int, list[NodeRun]] | None:
-        if count_steps(self.run) > _RUN_STEPS_MAX:
+        return self._steps_of_run(_RUN_STEPS_MAX)
+
+    def _steps_of_run(self, most: int) -> dict[int, list[NodeRun]] | None:
+        """Returns all steps by their thread; None if the run has more than `most`."""
+        if count_steps(self.run) > most:
             return None
-        request = ListNodeRunsRequest(wf_run_id=self.run.id)
-        listed = list(self._client.results("ListNodeRuns", request, _RUN_STEPS_MAX + 1))
+        listed = list(self._client.results("ListNodeRuns", ListNodeRunsRequest(wf_run_id=self.run.id), most + 1))
         found: dict[int, list[NodeRun]] = defaultdict(list)
         for node in sorted(listed, key=_position):
             found[node.id.thread_run_number].append(node)
-        return found if len(listed) <= _RUN_STEPS_MAX else None
+        return found if len(listed) <= most else None
 
 
 def shown_status(thread: ThreadRun) -> str:

@@ -3,20 +3,19 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.connection.admin.admin_pb2 import ListWfRunsResponse, WfRunRow
-from littlehorse.model import ERROR, EXCEPTION, LHStatus, SearchWfRunRequest, VariableValue
+from littlehorse.connection.admin.admin_pb2 import WfRunRow
+from littlehorse.model import ERROR, EXCEPTION, LHStatus, VariableValue
 from littlehorse.text.run_ids import run_name
 from littlehorse.web.dashboard.downloads.csv_table import Cell, csv_table
 from littlehorse.web.dashboard.json_view import to_milliseconds, value_text, version
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.rows import title_variables, wait_reason_rows
-from littlehorse.web.dashboard.run_pages import run_data_of
+from littlehorse.web.dashboard.run_pages import fetch_pages, run_data_of
 from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.dashboard.views.runs import passes, request_of
 
@@ -37,7 +36,7 @@ def create_run_table(client: ServerClient, query: Query) -> str:
     rows: list[dict[str, Cell]] = []
     deadline = time.monotonic() + SECONDS_MAX
     is_complete = True
-    for row in _rows(client, search):
+    for row in (run.found for page in fetch_pages(client, search, _PAGE) for run in page.runs):
         if len(rows) == ROWS_MAX or time.monotonic() > deadline:
             is_complete = False
             break
@@ -51,18 +50,6 @@ def create_run_table(client: ServerClient, query: Query) -> str:
             [f"Older runs are missing: this file has the newest {len(rows):,}. Filter by time for the others."]
         )
     return csv_table(head, table)
-
-
-def _rows(client: ServerClient, search: SearchWfRunRequest) -> Iterator[WfRunRow]:
-    request = SearchWfRunRequest()
-    request.CopyFrom(search)
-    request.limit = _PAGE
-    while True:
-        page: ListWfRunsResponse = client.call_admin("ListWfRuns", request)
-        yield from page.rows
-        if not page.HasField("bookmark"):
-            return
-        request.bookmark = page.bookmark
 
 
 def _cells(client: ServerClient, row: WfRunRow, query: Query, names: list[str]) -> dict[str, Cell] | None:

@@ -10,6 +10,7 @@ from littlehorse.client.catalog.answers import Answers
 from littlehorse.client.catalog.schemas import converted, declared_type, schema_of, struct_ids, to_exact_json
 from littlehorse.client.catalog.workflow import Workflow, needs_source
 from littlehorse.connection.admin.admin_pb2 import InboxTask
+from littlehorse.connection.reads import PERMISSION_DENIED
 from littlehorse.model import (
     ExternalEventDef,
     ExternalEventDefId,
@@ -120,8 +121,7 @@ def _struct_defs(client: ServerClient, types: Iterable[TypeDefinition]) -> dict[
     pending = [id for declared in types for id in struct_ids(declared)]
     while pending:
         id = pending.pop()
-        if (id.name, id.version) not in used:
-            for found in filter(None, client.list_if_permitted(lambda: client.find("GetStructDef", id))):  # noqa: B023
-                used[id.name, id.version] = found
-                pending += [it for field in found.struct_def.fields.values() for it in struct_ids(field.field_type)]
+        if (id.name, id.version) not in used and (found := client.find("GetStructDef", id, PERMISSION_DENIED)):
+            used[id.name, id.version] = found
+            pending += [it for field in found.struct_def.fields.values() for it in struct_ids(field.field_type)]
     return used

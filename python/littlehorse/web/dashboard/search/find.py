@@ -10,8 +10,8 @@ from typing import Any
 
 import grpc
 
-from littlehorse.connection.admin.admin_pb2 import ListSchedulesRequest, ListSchedulesResponse
-from littlehorse.connection.reads import find
+from littlehorse.connection.admin.admin_pb2 import ListSchedulesRequest
+from littlehorse.connection.reads import PERMISSION_DENIED, if_permitted, ignoring
 from littlehorse.model import (
     ASSIGNED,
     UNASSIGNED,
@@ -45,10 +45,11 @@ class Results:
     hits: list[Hit] = field(default_factory=list)
     left: list[str] = field(default_factory=list)
 
-    def add(self, hit: Hit) -> None:
-        """Adds a link to a page. Several results may lead to the same page, which is listed once."""
-        if not any((other.page, other.fields) == (hit.page, hit.fields) for other in self.hits):
-            self.hits.append(hit)
+    def add(self, *hits: Hit) -> None:
+        """Adds links to pages. Several results may lead to the same page, which is listed once."""
+        for hit in hits:
+            if not any((other.page, other.fields) == (hit.page, hit.fields) for other in self.hits):
+                self.hits.append(hit)
 
     def as_json(self) -> dict[str, Any]:
         """Returns the data of the view."""
@@ -79,14 +80,12 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         if found.hits and not query.text("all"):
             return found.as_json() | {"isExact": True}
         add_names(text, known, found)
-        for hit in runs_like(client, text, deadline, RECENT):
-            found.add(hit)
-        client.list_if_permitted(lambda: _add_tasks(client, text, known, found))
-        client.list_if_permitted(lambda: _add_keys(client, text, found))
-        client.list_if_permitted(lambda: _add_access(client, text, found))
+        found.add(*runs_like(client, text, deadline, RECENT))
+        if_permitted(lambda: _add_tasks(client, text, known, found), otherwise=None)
+        if_permitted(lambda: _add_keys(client, text, found), otherwise=None)
+        if_permitted(lambda: _add_access(client, text, found), otherwise=None)
     search = ValueSearch(client, name.strip() if equals else "", value.strip() if equals else text, deadline)
-    for hit in search.hits():
-        found.add(hit)
+    found.add(*search.hits())
     found.left = search.left
     return found.as_json()
 
@@ -99,7 +98,7 @@ def fetch_known(client: ServerClient) -> Known:
 def add_exact(client: ServerClient, text: str, known: Known, found: Results) -> None:
     """Adds the run, schedule, worker or definition with exactly this id, key or name."""
     run = run_name_of_key(client.call, text)
-    if is_run_name(run) and find(client.call, "GetWfRun", run_id_of(run), grpc.StatusCode.INVALID_ARGUMENT) is not None:
+    if is_run_name(run) and client.find("GetWfRun", run_id_of(run), grpc.StatusCode.INVALID_ARGUMENT) is not None:
         found.add(Hit("run", text, "run", {"id": run}))
         return
     for id, workflow in known.schedules:
@@ -113,17 +112,17 @@ def add_exact(client: ServerClient, text: str, known: Known, found: Results) -> 
 def _schedules(client: ServerClient) -> Iterator[tuple[str, str]]:
     """Yields id and workflow of the schedules."""
     request = ListSchedulesRequest(limit=_DEFINITIONS_MAX)
-    listed: list[ListSchedulesResponse] = client.list_if_permitted(lambda: client.call_admin("ListSchedules", request))
-    for row in (row for response in listed for row in response.schedules):
-        yield row.schedule.id.id, row.schedule.wf_spec_id.name
+    with ignoring(PERMISSION_DENIED):
+        for row in client.call_admin("ListSchedules", request).schedules:
+            yield row.schedule.id.id, row.schedule.wf_spec_id.name
 
 
 def _definitions(client: ServerClient) -> Iterator[tuple[str, str, str]]:
     """Yields kind, name and latest version of all definitions that the user may see."""
     for kind in definitions.KINDS:
-        listed = client.list_if_permitted(lambda kind=kind: definitions.view(client, Query({"kind": [kind]})))  # type: ignore[misc]
-        for one in (one for response in listed for one in response["definitions"]):
-            yield kind, one["name"], one["versions"][0]
+        with ignoring(PERMISSION_DENIED):
+            for one in definitions.view(client, Query({"kind": [kind]}))["definitions"]:
+                yield kind, one["name"], one["versions"][0]
 
 
 def _definition(kind: str, name: str, newest: str) -> Hit:
@@ -167,7 +166,7 @@ def _add_keys(client: ServerClient, text: str, found: Results) -> None:
     """Adds events with this key, and runs that wait for one."""
     for id in client.results("SearchExternalEventDef", SearchExternalEventDefRequest(), _DEFINITIONS_MAX):
         key = CorrelatedEventId(key=text, external_event_def_id=ExternalEventDefId(name=id.name))
-        if find(client.call, "GetCorrelatedEvent", key, grpc.StatusCode.INVALID_ARGUMENT) is not None:
+        if client.find("GetCorrelatedEvent", key, grpc.StatusCode.INVALID_ARGUMENT) is not None:
             found.add(Hit("event", f"{id.name}, key {text}", "events", {"name": id.name}))
     waiting = events.view(client, Query({}))["waiting"]
     if max(Counter(row["event"] for row in waiting if row["key"]).values(), default=0) >= events.MOST:

@@ -28,11 +28,9 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     if not equals:
         known = fetch_known(client)
         add_exact(client, text, known, found)
-        for hit in runs_like(client, text, deadline, _RUNS_MAX):
-            found.add(hit)
+        found.add(*runs_like(client, text, deadline, _RUNS_MAX))
         add_names(text, known, found)
     if len(found.hits) < MOST and (value.strip() or not equals):
         search = ValueSearch(client, name.strip() if equals else "", value.strip() if equals else text, deadline)
-        for hit in search.hits():
-            found.add(hit)
+        found.add(*search.hits())
     return {"hits": [asdict(hit) for hit in found.hits[:MOST]]}

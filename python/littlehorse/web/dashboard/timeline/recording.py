@@ -9,6 +9,7 @@ from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from littlehorse.connection.reads import PERMISSION_DENIED
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -140,9 +141,9 @@ class Recording:
                 continue
             self._put_node(node)
             if node.task.HasField("task_run_id"):
-                for task in client.list_if_permitted(lambda id=node.task.task_run_id: client.find("GetTaskRun", id)):  # type: ignore[misc]
-                    if task is not None:
-                        self._put_task(task)
+                task: TaskRun | None = client.find("GetTaskRun", node.task.task_run_id, PERMISSION_DENIED)
+                if task is not None:
+                    self._put_task(task)
 
     def _put_node(self, node: NodeRun) -> None:
         key = (node.thread_spec_name, node.node_name, visible_kind(node))

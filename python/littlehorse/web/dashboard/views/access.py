@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Any
 
 from google.protobuf.empty_pb2 import Empty
 
+from littlehorse.connection.reads import if_permitted
 from littlehorse.model import (
     ACLAction,
     ACLResource,
@@ -17,7 +17,6 @@ from littlehorse.model import (
     SearchTenantRequest,
     ServerACL,
     ServerACLs,
-    Tenant,
 )
 from littlehorse.web.dashboard.gaps import first_results
 from littlehorse.web.dashboard.json_view import to_milliseconds
@@ -40,31 +39,25 @@ _RESOURCES = {
 
 def view(client: ServerClient, _query: Query) -> dict[str, Any]:
     """Returns the principals with their rights, tenants, quotas, and the principal that the dashboard uses."""
-    principals: list[Principal | None] = [
-        client.find("GetPrincipal", id)
-        for id in first_results(client, "SearchPrincipal", SearchPrincipalRequest(), MOST, "principals")
-    ]
-    tenants: list[Tenant | None] = [
-        client.find("GetTenant", id)
-        for id in first_results(client, "SearchTenant", SearchTenantRequest(), MOST, "tenants")
-    ]
+    principals = first_results(client, "SearchPrincipal", SearchPrincipalRequest(), MOST, "principals")
+    tenants = first_results(client, "SearchTenant", SearchTenantRequest(), MOST, "tenants")
+    quotas = if_permitted(lambda: first_results(client, "SearchQuota", SearchQuotaRequest(), MOST, "quotas"), None)
     return {
         "me": client.call("Whoami", Empty()).id.id,
-        "principals": [_principal(found) for found in principals if found is not None],
+        "principals": [_principal(found) for found in client.find_each("GetPrincipal", principals)],
         "tenants": [
             {"name": found.id.id, "created": to_milliseconds(found.created_at)}
-            for found in tenants
-            if found is not None
+            for found in client.find_each("GetTenant", tenants)
         ],
-        "quotas": [_quota(found) for found in _quotas(client)],
+        "quotas": [_quota(found) for found in client.find_each("GetQuota", quotas or ())],
     }
 
 
 def view_tenants(client: ServerClient, _query: Query) -> dict[str, Any]:
     """Returns the present tenant, and all tenants if the user may list them; otherwise those with rights of the
     user."""
-    found = client.list_if_permitted(lambda: list(client.results("SearchTenant", SearchTenantRequest(), MOST)))
-    tenants = {id.id for ids in found for id in ids} or _tenants_of(client.call("Whoami", Empty()))
+    found = if_permitted(lambda: list(client.results("SearchTenant", SearchTenantRequest(), MOST)), otherwise=None)
+    tenants = {id.id for id in found or ()} or _tenants_of(client.call("Whoami", Empty()))
     return {"tenant": client.tenant, "tenants": sorted(tenants)}
 
 
@@ -80,13 +73,6 @@ def _tenants_of(principal: Principal) -> set[str]:
     if principal.global_acls.acls and DEFAULT_TENANT not in principal.per_tenant_acls:
         tenants.add(DEFAULT_TENANT)
     return tenants
-
-
-def _quotas(client: ServerClient) -> Iterator[Quota]:
-    for ids in client.list_if_permitted(
-        lambda: first_results(client, "SearchQuota", SearchQuotaRequest(), MOST, "quotas")
-    ):
-        yield from filter(None, (client.find("GetQuota", id) for id in ids))
 
 
 def _quota(quota: Quota) -> dict[str, Any]:

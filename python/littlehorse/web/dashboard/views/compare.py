@@ -9,12 +9,14 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
+from littlehorse.connection.reads import PERMISSION_DENIED
 from littlehorse.model import (
     COMPLETED,
     ERROR,
     EXCEPTION,
     NodeRunId,
     SearchWfRunRequest,
+    TaskRun,
     VariableValue,
     WfRun,
     WfRunId,
@@ -248,11 +250,8 @@ def _result(client: ServerClient, run: WfRun, visit: Visit) -> VariableValue | N
     node = client.find("GetNodeRun", id)
     if node is None or not node.task.HasField("task_run_id"):
         return None
-    for task in client.list_if_permitted(lambda: client.find("GetTaskRun", node.task.task_run_id)):
-        if task is not None and task.attempts and task.attempts[-1].HasField("output"):
-            output: VariableValue = task.attempts[-1].output
-            return output
-    return None
+    task: TaskRun | None = client.find("GetTaskRun", node.task.task_run_id, PERMISSION_DENIED)
+    return task.attempts[-1].output if task and task.attempts and task.attempts[-1].HasField("output") else None
 
 
 def _different_variables(client: ServerClient, one: WfRun, other: WfRun) -> list[dict[str, Any]]:

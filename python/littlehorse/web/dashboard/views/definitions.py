@@ -7,20 +7,7 @@ from typing import Any
 
 from google.protobuf import json_format
 
-from littlehorse.model import (
-    ExternalEventDefId,
-    SearchExternalEventDefRequest,
-    SearchStructDefRequest,
-    SearchTaskDefRequest,
-    SearchUserTaskDefRequest,
-    SearchWfSpecRequest,
-    SearchWorkflowEventDefRequest,
-    StructDefId,
-    TaskDefId,
-    UserTaskDefId,
-    WfSpecId,
-    WorkflowEventDefId,
-)
+from littlehorse.connection.admin.client import request_class
 from littlehorse.web.dashboard.gaps import first_results
 from littlehorse.web.dashboard.json_view import DETAIL_TEXT_MAX, to_json_value
 from littlehorse.web.dashboard.query import Query
@@ -32,24 +19,19 @@ MOST = 5000
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """A kind of definition: its RPCs and its id. `versions` are the fields of the id that contain the version."""
+    """A kind of definition. `name` is part of the names of its RPCs, `versions` are the fields of its version."""
 
-    search: str
-    request: Any
-    get: str
-    id: Any
+    name: str
     versions: tuple[str, ...] = ()
 
 
 KINDS = {
-    "workflow": Kind("SearchWfSpec", SearchWfSpecRequest, "GetWfSpec", WfSpecId, ("major_version", "revision")),
-    "task": Kind("SearchTaskDef", SearchTaskDefRequest, "GetTaskDef", TaskDefId),
-    "form": Kind("SearchUserTaskDef", SearchUserTaskDefRequest, "GetUserTaskDef", UserTaskDefId, ("version",)),
-    "event": Kind("SearchExternalEventDef", SearchExternalEventDefRequest, "GetExternalEventDef", ExternalEventDefId),
-    "thrown-event": Kind(
-        "SearchWorkflowEventDef", SearchWorkflowEventDefRequest, "GetWorkflowEventDef", WorkflowEventDefId
-    ),
-    "struct": Kind("SearchStructDef", SearchStructDefRequest, "GetStructDef", StructDefId, ("version",)),
+    "workflow": Kind("WfSpec", ("major_version", "revision")),
+    "task": Kind("TaskDef"),
+    "form": Kind("UserTaskDef", ("version",)),
+    "event": Kind("ExternalEventDef"),
+    "thrown-event": Kind("WorkflowEventDef"),
+    "struct": Kind("StructDef", ("version",)),
 }
 
 
@@ -60,9 +42,9 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     for name, kind in KINDS.items():
         if selected and selected != name:
             continue
-        request = kind.request(prefix=query.text("prefix")) if query.text("prefix") else kind.request()
+        request = request_class(f"Search{kind.name}")(prefix=query.text("prefix") or None)
         versions: dict[str, list[str]] = {}
-        for id in first_results(client, kind.search, request, MOST, f"{name} definitions"):
+        for id in first_results(client, f"Search{kind.name}", request, MOST, f"{name} definitions"):
             versions.setdefault(id.name, []).append(_version(kind, id))
         found += [{"kind": name, "name": key, "versions": list_[::-1]} for key, list_ in versions.items()]
     return {"definitions": found}
@@ -76,8 +58,8 @@ def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
     numbers = query.text("version").split(".") if kind.versions else []
     if len(numbers) != len(kind.versions) or not all(number.isdecimal() and len(number) < 10 for number in numbers):
         raise RequestError(400, "no version", "This kind of definition has other versions.")
-    id = kind.id(name=query.required_text("name"), **dict(zip(kind.versions, map(int, numbers), strict=True)))
-    reply = client.call(kind.get, id)
+    rpc, version = f"Get{kind.name}", dict(zip(kind.versions, map(int, numbers), strict=True))
+    reply = client.call(rpc, request_class(rpc)(name=query.required_text("name"), **version))
     return {"text": to_json_value(json_format.MessageToJson(reply, indent=2, ensure_ascii=False), DETAIL_TEXT_MAX)}
 
 

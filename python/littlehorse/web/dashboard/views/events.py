@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any
 
 from littlehorse.model import (
@@ -39,7 +40,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         chosen = first_results(client, "SearchExternalEventDef", search, _DEFINITIONS_MAX, "kinds of events")
     definitions: list[ExternalEventDef] = [client.call("GetExternalEventDef", id) for id in chosen]
     waiting = [found for id in chosen for found in _waiting(client, id)]
-    loose = [found for id in chosen for found in (*_unmatched_by_key(client, id), *_unclaimed_by_run(client, id))]
+    loose = [found for id in chosen for found in _unconsumed(client, id)]
     return {
         "events": [_event(definition) for definition in definitions],
         "waiting": sorted(waiting, key=lambda found: int(found["since"])),
@@ -74,23 +75,14 @@ def _waiting(client: ServerClient, id: ExternalEventDefId) -> list[dict[str, Any
     return found
 
 
-def _unmatched_by_key(client: ServerClient, id: ExternalEventDefId) -> list[dict[str, Any]]:
-    """Returns the events with a key for which no run has waited yet."""
-    search = SearchCorrelatedEventRequest(external_event_def_id=id, has_external_events=False)
-    events = [
-        client.find("GetCorrelatedEvent", event_id)
-        for event_id in client.results("SearchCorrelatedEvent", search, MOST)
-    ]
-    return [_unclaimed_event(id.name, event, key=event.id.key) for event in events if event is not None]
-
-
-def _unclaimed_by_run(client: ServerClient, id: ExternalEventDefId) -> list[dict[str, Any]]:
-    """Returns the events that were sent to a run, but that no step of it has consumed."""
-    search = SearchExternalEventRequest(external_event_def_id=id, is_claimed=False)
-    events = [
-        client.find("GetExternalEvent", event_id) for event_id in client.results("SearchExternalEvent", search, MOST)
-    ]
-    return [_unclaimed_event(id.name, event, run=run_name(event.id.wf_run_id)) for event in events if event is not None]
+def _unconsumed(client: ServerClient, id: ExternalEventDefId) -> Iterator[dict[str, Any]]:
+    """Yields the events with a key for which no run has waited yet, then those of runs that no step has consumed."""
+    by_key = SearchCorrelatedEventRequest(external_event_def_id=id, has_external_events=False)
+    for event in client.find_each("GetCorrelatedEvent", client.results("SearchCorrelatedEvent", by_key, MOST)):
+        yield _unclaimed_event(id.name, event, key=event.id.key)
+    by_run = SearchExternalEventRequest(external_event_def_id=id, is_claimed=False)
+    for event in client.find_each("GetExternalEvent", client.results("SearchExternalEvent", by_run, MOST)):
+        yield _unclaimed_event(id.name, event, run=run_name(event.id.wf_run_id))
 
 
 def _unclaimed_event(name: str, event: CorrelatedEvent | ExternalEvent, key: str = "", run: str = "") -> dict[str, Any]:

@@ -10,11 +10,10 @@ from littlehorse.connection.admin.admin_pb2 import (
     Limit,
     LimitUse,
     ListLimitsRequest,
-    ListLimitsResponse,
     ListLimitUseRequest,
     ListLimitUseResponse,
 )
-from littlehorse.connection.reads import ignoring
+from littlehorse.connection.reads import PERMISSION_DENIED, ignoring
 from littlehorse.definitions.limit_numbers import has_numbers, starts_text
 from littlehorse.web.dashboard.gaps import note_gap
 from littlehorse.web.dashboard.server_client import ServerClient
@@ -25,18 +24,12 @@ VALUES_MAX = 100
 
 def limits(client: ServerClient) -> list[dict[str, Any]]:
     """Lists the limits that have numbers, with what runs and waits; nothing if the user may not read them."""
-
-    def read() -> tuple[ListLimitsResponse, ListLimitUseResponse]:
-        defined = client.call_admin("ListLimits", ListLimitsRequest())
-        if not defined.limits:
-            return defined, ListLimitUseResponse()
-        return defined, client.call_admin("ListLimitUse", ListLimitUseRequest(count=1000))
-
-    found = []
-    for defined, in_use in client.list_if_permitted(read):
-        uses = {use.limit: use for use in in_use.uses}
-        found += [_limit(limit, uses.get(limit.name, LimitUse())) for limit in defined.limits if has_numbers(limit)]
-    return sorted(found, key=lambda limit: -int(limit["waiting"]))
+    with ignoring(PERMISSION_DENIED):
+        if defined := client.call_admin("ListLimits", ListLimitsRequest()).limits:
+            uses = {use.limit: use for use in client.call_admin("ListLimitUse", ListLimitUseRequest(count=1000)).uses}
+            found = [_limit(limit, uses.get(limit.name, LimitUse())) for limit in defined if has_numbers(limit)]
+            return sorted(found, key=lambda limit: -int(limit["waiting"]))
+    return []
 
 
 def values(client: ServerClient, name: str) -> list[dict[str, Any]]:

@@ -7,6 +7,7 @@ from collections import defaultdict
 from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse, FailureCount
+from littlehorse.connection.reads import if_permitted
 from littlehorse.model import ERROR, EXCEPTION, HALTED, RUNNING, LHStatus, SearchWfRunRequest, WfSpecId
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.text.run_ids import run_name
@@ -55,8 +56,8 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
     failures = [it for it in errors if not it.cause.HasField("acknowledged_ms")]
     known = [it for it in errors if it.cause.HasField("acknowledged_ms")]
     exceptions = [it for it in incidents if it.cause.status == EXCEPTION]
-    queues = client.list_if_permitted(lambda: abandoned(client))
-    if not queues:
+    queues = if_permitted(lambda: abandoned(client), otherwise=None)
+    if queues is None:
         note_gap("You may not see task queues, so queues without a worker are not included.")
     waiting, recent = _waiting(client), _recent(client)
     name_limits(client, waiting + recent)
@@ -83,7 +84,7 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
         "days": DAYS,
         "servers": servers.urgent(client),
         "repairs": repairs.unfinished(client),
-        "queues": [queue for found in queues for queue in found],
+        "queues": queues or [],
         "halted": fetch_page(client, SearchWfRunRequest(status=HALTED), _OLDEST).rows,
         "waiting": waiting,
         "recent": recent,
@@ -111,7 +112,7 @@ def _share(
     def read() -> VersionShare | None:
         return version_share(cause, counted, first_day, lambda number: client.created_ms(id_of(number)))
 
-    share = next(iter(client.list_if_permitted(read)), None)
+    share = if_permitted(read, otherwise=None)
     if share is None:
         return None
     return {

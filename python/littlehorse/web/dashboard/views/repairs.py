@@ -14,7 +14,7 @@ from littlehorse.web.dashboard.gaps import first_of
 from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.response import RequestError
-from littlehorse.web.dashboard.run_pages import ListedRun, fetch_page
+from littlehorse.web.dashboard.run_pages import ListedRun, fetch_pages
 from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.dashboard.views.runs import matching, request_of
 
@@ -58,15 +58,15 @@ def view_plan(client: ServerClient, query: Query) -> dict[str, Any]:
     search = search_of(client, query)
     found: list[ListedRun] = []
     is_failed = search.status == ERROR
-    examined, bookmark = 0, ""
-    while True:
-        page = fetch_page(client, search, _AT_ONCE, bookmark)
-        examined, bookmark = examined + page.examined, page.bookmark
+    examined = 0
+    for page in fetch_pages(client, search, _AT_ONCE):
+        examined += page.examined
         found += (it for it in matching(page.runs, query) if not outcome_of(it.found.wf_run).rerun or not is_failed)
-        if not bookmark or examined >= LOOKED_AT_MAX:
-            rows = [run.row() for run in found[:MOST]]
-            refusal = rescue_plan(client.call, found[0].found.wf_run.id).refusal if found and is_failed else ""
-            return {"count": len(found), "isMore": bool(bookmark), "rows": rows, "refusal": refusal}
+        if examined >= LOOKED_AT_MAX:
+            break
+    rows = [run.row() for run in found[:MOST]]
+    refusal = rescue_plan(client.call, found[0].found.wf_run.id).refusal if found and is_failed else ""
+    return {"count": len(found), "isMore": bool(page.bookmark), "rows": rows, "refusal": refusal}
 
 
 def search_of(client: ServerClient, query: Query) -> SearchWfRunRequest:

@@ -195,4 +195,4 @@ def _step(step: Step) -> dict[str, Any]:
 def _children(client: ServerClient, run: WfRun) -> list[dict[str, Any]]:
     """Returns the child runs, the oldest first."""
     ids = first_results(client, "SearchWfRun", SearchWfRunRequest(parent_wf_run_id=run.id), _CHILDREN_MAX, "child runs")
-    return [summary_of(child) for id in ids if (child := client.find("GetWfRun", id)) is not None]
+    return [summary_of(child) for child in client.find_each("GetWfRun", ids)]

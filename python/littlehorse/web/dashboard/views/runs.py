@@ -4,11 +4,18 @@ from __future__ import annotations
 
 from typing import Any
 
-from littlehorse.model import ERROR, GetLatestWfSpecRequest, SearchWfRunRequest, WfSpecId
+from littlehorse.model import ERROR, SearchWfRunRequest
 from littlehorse.web.dashboard.graph import inputs_of
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.response import RequestError
-from littlehorse.web.dashboard.run_pages import ListedRun, fetch_page, run_counts, status_named, version_named
+from littlehorse.web.dashboard.run_pages import (
+    ListedRun,
+    chosen_version,
+    fetch_pages,
+    run_counts,
+    status_named,
+    version_named,
+)
 from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.dashboard.typed_value import typed_value
 from littlehorse.web.dashboard.views.limits import name_limits
@@ -30,19 +37,17 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     """
     search = request_of(client, query)
     rows: list[dict[str, Any]] = []
-    examined, bookmark, columns = 0, query.text("before"), query.names("columns")
-    while True:
-        page = fetch_page(client, search, ROWS, bookmark)
+    examined, columns = 0, query.names("columns")
+    for page in fetch_pages(client, search, ROWS, query.text("before")):
         examined += page.examined
-        bookmark = page.bookmark
         rows += [run.row(columns) for run in matching(page.runs, query)]
-        if not bookmark or _fill_a_page(rows, query) or examined >= LOOKED_AT_MAX:
+        if _fill_a_page(rows, query) or examined >= LOOKED_AT_MAX:
             break
     name_limits(client, rows)
     return {
         "rows": rows,
-        "next": bookmark or None,
-        "until": page.until if bookmark else None,
+        "next": page.bookmark or None,
+        "until": page.until if page.bookmark else None,
         "lookedAt": examined,
         "total": _total(client, query),
     }
@@ -69,9 +74,8 @@ def request_of(client: ServerClient, query: Query) -> SearchWfRunRequest:
     if query.text("version"):
         id = version_named(query.text("workflow"), query.text("version"))
         request.wf_spec_major_version, request.wf_spec_revision = id.major_version, id.revision
-    values = query.with_prefix("var")
-    if values:
-        _add_variables(client, request, values)
+    if values := query.with_prefix("var"):
+        _add_variables(client, request, query.text("version"), values)
     return request
 
 
@@ -110,15 +114,11 @@ def passes(wait: dict[str, Any], query: Query) -> bool:
     )
 
 
-def _add_variables(client: ServerClient, request: SearchWfRunRequest, values: dict[str, str]) -> None:
-    """Adds filters by variables. The version in the request declares their types, by default the latest one."""
+def _add_variables(client: ServerClient, request: SearchWfRunRequest, version: str, values: dict[str, str]) -> None:
+    """Adds filters by variables. `version` declares their types, by default the latest one."""
     if not request.wf_spec_name:
         raise RequestError(400, "no workflow", "Choose a workflow to search by its values.")
-    if request.HasField("wf_spec_major_version"):
-        major, revision = request.wf_spec_major_version, request.wf_spec_revision
-        spec = client.wf_spec(WfSpecId(name=request.wf_spec_name, major_version=major, revision=revision))
-    else:
-        spec = client.call("GetLatestWfSpec", GetLatestWfSpecRequest(name=request.wf_spec_name))
+    spec = chosen_version(client, request.wf_spec_name, version)
     declared = {variable.var_def.name: variable.var_def for variable in inputs_of(spec)}
     for name, text in sorted(values.items()):
         if name not in declared:

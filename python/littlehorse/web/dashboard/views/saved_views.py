@@ -5,19 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import ListSavedViewsRequest, ListSavedViewsResponse
+from littlehorse.connection.reads import if_permitted
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.server_client import ServerClient
 
 
 def view(client: ServerClient, _query: Query) -> dict[str, Any]:
     """Returns the saved views of the tenant by name."""
-    found: list[ListSavedViewsResponse] = client.list_if_permitted(
-        lambda: client.call_admin("ListSavedViews", ListSavedViewsRequest())
-    )
-    return {
-        "views": [
-            {"name": saved.name, "page": saved.page, "by": saved.saved_by, "at": saved.saved_ms}
-            for response in found
-            for saved in response.views
-        ]
-    }
+    found = if_permitted(lambda: client.call_admin("ListSavedViews", ListSavedViewsRequest()), ListSavedViewsResponse())
+    return {"views": [{"name": it.name, "page": it.page, "by": it.saved_by, "at": it.saved_ms} for it in found.views]}

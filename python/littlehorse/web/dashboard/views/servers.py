@@ -14,6 +14,7 @@ from littlehorse.connection.admin.cluster_advice import (
     summary,
 )
 from littlehorse.connection.admin.cluster_view import LAG_ENTRIES, ClusterView, ReplicaMove
+from littlehorse.connection.reads import if_permitted
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.server_client import ServerClient
 
@@ -33,8 +34,8 @@ def fetch(client: ServerClient) -> ClusterView:
 
 def urgent(client: ServerClient) -> list[dict[str, str]]:
     """Returns the sentences for the start page: what is broken. Users without the right to see servers get none."""
-    found = client.list_if_permitted(lambda: fetch(client))
-    return [_sentence(one) for cluster in found for one in (summary(cluster), *advice(cluster)) if one.tone == "bad"]
+    cluster = if_permitted(lambda: fetch(client), otherwise=None)
+    return [_sentence(one) for one in (summary(cluster), *advice(cluster)) if one.tone == "bad"] if cluster else []
 
 
 def describe(cluster: ClusterView, address: str, chosen: int | None = None) -> dict[str, Any]:

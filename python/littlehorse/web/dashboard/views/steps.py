@@ -6,26 +6,19 @@ import statistics
 from collections import Counter
 from typing import Any
 
-from littlehorse.model import (
-    COMPLETED,
-    GetLatestWfSpecRequest,
-    ListNodeRunsRequest,
-    WfSpec,
-    WfSpecId,
-)
+from littlehorse.model import COMPLETED, ListNodeRunsRequest, WfSpecId
 from littlehorse.runs.fallback.names import is_internal, is_python, node_title
 from littlehorse.runs.story.program import step_info
-from littlehorse.text.run_ids import run_id_of
 from littlehorse.web.dashboard.json_view import to_milliseconds
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.run_pages import (
     DailyRunCounts,
     StepCount,
+    chosen_version,
     fetch_page,
     run_counts,
     search_of_version,
     status_named,
-    version_named,
 )
 from littlehorse.web.dashboard.server_client import ServerClient
 
@@ -54,8 +47,8 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     runs from which durations were calculated.
     """
     name = query.required_text("name")
-    id = version_named(name, query.text("version")) if query.text("version") else _latest(client, query)
-    wf_spec = client.wf_spec(id)
+    wf_spec = chosen_version(client, name, query.text("version"))
+    id = wf_spec.id
     program = client.program(id) if is_python(wf_spec) else None
     own = {
         (thread, name): (node.WhichOneof("node") not in _OF_OTHERS or node.exit.HasField("failure_def"))
@@ -111,19 +104,14 @@ def _of_open_runs(client: ServerClient, id: WfSpecId, part: DailyRunCounts) -> l
     return found
 
 
-def _latest(client: ServerClient, query: Query) -> WfSpecId:
-    latest: WfSpec = client.call("GetLatestWfSpec", GetLatestWfSpecRequest(name=query.required_text("name")))
-    return latest.id
-
-
 def step_durations(client: ServerClient, id: WfSpecId) -> tuple[int, dict[StepKey, list[int]]]:
     """Returns the number of examined runs of a version, and the durations of each of their steps in ms."""
     durations: dict[StepKey, list[int]] = {}
-    rows = fetch_page(client, search_of_version(id, COMPLETED), TIMED).rows
-    for row in rows:
-        listed = ListNodeRunsRequest(wf_run_id=run_id_of(row["id"]))
+    runs = fetch_page(client, search_of_version(id, COMPLETED), TIMED).runs
+    for run in runs:
+        listed = ListNodeRunsRequest(wf_run_id=run.found.wf_run.id)
         for node in client.results("ListNodeRuns", listed, _STEPS_MAX):
             if node.HasField("end_time"):
                 duration = to_milliseconds(node.end_time) - to_milliseconds(node.arrival_time)
                 durations.setdefault((node.thread_spec_name, node.node_name), []).append(duration)
-    return len(rows), durations
+    return len(runs), durations

@@ -67,5 +67,4 @@ def _numbers(text: str) -> tuple[int, int, int]:
 def _children(client: ServerClient, run: WfRun) -> list[dict[str, Any]]:
     """Returns the child runs, the oldest first."""
     ids = client.results("SearchWfRun", SearchWfRunRequest(parent_wf_run_id=run.id), CHILDREN_MAX + 1)
-    found: list[WfRun | None] = [client.find("GetWfRun", id) for id in ids]
-    return [summary_of(child) for child in found if child is not None]
+    return [summary_of(child) for child in client.find_each("GetWfRun", ids)]

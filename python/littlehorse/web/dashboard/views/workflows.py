@@ -9,6 +9,7 @@ from typing import Any
 from littlehorse.connection.admin.admin_pb2 import ListSchedulesRequest, ListSchedulesResponse, Schedule
 from littlehorse.connection.admin.scheduled_time import local_text
 from littlehorse.connection.admin.schedules import CATCH_UPS, OUTCOMES, OVERLAPS, timing_text
+from littlehorse.connection.reads import if_permitted
 from littlehorse.model import SearchWfSpecRequest, WfSpecId
 from littlehorse.runs.fallback.names import queue_title
 from littlehorse.runs.versions import VersionsInUse, workers_of
@@ -78,7 +79,7 @@ def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
         "before": None if previous is None else version(previous),
         "changes": [] if previous is None else changes(client, previous, chosen[0]),
         "schedules": schedules[:_SCHEDULES_MAX],
-        "inUse": [row for rows in client.list_if_permitted(lambda: _in_use(client, name)) for row in rows],
+        "inUse": if_permitted(lambda: _in_use(client, name), otherwise=None) or [],
     }
 
 

@@ -14,23 +14,13 @@ from itertools import groupby
 from littlehorse.connection.admin.admin_pb2 import ThreadPlace
 from littlehorse.connection.admin.run_outcome_pb2 import FailedStep, RunOutcome
 from littlehorse.definitions.spec_extensions import ACTIVATION_NODE, END_NODE, RAISE
-from littlehorse.model import (
-    COMPLETED,
-    ERROR,
-    EXCEPTION,
-    HALTED,
-    Failure,
-    ListNodeRunsRequest,
-    NodeRun,
-    ThreadRun,
-    WfRun,
-)
+from littlehorse.model import COMPLETED, ERROR, EXCEPTION, HALTED, Failure, NodeRun, ThreadRun, WfRun
 from littlehorse.runs.fallback.names import is_internal, visible_kind
 from littlehorse.runs.story.outcome import outcome_of
 from littlehorse.runs.story.program import step_info
 from littlehorse.runs.story.python_values import raised_class, raised_in, raising_function
 from littlehorse.runs.story.resumable.step_context import context_of, traceback_entries
-from littlehorse.runs.story.run_data import count_steps, fetch_exception_fields
+from littlehorse.runs.story.run_data import fetch_exception_fields
 from littlehorse.web.dashboard.diagram.counterparts import counterparts_in
 from littlehorse.web.dashboard.diagram.progress import Progress, shown_status
 from littlehorse.web.dashboard.diagram.resumable.outline import Branch, CallPath, Outline
@@ -86,15 +76,9 @@ class BranchProgress(Progress):
 
     def _recorded(self) -> dict[int, list[NodeRun]]:
         """Returns the steps of the run by their thread."""
-        found: dict[int, list[NodeRun]] = defaultdict(list)
-        request = ListNodeRunsRequest(wf_run_id=self.run.id)
-        is_small = count_steps(self.run) <= _STEPS_MAX
-        listed = list(self._client.results("ListNodeRuns", request, _STEPS_MAX + 1)) if is_small else []
-        if 0 < len(listed) <= _STEPS_MAX:
-            for node in sorted(listed, key=lambda it: it.id.position):
-                found[node.id.thread_run_number].append(node)
+        if found := self._steps_of_run(_STEPS_MAX):
             return found
-        found[0] = super().steps(self.run.thread_runs[0])
+        found = {0: super().steps(self.run.thread_runs[0])}
         origin = context_of(found[0][-1]).origin.thread_run_number
         numbers = [origin, *(it.number for it in self.run.thread_runs if it.status != COMPLETED)]
         for thread in filter(None, map(super().thread, numbers[:_OPEN_BRANCHES_MAX])):
