@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
@@ -130,6 +130,15 @@ class Connection:
         except (NotFound, NotAllowed):
             return None
 
+    def results(self, rpc: Callable[..., Any], request: Any) -> Iterator[Any]:
+        """Yields the results of all pages, each fetched when it is needed. Changes the bookmark of the request."""
+        while True:
+            page = self.call(rpc, request)
+            yield from page.results
+            if not page.HasField("bookmark"):
+                return
+            request.bookmark = page.bookmark
+
     def fetch_with(self, fetch: Callable[[Call], T]) -> T:
         """Returns the result of `fetch`, which gets a function that calls RPCs by name. Raises ClientError."""
         rpcs = self.rpcs
@@ -140,7 +149,7 @@ class Connection:
         with as_client_errors(self.config.bootstrap_server):
             return fetch(call)
 
-    def call_admin(self, rpc: str, request: Any, seconds: float, channel: str) -> Any:
+    def call_admin(self, rpc: str, request: Any, seconds: float = CALL_SECONDS, channel: str = "default") -> Any:
         """Calls an RPC that is no part of the contract, on a channel with this name. Raises ClientError."""
         with as_client_errors(self.config.bootstrap_server):
             call = partial(rpc_on(self.config.channel(name=channel), rpc), request, timeout=seconds)
@@ -220,6 +229,16 @@ class AsyncConnection:
         except (NotFound, NotAllowed):
             return None
 
+    async def results(self, rpc: Callable[..., Awaitable[Any]], request: Any) -> AsyncIterator[Any]:
+        """Yields the results of all pages, each fetched when it is needed. Changes the bookmark of the request."""
+        while True:
+            page = await self.call(rpc, request)
+            for result in page.results:
+                yield result
+            if not page.HasField("bookmark"):
+                return
+            request.bookmark = page.bookmark
+
     async def fetch_with(self, fetch: Callable[[Call], T]) -> T:
         """Returns the result of `fetch`, which gets a function that calls RPCs by name. Raises ClientError.
 
@@ -236,7 +255,7 @@ class AsyncConnection:
         with as_client_errors(self.address):
             return await asyncio.to_thread(fetch, call)
 
-    async def call_admin(self, rpc: str, request: Any, seconds: float, channel: str) -> Any:
+    async def call_admin(self, rpc: str, request: Any, seconds: float = CALL_SECONDS, channel: str = "default") -> Any:
         """Calls an RPC that is no part of the contract, on a channel with this name. Raises ClientError."""
         with as_client_errors(self.address):
             call = rpc_on(self.config.channel(name=channel, async_channel=True), rpc)(request, timeout=seconds)

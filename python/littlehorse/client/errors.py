@@ -21,6 +21,7 @@ from typing import Any
 
 import grpc
 
+from littlehorse.connection.reads import ignoring
 from littlehorse.connection.trouble import explained, is_connection_failure
 from littlehorse.definitions.spec_extensions import class_name
 
@@ -133,6 +134,13 @@ class StartsFailed(ClientError):
     def __reduce__(self) -> tuple[type[StartsFailed], tuple[list[Exception | None]]]:
         """Supports pickling. Runs become None, because their connection belongs to this process."""
         return type(self), ([self.errors.get(position) for position in range(len(self.outcomes))],)
+
+
+class ignoring_status(ignoring):
+    """Leaves its block without an error if a ClientError was caused by one of these statuses of gRPC."""
+
+    def __exit__(self, cls: object, error: BaseException | None, traceback: object) -> bool:
+        return isinstance(error, ClientError) and super().__exit__(cls, error.__cause__, traceback)
 
 
 def detached(error: Exception) -> Exception:

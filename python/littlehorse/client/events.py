@@ -7,9 +7,8 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Self
 
-import grpc
-
 from littlehorse.client.errors import Conflict, RequestFailed
+from littlehorse.connection.reads import find
 from littlehorse.model import CorrelatedEvent, ExternalEvent, ExternalEventId, PutExternalEventRequest, WfRunId
 from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.runs.story.run_data import Call
@@ -121,9 +120,5 @@ def read_reply(event: ExternalEvent, annotation: Any, run: str, name: str) -> An
 def require_sent(call: Call, reply: ExternalEventId, guid: str, name: str) -> None:
     """Raises Conflict unless a run that has failed has already got the request whose reply would have this id."""
     id = ExternalEventId(wf_run_id=reply.wf_run_id, external_event_def_id=reply.external_event_def_id, guid=guid)
-    try:
-        call("GetExternalEvent", id)
-    except grpc.RpcError as error:
-        if error.code() is not grpc.StatusCode.NOT_FOUND:
-            raise
-        raise Conflict(f"Run {run_name(id.wf_run_id)} has failed, so the request {name} was not sent") from None
+    if find(call, "GetExternalEvent", id) is None:
+        raise Conflict(f"Run {run_name(id.wf_run_id)} has failed, so the request {name} was not sent")

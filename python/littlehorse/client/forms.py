@@ -7,9 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Literal
 
-import grpc
-
-from littlehorse.client.errors import ClientError, InvalidRequest
+from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.values import read, to_request_value
 from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.model import UserTaskField, UserTaskRun, VariableValue
@@ -83,11 +81,6 @@ def answers_in(results: Mapping[str, VariableValue], task: InboxTask | None) -> 
 
     answers: dict[str, Any] = json.loads(write_json(Answers(task).contents(results)))
     return answers
-
-
-def has_no_inbox(error: ClientError) -> bool:
-    """Returns whether a call has failed because the server has only the RPCs of the contract, and so no schemas."""
-    return isinstance(error.__cause__, grpc.RpcError) and error.__cause__.code() is grpc.StatusCode.UNIMPLEMENTED
 
 
 def answers_by_schema(task: InboxTask, answers: Mapping[str, Any]) -> Mapping[str, Any]:

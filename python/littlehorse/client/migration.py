@@ -7,11 +7,10 @@ from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 
-import grpc
-
 from littlehorse.client.python_migration.plan import StepPair, pair_steps
 from littlehorse.client.python_migration.version import Version
 from littlehorse.client.step_matcher import StepMatcher, purpose_of
+from littlehorse.connection.reads import PERMISSION_DENIED, find
 from littlehorse.definitions.spec_extensions import is_resumable
 from littlehorse.model import Node, NodeMigrationPlan, PutWorkflowMigrationPlanRequest, ThreadSpec, WfSpec
 from littlehorse.runs.fallback.names import is_python
@@ -51,12 +50,10 @@ def _with_obstacles(call: Call, old: Version, new: WfSpec, migration: Migration)
     from littlehorse.durable.activation.bundle import Bundle  # slow to import
     from littlehorse.durable.migration.pairs import Pairs
 
-    try:
-        before, after = (Bundle.from_bytes(call("GetWfSpecCode", it.id).bundle) for it in (old.wf_spec, new))
-    except grpc.RpcError as error:
-        if error.code() not in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.PERMISSION_DENIED):
-            raise
+    codes = [find(call, "GetWfSpecCode", it.id, PERMISSION_DENIED) for it in (old.wf_spec, new)]
+    if not all(codes):
         return migration
+    before, after = (Bundle.from_bytes(it.bundle) for it in codes)
     nodes = migration.request.thread_migrations[old.wf_spec.entrypoint_thread_name].node_migrations
     variables = (it.var_def for it in new.thread_specs[new.entrypoint_thread_name].variable_defs)
     pairs = Pairs(before, after, {name: entry.new_node_name for name, entry in nodes.items()})

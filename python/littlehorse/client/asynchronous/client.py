@@ -18,7 +18,7 @@ from littlehorse.client.asynchronous.schedule import AsyncSchedule, schedule_id,
 from littlehorse.client.asynchronous.sending import adapt_to_waiters
 from littlehorse.client.asynchronous.starts import AsyncJobStarter, AsyncWorkflowStarter
 from littlehorse.client.asynchronous.user_task import AsyncForms, AsyncUserTask
-from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
+from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import Conflict, StartsFailed
 from littlehorse.client.events import SentEvent
 from littlehorse.client.forms import OPEN, UserTaskStatus
@@ -476,13 +476,8 @@ class AsyncClient:
             earliest_start=timestamp(earliest),
             latest_start=timestamp(latest),
         )
-        while True:
-            page = await self._connection.call(self._connection.rpcs.SearchWfRun, request)
-            for id in page.results:
-                yield AsyncRun(self._connection, id)._existing()
-            if not page.HasField("bookmark"):
-                return
-            request.bookmark = page.bookmark
+        async for id in self._connection.results(self._connection.rpcs.SearchWfRun, request):
+            yield AsyncRun(self._connection, id)._existing()
 
     async def send_event(self, name: str, key: Key, content: Any = None, *, event_id: Key | None = None) -> SentEvent:
         """Sends an event to any run that waits for this key, now or later. The sender does not need a run id.
@@ -523,16 +518,16 @@ class AsyncClient:
         Raises InvalidRequest for a limit on an unknown task, workflow, input or variable, or one that would have no
         effect. The client needs the right to change the TaskDef or WfSpec.
         """
-        await self._connection.call_admin("PutLimit", limit.to_message(), CALL_SECONDS, "default")
+        await self._connection.call_admin("PutLimit", limit.to_message())
 
     async def limits(self) -> list[Limit]:
         """Returns all limits by name."""
-        found = await self._connection.call_admin("ListLimits", ListLimitsRequest(), CALL_SECONDS, "default")
+        found = await self._connection.call_admin("ListLimits", ListLimitsRequest())
         return [Limit.from_message(limit) for limit in found.limits]
 
     async def delete_limit(self, name: str) -> None:
         """Deletes a limit. Work that was waiting for it continues. Raises NotFound if there is none."""
-        await self._connection.call_admin("DeleteLimit", DeleteLimitRequest(name=name), CALL_SECONDS, "default")
+        await self._connection.call_admin("DeleteLimit", DeleteLimitRequest(name=name))
 
     async def user_task(self, id: str) -> AsyncUserTask:
         """Finds a user task. Raises NotFound if it does not exist.
@@ -561,10 +556,5 @@ class AsyncClient:
         forms = AsyncForms(self._connection)
         for each in OPEN if status is None else (status,):
             request = SearchUserTaskRunRequest(user_id=user, user_group=group, user_task_def_name=form, status=each)
-            while True:
-                page = await self._connection.call(self._connection.rpcs.SearchUserTaskRun, request)
-                for id in page.results:
-                    yield await forms.find(id)
-                if not page.HasField("bookmark"):
-                    break
-                request.bookmark = page.bookmark
+            async for id in self._connection.results(self._connection.rpcs.SearchUserTaskRun, request):
+                yield await forms.find(id)

@@ -351,7 +351,9 @@ class AsyncRun(Generic[R]):
             # A run that has ended before the events are fetched throws no others.
             run = await self._fetch() if follow else None
             is_complete = run is None or run.status in ENDS
-            new = [event for event in await self._thrown_events() if _identity(event) not in seen]
+            request = ListWorkflowEventsRequest(wf_run_id=self.wf_run_id)
+            thrown = self._connection.results(self._connection.rpcs.ListWorkflowEvents, request)
+            new = [event async for event in thrown if _identity(event) not in seen]
             for event in sorted(new, key=_order):
                 seen.add(_identity(event))
                 if name in (None, event.id.workflow_event_def_id.name):
@@ -388,15 +390,6 @@ class AsyncRun(Generic[R]):
             position: `position` of a follower of this run; empty for a new one.
         """
         return AsyncRunFollower(self._connection, self.wf_run_id, position)
-
-    async def _thrown_events(self) -> list[WorkflowEvent]:
-        request, events = ListWorkflowEventsRequest(wf_run_id=self.wf_run_id), list[WorkflowEvent]()
-        while True:
-            page = await self._connection.call(self._connection.rpcs.ListWorkflowEvents, request)
-            events += page.results
-            if not page.HasField("bookmark"):
-                return events
-            request.bookmark = page.bookmark
 
     async def stop(self) -> None:
         """Stops the run until `resume`. Has no effect if the run has ended.
@@ -550,13 +543,8 @@ class AsyncRun(Generic[R]):
         """Yields all user tasks of this run, open or not, oldest first."""
         forms = AsyncForms(self._connection)
         request = ListUserTaskRunRequest(wf_run_id=self.wf_run_id)
-        while True:
-            page = await self._connection.call(self._connection.rpcs.ListUserTaskRuns, request)
-            for task in page.results:
-                yield await forms.of(task)
-            if not page.HasField("bookmark"):
-                return
-            request.bookmark = page.bookmark
+        async for task in self._connection.results(self._connection.rpcs.ListUserTaskRuns, request):
+            yield await forms.of(task)
 
     async def _fetch(self) -> WfRun:
         return await self._connection.call(self._connection.rpcs.GetWfRun, self.wf_run_id)

@@ -6,10 +6,8 @@ import time
 from functools import partial
 from typing import Any
 
-import grpc
-
 from littlehorse.client.connection import AsyncConnection
-from littlehorse.client.errors import ClientError, Conflict, NotAllowed, NotFound
+from littlehorse.client.errors import ClientError, Conflict, NotAllowed, NotFound, ignoring_status
 from littlehorse.client.events import SentEvent, repeated_event
 from littlehorse.client.keys import Key, id_of_key
 from littlehorse.client.other_versions import Receiver, record_type
@@ -17,7 +15,7 @@ from littlehorse.client.values import to_request_value
 from littlehorse.client.waiting import ENDS, deadline, poll_delay
 from littlehorse.connection.admin.admin_pb2 import WfRunHistory
 from littlehorse.connection.event_ids import BY_KEY
-from littlehorse.connection.reads import ABSENT_CODES
+from littlehorse.connection.reads import ABSENT_CODES, UNIMPLEMENTED
 from littlehorse.logs import Log
 from littlehorse.model import (
     ERROR,
@@ -40,12 +38,9 @@ _log = Log("client")
 async def history_of(connection: AsyncConnection, id: WfRunId) -> WfRunHistory:
     """Returns the history of a run. It is empty if there is no such run, no right to read it, or no such RPC."""
     rpcs: Any = connection.rpcs
-    try:
+    with ignoring_status(UNIMPLEMENTED):
         return await connection.read(rpcs.GetWfRunHistory, without_rescue(id)) or WfRunHistory()
-    except ClientError as error:
-        if isinstance(error.__cause__, grpc.RpcError) and error.__cause__.code() is grpc.StatusCode.UNIMPLEMENTED:
-            return WfRunHistory()
-        raise
+    return WfRunHistory()
 
 
 async def post_to_run(
@@ -155,12 +150,9 @@ async def adapt_to_waiters(
 ) -> None:
     """Does to an event for a key what `Receiver.adapt` does, for each run that waits for it (09/E-1764)."""
     rpcs: Any = connection.rpcs
-    try:
+    waiters = ()
+    with ignoring_status(*ABSENT_CODES):  # sending needs neither this right nor a server that has the RPC
         waiters = (await connection.call(rpcs.ListKeyWaiters, key)).results
-    except ClientError as error:
-        if isinstance(error.__cause__, grpc.RpcError) and error.__cause__.code() in ABSENT_CODES:
-            return  # sending needs neither this right nor a server that has the RPC
-        raise
     name = key.external_event_def_id.name
     for id in waiters:
         if receiver := await _receiver(connection, id, name, record):

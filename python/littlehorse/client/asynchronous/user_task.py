@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, cast
 
-from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
-from littlehorse.client.errors import ClientError, Conflict, NotAllowed, NotFound
+from littlehorse.client.connection import AsyncConnection
+from littlehorse.client.errors import Conflict, NotAllowed, NotFound, ignoring_status
 from littlehorse.client.forms import (
     OPEN,
     Field,
@@ -18,12 +18,12 @@ from littlehorse.client.forms import (
     answers_of,
     field_of,
     has_answers,
-    has_no_inbox,
     may_have_json,
     needs_schema,
 )
 from littlehorse.client.values import moment, require_valid_model
 from littlehorse.connection.admin.admin_pb2 import InboxTask
+from littlehorse.connection.reads import UNIMPLEMENTED
 from littlehorse.model import (
     AssignUserTaskRunRequest,
     CancelUserTaskRunRequest,
@@ -66,12 +66,9 @@ class AsyncUserTask:
 
     async def _describe(self) -> InboxTask:
         """Returns the form with its schema, if it has one, which is requested once."""
-        try:
-            if self._described is None:
-                self._described = await self._connection.call_admin("GetInboxTask", self._id, CALL_SECONDS, "default")
-        except ClientError as error:
-            if not has_no_inbox(error):
-                raise
+        if self._described is None:
+            with ignoring_status(UNIMPLEMENTED):  # a server with only the RPCs of the contract has no schemas
+                self._described = await self._connection.call_admin("GetInboxTask", self._id)
         return self._described or InboxTask()
 
     def _show(self, task: UserTaskRun) -> None:

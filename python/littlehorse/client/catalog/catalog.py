@@ -6,12 +6,10 @@ import ast
 import asyncio
 from collections.abc import Iterable
 
-import grpc
-
 from littlehorse.client.catalog.schemas import StructDefs, struct_ids
 from littlehorse.client.catalog.workflow import Workflow, is_function, needs_source
-from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
-from littlehorse.client.errors import ClientError, NotAllowed, NotFound
+from littlehorse.client.connection import AsyncConnection
+from littlehorse.client.errors import NotAllowed, NotFound, ignoring_status
 from littlehorse.connection.admin.admin_pb2 import GetWfSpecSourceRequest, WfSpecSource
 from littlehorse.connection.reads import ABSENT_CODES
 from littlehorse.definitions.spec_schemas import task_of_jobs
@@ -58,14 +56,10 @@ class Catalog:
             return {} if wf_spec is None else {name: wf_spec.id}
         latest = Versions()
         search = SearchWfSpecRequest(prefix=name[:-1])
-        while True:
-            page = await self._connection.call(self._connection.rpcs.SearchWfSpec, search)
-            for id in page.results:
-                if id.name not in latest or _version(id) > _version(latest[id.name]):
-                    latest[id.name] = id
-            if not page.HasField("bookmark"):
-                return latest
-            search.bookmark = page.bookmark
+        async for id in self._connection.results(self._connection.rpcs.SearchWfSpec, search):
+            if id.name not in latest or _version(id) > _version(latest[id.name]):
+                latest[id.name] = id
+        return latest
 
     async def _wf_spec(self, id: WfSpecId) -> WfSpec | None:
         """Returns a WfSpec; None if it was deleted meanwhile, or if the caller may not read it."""
@@ -77,9 +71,7 @@ class Catalog:
         request = GetWfSpecSourceRequest(wf_spec_id=id)
         try:
             async with self._slots:
-                source: WfSpecSource = await self._connection.call_admin(
-                    "GetWfSpecSource", request, CALL_SECONDS, "default"
-                )
+                source: WfSpecSource = await self._connection.call_admin("GetWfSpecSource", request)
         except (NotFound, NotAllowed):
             return WfSpecSource()
         return source
@@ -96,15 +88,11 @@ class Catalog:
 
     async def _task_schemas(self, wf_spec: WfSpec) -> str:
         """Returns the schemas of the task of jobs; empty if there are none, or if the caller may not read them."""
-        if (task := task_of_jobs(wf_spec)) is None:
-            return ""
-        try:
-            async with self._slots:
-                return str((await self._connection.call_admin("GetTaskDefSchema", task, CALL_SECONDS, "default")).json)
-        except ClientError as error:
-            if isinstance(error.__cause__, grpc.RpcError) and error.__cause__.code() in ABSENT_CODES:
-                return ""
-            raise
+        if (task := task_of_jobs(wf_spec)) is not None:
+            with ignoring_status(*ABSENT_CODES):
+                async with self._slots:
+                    return str((await self._connection.call_admin("GetTaskDefSchema", task)).json)
+        return ""
 
     async def struct_defs_of(self, types: Iterable[TypeDefinition]) -> StructDefs:
         """Fetches the StructDefs of these types, and those that these mention, as far as the caller may read them."""

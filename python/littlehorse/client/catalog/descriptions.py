@@ -11,7 +11,7 @@ from littlehorse.client.catalog.answers import Answers
 from littlehorse.client.catalog.plain_schemas import plain_schema
 from littlehorse.client.catalog.schemas import to_json
 from littlehorse.client.catalog.workflow import is_function, own_variables
-from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
+from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import NotAllowed
 from littlehorse.client.forms import Field
 from littlehorse.client.values import moment
@@ -44,7 +44,7 @@ def summary(run: WfRun) -> dict[str, Any]:
 async def fetch_user_task(connection: AsyncConnection, id: UserTaskRunId) -> InboxTask:
     """Returns a user task with its form; without its schema for a caller with rights for certain names only."""
     try:
-        found: InboxTask = await connection.call_admin("GetInboxTask", id, CALL_SECONDS, "default")
+        found: InboxTask = await connection.call_admin("GetInboxTask", id)
     except NotAllowed:
         task = await connection.call(connection.rpcs.GetUserTaskRun, id)
         return InboxTask(task=task, form=await connection.call(connection.rpcs.GetUserTaskDef, task.user_task_def_id))
@@ -85,16 +85,12 @@ async def outcome(connection: AsyncConnection, run: WfRun) -> dict[str, Any]:
 async def _variables(connection: AsyncConnection, run: WfRun, wf_spec: WfSpec | None) -> dict[str, Any]:
     """Returns the variables of the workflow that have a value."""
     names = None if wf_spec is None else {declared.var_def.name for declared in own_variables(wf_spec)}
-    request, found = ListVariablesRequest(wf_run_id=run.id), dict[str, Any]()
-    while True:
-        page = await connection.call(connection.rpcs.ListVariables, request)
-        for variable in page.results:
-            id, has_value = variable.id, variable.value.WhichOneof("value") is not None
-            if id.thread_run_number == 0 and has_value and (names is None or id.name in names):
-                found[id.name] = to_json(variable.value)
-        if not page.HasField("bookmark"):
-            return found
-        request.bookmark = page.bookmark
+    found = {}
+    async for variable in connection.results(connection.rpcs.ListVariables, ListVariablesRequest(wf_run_id=run.id)):
+        id, has_value = variable.id, variable.value.WhichOneof("value") is not None
+        if id.thread_run_number == 0 and has_value and (names is None or id.name in names):
+            found[id.name] = to_json(variable.value)
+    return found
 
 
 def time_text(timestamp: Timestamp) -> str:

@@ -12,7 +12,7 @@ from types import TracebackType
 from typing import Any, Literal, ParamSpec, Self, TypeVar, TypeVarTuple, Unpack, overload
 from zoneinfo import ZoneInfo
 
-from littlehorse.client.connection import CALL_SECONDS, Connection
+from littlehorse.client.connection import Connection
 from littlehorse.client.errors import Conflict, StartsFailed
 from littlehorse.client.events import SentEvent
 from littlehorse.client.forms import OPEN, UserTaskStatus
@@ -471,13 +471,8 @@ class Client:
             earliest_start=timestamp(earliest),
             latest_start=timestamp(latest),
         )
-        while True:
-            page = self._connection.call(self._connection.rpcs.SearchWfRun, request)
-            for id in page.results:
-                yield Run(self._connection, id)._existing()
-            if not page.HasField("bookmark"):
-                return
-            request.bookmark = page.bookmark
+        for id in self._connection.results(self._connection.rpcs.SearchWfRun, request):
+            yield Run(self._connection, id)._existing()
 
     def send_event(self, name: str, key: Key, content: Any = None, *, event_id: Key | None = None) -> SentEvent:
         """Sends an event to any run that waits for this key, now or later. The sender does not need a run id.
@@ -518,16 +513,16 @@ class Client:
         Raises InvalidRequest for a limit on an unknown task, workflow, input or variable, or one that would have no
         effect. The client needs the right to change the TaskDef or WfSpec.
         """
-        self._connection.call_admin("PutLimit", limit.to_message(), CALL_SECONDS, "default")
+        self._connection.call_admin("PutLimit", limit.to_message())
 
     def limits(self) -> list[Limit]:
         """Returns all limits by name."""
-        found = self._connection.call_admin("ListLimits", ListLimitsRequest(), CALL_SECONDS, "default")
+        found = self._connection.call_admin("ListLimits", ListLimitsRequest())
         return [Limit.from_message(limit) for limit in found.limits]
 
     def delete_limit(self, name: str) -> None:
         """Deletes a limit. Work that was waiting for it continues. Raises NotFound if there is none."""
-        self._connection.call_admin("DeleteLimit", DeleteLimitRequest(name=name), CALL_SECONDS, "default")
+        self._connection.call_admin("DeleteLimit", DeleteLimitRequest(name=name))
 
     def user_task(self, id: str) -> UserTask:
         """Finds a user task. Raises NotFound if it does not exist.
@@ -556,10 +551,5 @@ class Client:
         forms = Forms(self._connection)
         for each in OPEN if status is None else (status,):
             request = SearchUserTaskRunRequest(user_id=user, user_group=group, user_task_def_name=form, status=each)
-            while True:
-                page = self._connection.call(self._connection.rpcs.SearchUserTaskRun, request)
-                for id in page.results:
-                    yield forms.find(id)
-                if not page.HasField("bookmark"):
-                    break
-                request.bookmark = page.bookmark
+            for id in self._connection.results(self._connection.rpcs.SearchUserTaskRun, request):
+                yield forms.find(id)

@@ -9,10 +9,8 @@ import math
 import time
 from collections.abc import Iterator
 
-import grpc
-
 from littlehorse.client.connection import CALL_SECONDS, Connection
-from littlehorse.client.errors import ClientError, Unreachable
+from littlehorse.client.errors import Unreachable, ignoring_status
 from littlehorse.client.following import (
     FOLLOW_SECONDS,
     STEPS_SECONDS_MIN,
@@ -25,6 +23,7 @@ from littlehorse.client.following import (
 )
 from littlehorse.client.waiting import ENDS, OUTAGE_SECONDS_MAX, POLL_SECONDS_MAX
 from littlehorse.connection.admin.admin_pb2 import FollowWfRunRequest
+from littlehorse.connection.reads import UNIMPLEMENTED
 from littlehorse.model import ListNodeRunsRequest, NodeRun, WfRun, WfRunId
 
 
@@ -87,18 +86,13 @@ class RunFollower:
         request = FollowWfRunRequest(
             wf_run_id=self._wf_run_id, position=self.position, wait_ms=math.ceil(seconds * 1000)
         )
-        try:
+        with ignoring_status(UNIMPLEMENTED):
             news = self._connection.call_admin("FollowWfRun", request, seconds + CALL_SECONDS, self._channel)
-        except ClientError as error:
-            if not isinstance(error.__cause__, grpc.RpcError) or (
-                error.__cause__.code() is not grpc.StatusCode.UNIMPLEMENTED
-            ):
-                raise
-            self._is_supported = False  # an older release: steps are polled, and there is no progress
+            self.position = news.position
+            self._has_changed = self._has_changed or news.has_changed
+            self._progress += map(progress_of, news.progress)
             return
-        self.position = news.position
-        self._has_changed = self._has_changed or news.has_changed
-        self._progress += map(progress_of, news.progress)
+        self._is_supported = False  # an older release: steps are polled, and there is no progress
 
     def _fetch_steps(self, run: WfRun) -> list[NodeRun]:
         """Returns the steps that may have changed."""
@@ -106,10 +100,5 @@ class RunFollower:
         ids = self._steps.ids_to_fetch(run)
         if ids is not None:
             return [self._connection.call(rpcs.GetNodeRun, id) for id in ids]
-        request, nodes = ListNodeRunsRequest(wf_run_id=self._wf_run_id), list[NodeRun]()
-        while True:
-            page = self._connection.call(rpcs.ListNodeRuns, request)
-            nodes += page.results
-            if not page.HasField("bookmark"):
-                return nodes
-            request.bookmark = page.bookmark
+        request = ListNodeRunsRequest(wf_run_id=self._wf_run_id)
+        return [node for node in self._connection.results(rpcs.ListNodeRuns, request)]

@@ -350,7 +350,9 @@ class Run(Generic[R]):
             # A run that has ended before the events are fetched throws no others.
             run = self._fetch() if follow else None
             is_complete = run is None or run.status in ENDS
-            new = [event for event in self._thrown_events() if _identity(event) not in seen]
+            request = ListWorkflowEventsRequest(wf_run_id=self.wf_run_id)
+            thrown = self._connection.results(self._connection.rpcs.ListWorkflowEvents, request)
+            new = [event for event in thrown if _identity(event) not in seen]
             for event in sorted(new, key=_order):
                 seen.add(_identity(event))
                 if name in (None, event.id.workflow_event_def_id.name):
@@ -386,15 +388,6 @@ class Run(Generic[R]):
             position: `position` of a follower of this run; empty for a new one.
         """
         return RunFollower(self._connection, self.wf_run_id, position)
-
-    def _thrown_events(self) -> list[WorkflowEvent]:
-        request, events = ListWorkflowEventsRequest(wf_run_id=self.wf_run_id), list[WorkflowEvent]()
-        while True:
-            page = self._connection.call(self._connection.rpcs.ListWorkflowEvents, request)
-            events += page.results
-            if not page.HasField("bookmark"):
-                return events
-            request.bookmark = page.bookmark
 
     def stop(self) -> None:
         """Stops the run until `resume`. Has no effect if the run has ended.
@@ -546,13 +539,8 @@ class Run(Generic[R]):
         """Yields all user tasks of this run, open or not, oldest first."""
         forms = Forms(self._connection)
         request = ListUserTaskRunRequest(wf_run_id=self.wf_run_id)
-        while True:
-            page = self._connection.call(self._connection.rpcs.ListUserTaskRuns, request)
-            for task in page.results:
-                yield forms.of(task)
-            if not page.HasField("bookmark"):
-                return
-            request.bookmark = page.bookmark
+        for task in self._connection.results(self._connection.rpcs.ListUserTaskRuns, request):
+            yield forms.of(task)
 
     def _fetch(self) -> WfRun:
         return self._connection.call(self._connection.rpcs.GetWfRun, self.wf_run_id)

@@ -10,14 +10,13 @@ import json
 from contextlib import suppress
 from typing import Any
 
-import grpc
-
 from littlehorse.client.connection import CALL_SECONDS, Connection
-from littlehorse.client.errors import ClientError, NotAllowed, NotFound
+from littlehorse.client.errors import ClientError, NotAllowed, NotFound, ignoring_status
 from littlehorse.client.other_versions import may_have_other_names, rename_result, task_of_job
 from littlehorse.client.values import read
 from littlehorse.client.waiting import POLL_SECONDS_MAX
 from littlehorse.connection.admin.admin_pb2 import AwaitWfRunRequest
+from littlehorse.connection.reads import UNIMPLEMENTED
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import TaskDefId, VariableValue, WfRun, WfRunId
 
@@ -47,12 +46,9 @@ def read_at_end(connection: Connection, id: WfRunId, seconds_left: float) -> WfR
 
 def _task_schemas(connection: Connection, task: TaskDefId) -> dict[str, Any]:
     rpcs: Any = connection.rpcs
-    try:
+    with ignoring_status(UNIMPLEMENTED):
         return dict(json.loads((connection.call(rpcs.GetTaskDefSchema, task)).json or "{}"))
-    except ClientError as error:
-        if isinstance(error.__cause__, grpc.RpcError) and error.__cause__.code() is grpc.StatusCode.UNIMPLEMENTED:
-            return {}
-        raise
+    return {}
 
 
 def read_result(connection: Connection, run: WfRun, output: VariableValue, given: Any, declared: Any) -> Any:

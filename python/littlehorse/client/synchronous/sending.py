@@ -9,10 +9,8 @@ import time
 from functools import partial
 from typing import Any
 
-import grpc
-
 from littlehorse.client.connection import Connection
-from littlehorse.client.errors import ClientError, Conflict, NotAllowed, NotFound
+from littlehorse.client.errors import ClientError, Conflict, NotAllowed, NotFound, ignoring_status
 from littlehorse.client.events import SentEvent, repeated_event
 from littlehorse.client.keys import Key, id_of_key
 from littlehorse.client.other_versions import Receiver, record_type
@@ -20,7 +18,7 @@ from littlehorse.client.values import to_request_value
 from littlehorse.client.waiting import ENDS, deadline, poll_delay
 from littlehorse.connection.admin.admin_pb2 import WfRunHistory
 from littlehorse.connection.event_ids import BY_KEY
-from littlehorse.connection.reads import ABSENT_CODES
+from littlehorse.connection.reads import ABSENT_CODES, UNIMPLEMENTED
 from littlehorse.logs import Log
 from littlehorse.model import (
     ERROR,
@@ -43,12 +41,9 @@ _log = Log("client")
 def history_of(connection: Connection, id: WfRunId) -> WfRunHistory:
     """Returns the history of a run. It is empty if there is no such run, no right to read it, or no such RPC."""
     rpcs: Any = connection.rpcs
-    try:
+    with ignoring_status(UNIMPLEMENTED):
         return connection.read(rpcs.GetWfRunHistory, without_rescue(id)) or WfRunHistory()
-    except ClientError as error:
-        if isinstance(error.__cause__, grpc.RpcError) and error.__cause__.code() is grpc.StatusCode.UNIMPLEMENTED:
-            return WfRunHistory()
-        raise
+    return WfRunHistory()
 
 
 def post_to_run(
@@ -154,12 +149,9 @@ def warn_if_lost(sent: SentEvent, id: WfRunId, name: str) -> SentEvent:
 def adapt_to_waiters(connection: Connection, key: CorrelatedEventId, value: VariableValue, record: Any) -> None:
     """Does to an event for a key what `Receiver.adapt` does, for each run that waits for it (09/E-1764)."""
     rpcs: Any = connection.rpcs
-    try:
+    waiters = ()
+    with ignoring_status(*ABSENT_CODES):  # sending needs neither this right nor a server that has the RPC
         waiters = (connection.call(rpcs.ListKeyWaiters, key)).results
-    except ClientError as error:
-        if isinstance(error.__cause__, grpc.RpcError) and error.__cause__.code() in ABSENT_CODES:
-            return  # sending needs neither this right nor a server that has the RPC
-        raise
     name = key.external_event_def_id.name
     for id in waiters:
         if receiver := _receiver(connection, id, name, record):
