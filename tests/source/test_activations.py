@@ -101,6 +101,19 @@ def test_a_source_has_the_role_of_each_step() -> None:
     assert ("TaskGroup", "join") in roles
 
 
+def test_an_indented_workflow_has_its_parameters() -> None:
+    """Also if one of its lines has less indentation than its first."""
+
+    @workflow
+    async def letter(name: str) -> str:
+        return f"""Dear {name},
+thank you."""
+
+    program = program_of(compile_workflow(letter).source)
+    assert program is not None
+    assert program.parameters() == {"name"}
+
+
 def test_steps_have_their_call_paths_and_loops_are_folded(client: Client, lh: Lh, server: Server) -> None:
     """03/E-1140: the two calls of the helper have one node, and each its own lines and its own box."""
     run = client.start(twice)

@@ -21,6 +21,7 @@ from littlehorse.model import (
     WfSpec,
     WfSpecId,
 )
+from littlehorse.runs.story.program import program_of
 
 CALLS_AT_ONCE = 16
 """Maximum number of definitions that are fetched at the same time."""
@@ -112,14 +113,9 @@ class Catalog:
 
 def docstring_in(source: WfSpecSource) -> str:
     """Returns the docstring of the workflow's function; empty if there is none, or it cannot be parsed."""
-    try:
-        # The function may be indented, and a later Python may have written it.
-        text = source.functions[0].text
-        tree = ast.parse(f"if True:\n{text}" if text[:1].isspace() else text)
-    except (SyntaxError, IndexError):
-        return ""
-    functions = (node for node in ast.walk(tree) if isinstance(node, ast.AsyncFunctionDef))
-    return next((ast.get_docstring(function) or "" for function in functions), "")
+    program = program_of(source)
+    function = None if program is None else program.definition()
+    return "" if function is None else ast.get_docstring(function) or ""
 
 
 def _version(id: WfSpecId) -> tuple[int, int]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
@@ -43,13 +42,33 @@ def short_value(value: VariableValue) -> str:
 
 def draw_step(step: Step, branch: Branch, clock: Clock) -> None:
     """Adds all details of a step below its branch."""
-    draw = _DRAWERS.get(type(step.detail))
-    if draw is not None and (step.role == "activation" or not step.is_internal):
-        draw(step, step.detail, branch, clock)
+    if step.role == "activation" or not step.is_internal:
+        _draw_detail(step, branch, clock)
     for failure in step.failures:
         _draw_failure(step, failure, branch)
     if step.error is not None:
         branch.add(problem(visible(f"error: {step.error.told}")))
+
+
+def _draw_detail(step: Step, branch: Branch, clock: Clock) -> None:
+    match step.detail:
+        case Task() as task:
+            _draw_task(step, task, branch, clock)
+        case UserTask() as user_task:
+            _draw_user_task(step, user_task, branch, clock)
+        case AwaitedEvent() as event:
+            _draw_awaited_event(step, event, branch, clock)
+        case ThrownEvent(name=name, number=number, content=content):
+            text = f"threw {one_line(name)} {number}"
+            branch.add(text if content is None else f"{text}  {short_value(content)}")
+        case Sleep(until=until):
+            branch.add(f"until {time_text(until)}")
+        case AwaitedThreads(threads=threads):
+            for thread in threads:
+                words = thread.state.removeprefix("THREAD_").replace("_", " ").lower()
+                branch.add(f"waits for thread {thread.number}: {words} ({status(thread.status)})")
+        case ChildRun() as child:
+            _draw_child_run(child, branch)
 
 
 def _draw_task(step: Step, task: Task, branch: Branch, clock: Clock) -> None:
@@ -85,7 +104,7 @@ def _draw_attempts(series: tuple[Attempt, ...], branch: Branch, clock: Clock) ->
         below.add(visible(f"log\n{attempt.log}"))
 
 
-def _draw_user_task(_step: Step, task: UserTask, branch: Branch, clock: Clock) -> None:
+def _draw_user_task(step: Step, task: UserTask, branch: Branch, clock: Clock) -> None:
     owner = f"  user {task.owner.user}" if task.owner.user else ""
     owner += f"  group {task.owner.group}" if task.owner.group else ""
     head = f"user task {one_line(task.form)} {faint(one_line(task.guid))}"
@@ -97,7 +116,7 @@ def _draw_user_task(_step: Step, task: UserTask, branch: Branch, clock: Clock) -
     for entry in task.log:
         line = below.add(f"{clock(entry.time, None)}  {visible(entry_text(entry))}")
         if entry.task is not None:
-            _draw_task(_step, entry.task, line, clock)
+            _draw_task(step, entry.task, line, clock)
 
 
 def _draw_awaited_event(step: Step, event: AwaitedEvent, branch: Branch, clock: Clock) -> None:
@@ -114,22 +133,7 @@ def _draw_awaited_event(step: Step, event: AwaitedEvent, branch: Branch, clock: 
         branch.add(f"waits for event {name}")
 
 
-def _draw_thrown_event(_step: Step, event: ThrownEvent, branch: Branch, _clock: Clock) -> None:
-    text = f"threw {one_line(event.name)} {event.number}"
-    branch.add(text if event.content is None else f"{text}  {short_value(event.content)}")
-
-
-def _draw_sleep(_step: Step, sleep: Sleep, branch: Branch, _clock: Clock) -> None:
-    branch.add(f"until {time_text(sleep.until)}")
-
-
-def _draw_threads(_step: Step, awaited: AwaitedThreads, branch: Branch, _clock: Clock) -> None:
-    for thread in awaited.threads:
-        words = thread.state.removeprefix("THREAD_").replace("_", " ").lower()
-        branch.add(f"waits for thread {thread.number}: {words} ({status(thread.status)})")
-
-
-def _draw_child_run(_step: Step, child: ChildRun, branch: Branch, _clock: Clock) -> None:
+def _draw_child_run(child: ChildRun, branch: Branch) -> None:
     for input in child.inputs:
         branch.add(f"in {one_line(input.name)} = {short_value(input.value)}")
     if child.id is not None:
@@ -147,14 +151,3 @@ def _draw_failure(step: Step, failure: Failure, branch: Branch) -> None:
         below.add(f"content {short_value(failure.problem.content)}")
     if step.added_at and not failure.is_handled:
         below.add(faint(one_line(f"the step is at {step.added_at}")))
-
-
-_DRAWERS: dict[type, Callable[[Step, Any, Branch, Clock], None]] = {
-    Task: _draw_task,
-    UserTask: _draw_user_task,
-    AwaitedEvent: _draw_awaited_event,
-    ThrownEvent: _draw_thrown_event,
-    Sleep: _draw_sleep,
-    AwaitedThreads: _draw_threads,
-    ChildRun: _draw_child_run,
-}

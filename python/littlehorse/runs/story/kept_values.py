@@ -17,11 +17,10 @@ def kept_values(call: Call, id: WfSpecId, name: str) -> list[str]:
     """Returns a sentence, without a full stop, if inner functions or calls of tasks may keep the old value."""
     program = fetch_program(call, id)
     wf_spec: WfSpec | None = find(call, "GetWfSpec", id, *ABSENT_CODES) if program else None
-    if program is None or wf_spec is None or (tree := program.functions[0].parsed()) is None:
+    if program is None or wf_spec is None or (main := program.definition()) is None:
         return []
     shown, nodes = program.variables.get(name, name), wf_spec.thread_specs[wf_spec.entrypoint_thread_name].nodes
     tasks = {end: nodes[it].task for it, end in program.call_ends.items() if it in nodes and nodes[it].HasField("task")}
-    main = next((it for it in ast.walk(tree) if isinstance(it, _FUNCTIONS)), tree)
     inner = (it for it in ast.walk(main) if it is not main and isinstance(it, _FUNCTIONS))
     own = {it for each in ast.iter_child_nodes(main) for it in _mentions(each, shown)}
     kept = {it for each in inner for it in own.intersection(ast.walk(each))}

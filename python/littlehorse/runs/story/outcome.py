@@ -5,9 +5,6 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any
-
-from google.protobuf.unknown_fields import UnknownFieldSet
 
 from littlehorse.connection.admin.run_outcome_pb2 import OriginalFailure, RunOutcome
 from littlehorse.definitions.spec_extensions import RAISE
@@ -17,11 +14,10 @@ from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.fallback.outcomes import derive_failure
 from littlehorse.runs.fallback.tracebacks import in_one_line, reason_of, shortened, whole_reason_of
 from littlehorse.runs.story.model import Cancellation, Problem, Step, Story, Thread
+from littlehorse.runs.story.resumable.step_context import added_field
 from littlehorse.text.run_ids import run_name
 
 FAILED = ("ERROR", "EXCEPTION")
-# The contract's message lacks this field (rust/lh_proto/build.rs).
-_FIELD = 1000
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,8 +50,7 @@ def outcome_of(run: WfRun, nodes: Sequence[NodeRun] = ()) -> RunOutcome:
     """Returns the outcome of a run; an empty one unless it has failed or was cancelled."""
     if run.status not in (ERROR, EXCEPTION):
         return RunOutcome()
-    fields: Any = UnknownFieldSet(run)
-    outcome = RunOutcome.FromString(b"".join(it.data for it in fields if it.field_number == _FIELD))
+    outcome = RunOutcome.FromString(added_field(run))
     outcome.kind = outcome.kind or messages.kind_of(run)
     if outcome.kind == RunOutcome.FAILED and not outcome.path:
         derive_failure(outcome, run, nodes)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import ast
-import textwrap
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -135,13 +134,14 @@ class Program:
         # The first one is the line itself, the last one the function.
         return tuple(found[1:-1])
 
+    def definition(self) -> ast.AsyncFunctionDef | None:
+        """Returns the tree of the workflow function; None if its text is no function."""
+        nodes = ast.walk(self.functions[0].parsed() or ast.Pass())
+        return next((it for it in nodes if isinstance(it, ast.AsyncFunctionDef)), None)
+
     def parameters(self) -> set[str] | None:
         """Returns the names of the workflow's parameters; None if its text is no function."""
-        try:
-            function = ast.parse(textwrap.dedent("\n".join(self.functions[0].lines))).body[0]
-        except (SyntaxError, ValueError, IndexError):
-            return None
-        if not isinstance(function, ast.AsyncFunctionDef):
+        if (function := self.definition()) is None:
             return None
         return {it.arg for it in (*function.args.posonlyargs, *function.args.args, *function.args.kwonlyargs)}
 

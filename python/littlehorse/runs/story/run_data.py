@@ -328,26 +328,20 @@ def add_workers(groups_of: Callable[[str], list[TaskWorkerGroup | None]], data: 
 def fetch_permit_waits(call: Call, data: RunData) -> None:
     """Fetches for which limits the run and its waiting tasks wait, or until when its start is delayed."""
     waiting = [task.id.task_guid for task in data.tasks if task.status == TASK_SCHEDULED][:THREADS_MAX]
-    for guid in [""] if data.run.status == STARTING else waiting:
-        request = GetPermitWaitRequest(wf_run_id=data.run.id, task_guid=guid)
-        try:
-            found = _list_if_permitted(call, "GetPermitWait", request)
+    # Older servers have no limits, and the run may have been deleted.
+    with ignoring(*ABSENT_CODES):
+        for guid in [""] if data.run.status == STARTING else waiting:
+            id = data.run.id
+            wait = call("GetPermitWait", GetPermitWaitRequest(wf_run_id=id, task_guid=guid))
             # A rescued child has no request of its own while an ancestor waits for its turn (04/L-7).
-            while not guid and found and not found[0].HasField("limit_use"):
-                if not request.wf_run_id.HasField("parent_wf_run_id"):
-                    break
-                request = GetPermitWaitRequest(wf_run_id=request.wf_run_id.parent_wf_run_id)
-                found = _list_if_permitted(call, "GetPermitWait", request)
-        except grpc.RpcError as error:
-            # Older servers have no limits, and the run may have been deleted.
-            if error.code() in (grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.NOT_FOUND):
-                return
-            raise
-        if found and found[0].HasField("limit_use"):
-            data.permit_waits[guid] = found[0]
-        elif found and not guid:
-            history = call("GetWfRunHistory", data.run.id)
-            data.starts_at = history.starts_at if history.HasField("starts_at") else None
+            while not guid and not wait.HasField("limit_use") and id.HasField("parent_wf_run_id"):
+                id = id.parent_wf_run_id
+                wait = call("GetPermitWait", GetPermitWaitRequest(wf_run_id=id))
+            if wait.HasField("limit_use"):
+                data.permit_waits[guid] = wait
+            elif not guid:
+                history = call("GetWfRunHistory", data.run.id)
+                data.starts_at = history.starts_at if history.HasField("starts_at") else None
 
 
 def _list_if_permitted(call: Call, rpc: str, request: Any) -> list[Any]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
@@ -103,11 +103,28 @@ class StepDetails:
 
     def of(self, node: NodeRun) -> Detail | None:
         """Returns the details of a step, or None if it has none."""
-        read = _READERS.get(node.WhichOneof("node_type") or "")
-        return None if read is None else read(self, node)
-
-    def _task(self, node: NodeRun) -> Task | None:
-        return self._tasks.get(node.task.task_run_id.task_guid)
+        match node.WhichOneof("node_type"):
+            case "task":
+                return self._tasks.get(node.task.task_run_id.task_guid)
+            case "user_task":
+                return self._user_task(node)
+            case "external_event":
+                return self._awaited_event(node)
+            case "throw_event":
+                return self._thrown_event(node)
+            case "sleep":
+                return Sleep(node.sleep.maturation_time)
+            case "wait_for_threads":
+                return AwaitedThreads(tuple(map(_awaited_thread, node.wait_for_threads.threads)))
+            case "run_child_wf":
+                started = node.run_child_wf
+                child_id = optional(started, "child_wf_run_id")
+                return ChildRun(child_id, started.wf_spec_id.name, named_values(started.inputs), is_awaited=False)
+            case "wait_for_child_wf":
+                return ChildRun(optional(node.wait_for_child_wf, "child_wf_run_id"), "", (), is_awaited=True)
+            case "wait_for_condition":
+                return Condition()
+        return None
 
     def _user_task(self, node: NodeRun) -> UserTask | None:
         run = self._user_tasks.get(node.user_task.user_task_run_id.user_task_guid)
@@ -151,31 +168,10 @@ class StepDetails:
             event_id.workflow_event_def_id.name, event_id.number, None if event is None else event.content
         )
 
-    def _sleep(self, node: NodeRun) -> Sleep:
-        return Sleep(node.sleep.maturation_time)
 
-    def _threads(self, node: NodeRun) -> AwaitedThreads:
-        return AwaitedThreads(
-            tuple(
-                AwaitedThread(
-                    awaited.thread_run_number,
-                    WaitForThreadsRun.WaitingThreadStatus.Name(awaited.waiting_status),
-                    LHStatus.Name(awaited.thread_status),
-                )
-                for awaited in node.wait_for_threads.threads
-            )
-        )
-
-    def _started_run(self, node: NodeRun) -> ChildRun:
-        started = node.run_child_wf
-        child_id = optional(started, "child_wf_run_id")
-        return ChildRun(child_id, started.wf_spec_id.name, named_values(started.inputs), is_awaited=False)
-
-    def _awaited_run(self, node: NodeRun) -> ChildRun:
-        return ChildRun(optional(node.wait_for_child_wf, "child_wf_run_id"), "", (), is_awaited=True)
-
-    def _condition(self, _node: NodeRun) -> Condition:
-        return Condition()
+def _awaited_thread(awaited: WaitForThreadsRun.WaitForThread) -> AwaitedThread:
+    state = WaitForThreadsRun.WaitingThreadStatus.Name(awaited.waiting_status)
+    return AwaitedThread(awaited.thread_run_number, state, LHStatus.Name(awaited.thread_status))
 
 
 def log_entry(event: UserTaskEvent) -> LogEntry:
@@ -254,16 +250,3 @@ def _log(value: VariableValue) -> str:
     """Returns the log output of a task. Workers send text, but the contract allows any value."""
     case = value.WhichOneof("value")
     return "" if case is None else str(getattr(value, case)).strip()
-
-
-_READERS: dict[str, Callable[[StepDetails, NodeRun], Detail | None]] = {
-    "task": StepDetails._task,
-    "user_task": StepDetails._user_task,
-    "external_event": StepDetails._awaited_event,
-    "throw_event": StepDetails._thrown_event,
-    "sleep": StepDetails._sleep,
-    "wait_for_threads": StepDetails._threads,
-    "run_child_wf": StepDetails._started_run,
-    "wait_for_child_wf": StepDetails._awaited_run,
-    "wait_for_condition": StepDetails._condition,
-}

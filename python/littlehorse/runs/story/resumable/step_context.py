@@ -8,7 +8,7 @@ from google.protobuf.unknown_fields import UnknownFieldSet
 
 from littlehorse.connection.admin.admin_pb2 import StepContext
 from littlehorse.definitions.spec_extensions import WORKFLOW_FRAMES
-from littlehorse.model import NodeRun
+from littlehorse.model import NodeRun, WfRun
 
 # The contract's message lacks this field (rust/lh_proto/build.rs).
 _FIELD = 1000
@@ -19,8 +19,13 @@ TracebackEntry = tuple[str, int, str]
 
 def context_of(node: NodeRun) -> StepContext:
     """Returns the call path and the origin of a step. They are empty for other WfSpecs, and after shortcuts."""
-    fields: Any = UnknownFieldSet(node)
-    return StepContext.FromString(b"".join(it.data for it in fields if it.field_number == _FIELD))
+    return StepContext.FromString(added_field(node))
+
+
+def added_field(message: NodeRun | WfRun) -> bytes:
+    """Returns the serialized message that the server has added to one of the contract."""
+    fields: Any = UnknownFieldSet(message)
+    return b"".join(it.data for it in fields if it.field_number == _FIELD)
 
 
 def traceback_entries(fields: Any) -> tuple[TracebackEntry, ...]:
