@@ -15,6 +15,8 @@ from littlehorse.logs import Log
 from littlehorse.values.converter import dump_json
 
 Scope = MutableMapping[str, Any]
+Receive = Callable[[], Awaitable[MutableMapping[str, Any]]]
+Send = Callable[[MutableMapping[str, Any]], Awaitable[None]]
 FindRun = Callable[[Scope, str], Awaitable[AsyncRun | None]]
 
 SILENCE_SECONDS_MAX = 15.0
@@ -51,12 +53,7 @@ class RunEvents:
     def __init__(self, find: FindRun) -> None:
         self._find = find
 
-    async def __call__(
-        self,
-        scope: Scope,
-        receive: Callable[[], Awaitable[MutableMapping[str, Any]]],
-        send: Callable[[MutableMapping[str, Any]], Awaitable[None]],
-    ) -> None:
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Handles a request until the run ends or the browser disconnects."""
         if scope["type"] != "http":
             raise ValueError(f"RunEvents handles HTTP requests, not {scope['type']}")
@@ -94,19 +91,17 @@ class RunEvents:
             disconnected.cancel()
 
 
-async def _send_status(send: Callable[[MutableMapping[str, Any]], Awaitable[None]], status: int) -> None:
+async def _send_status(send: Send, status: int) -> None:
     await send({"type": "http.response.start", "status": status, "headers": []})
     await send({"type": "http.response.body", "body": b""})
 
 
-async def _wait_for_disconnect(receive: Callable[[], Awaitable[MutableMapping[str, Any]]]) -> None:
+async def _wait_for_disconnect(receive: Receive) -> None:
     while (await receive())["type"] != "http.disconnect":
         pass
 
 
-async def _send_events(
-    run: AsyncRun, last_id: str, send: Callable[[MutableMapping[str, Any]], Awaitable[None]]
-) -> None:
+async def _send_events(run: AsyncRun, last_id: str, send: Send) -> None:
     async for text in event_stream(run, last_id):
         await send({"type": "http.response.body", "body": text.encode(), "more_body": True})
     await send({"type": "http.response.body", "body": b""})

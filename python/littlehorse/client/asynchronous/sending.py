@@ -150,7 +150,7 @@ async def adapt_to_waiters(
 ) -> None:
     """Does to an event for a key what `Receiver.adapt` does, for each run that waits for it (09/E-1764)."""
     rpcs: Any = connection.rpcs
-    waiters = ()
+    waiters: list[WfRunId] = []
     with ignoring_status(*ABSENT_CODES):  # sending needs neither this right nor a server that has the RPC
         waiters = (await connection.call(rpcs.ListKeyWaiters, key)).results
     name = key.external_event_def_id.name

@@ -149,7 +149,7 @@ def warn_if_lost(sent: SentEvent, id: WfRunId, name: str) -> SentEvent:
 def adapt_to_waiters(connection: Connection, key: CorrelatedEventId, value: VariableValue, record: Any) -> None:
     """Does to an event for a key what `Receiver.adapt` does, for each run that waits for it (09/E-1764)."""
     rpcs: Any = connection.rpcs
-    waiters = ()
+    waiters: list[WfRunId] = []
     with ignoring_status(*ABSENT_CODES):  # sending needs neither this right nor a server that has the RPC
         waiters = (connection.call(rpcs.ListKeyWaiters, key)).results
     name = key.external_event_def_id.name
