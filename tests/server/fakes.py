@@ -409,6 +409,7 @@ class FakeServer:
         entries = self.stores[self.shard_of(wf_run_id)].entries
         key = self.keys.run_key(TENANT, wf_run_id.SerializeToString())
         record = RunRecord.FromString(entries.get(key, FORMAT).removeprefix(FORMAT))
+        record.wf_run.id.CopyFrom(wf_run_id)
         record.variables.add(id=VariableId(wf_run_id=wf_run_id, name=name), value=value)
         entries[key] = FORMAT + record.SerializeToString()
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import threading
 import time
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 
 import pytest
 
@@ -33,10 +33,10 @@ class Scene:
         self.is_incomplete = False
         self._lock = threading.Lock()
 
-        def find(_services: Services, _tenant: str, topics: Collection[Topic]) -> Iterator[Problem]:
-            if self.unreadable in topics:
+        def find(_services: Services, _tenant: str, topic: Topic) -> Iterator[Problem]:
+            if self.unreadable is topic:
                 raise RpcError(Code.UNAVAILABLE, "Shard 1 has no leader")
-            yield from (problem for problem in self.present if problem.topic in topics)
+            yield from (problem for problem in self.present if problem.topic is topic)
             if self.is_incomplete:
                 raise IncompleteSearch
 

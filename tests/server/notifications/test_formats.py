@@ -21,7 +21,7 @@ from slack_sdk.models.blocks import Block
 
 from littlehorse.server.notifications.formats import Format, format_of, requests_for
 from littlehorse.server.notifications.message import PROBLEMS_MAX, Message, compose, compose_trial
-from littlehorse.server.notifications.problems import Problem, ProblemText, Topic
+from littlehorse.server.notifications.problems import Problem, Topic
 
 KEY = "0123456789abcdef" * 2
 URL = f"https://example.com/integration/{KEY}/enqueue"
@@ -106,9 +106,7 @@ CHECKS: dict[Format, Callable[[str, Any, int], None]] = {
 
 def message(*problems: tuple[str, str], dashboard: str = DASHBOARD, tenant: str = "default") -> Message:
     """Returns a message about problems with these titles and errors."""
-    texts = [
-        ProblemText(Problem(Topic.FAILURES, title, title, error, "#/runs?a=1&b=2", 0, 0)) for title, error in problems
-    ]
+    texts = [Problem(Topic.FAILURES, title, title, error, "#/runs?a=1&b=2", 0, 0) for title, error in problems]
     return compose("msg_1", tenant, texts, dashboard, "UTC")
 
 
@@ -209,7 +207,7 @@ def test_the_host_selects_the_format(url: str, format: str) -> None:
 def test_a_long_link_does_not_displace_its_problem(format: Format) -> None:
     """The link contains the cause, with nine characters for each Japanese one."""
     problem = Problem(Topic.FAILURES, "", "charge fails", "残" * 500, f"#/runs?cause={'%E6%AE%8B' * 1500}", 0, 0)
-    [(_, body)] = requests_for(format, URL, compose("msg_1", "default", [ProblemText(problem)], DASHBOARD, "UTC"))
+    [(_, body)] = requests_for(format, URL, compose("msg_1", "default", [problem], DASHBOARD, "UTC"))
     content = str(json.loads(body))
     assert problem.text in content
     assert DASHBOARD in content

@@ -19,7 +19,7 @@ from littlehorse.server.delivery.errors import DeliveryRejected
 from littlehorse.server.notifications.channel import NotificationChannel
 from littlehorse.server.notifications.delivery import send
 from littlehorse.server.notifications.message import compose
-from littlehorse.server.notifications.problems import Problem, ProblemText, Topic
+from littlehorse.server.notifications.problems import Problem, Topic
 from tests.security.certificates import Authority
 from tests.server.fakes import NOW_MS, FakeServer
 from tests.server.notifications.scene import Scene, problem
@@ -101,10 +101,10 @@ def channel(smtp: str, target: str = "ann@example.com") -> NotificationChannel:
 def test_e_mail_has_title_text_and_link(serve: Serve) -> None:
     """For all recipients, in 7 bits. A line break in a name cannot add a header."""
     title = "Größe\r\nBcc: eve@example.com fails"
-    text = ProblemText(Problem(Topic.FAILURES, "", title, "why", "#/runs", NOW_MS, NOW_MS), "3 min after version 0.14")
+    problem = Problem(Topic.FAILURES, "", title, "why", "#/runs", NOW_MS, NOW_MS, "3 min after version 0.14")
     box = Mailbox()
     both = channel(f"smtp://{serve(box)}", "ann@example.com, bob@example.com")
-    assert send(both, compose("msg_1", "default", [text], "https://lh.example.com/", "Asia/Tokyo")) == ""
+    assert send(both, compose("msg_1", "default", [problem], "https://lh.example.com/", "Asia/Tokyo")) == ""
     [envelope] = box.mails
     assert envelope.rcpt_tos == ["ann@example.com", "bob@example.com"]
     assert isinstance(envelope.content, bytes)

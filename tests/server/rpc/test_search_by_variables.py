@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
+from littlehorse.connection.admin.admin_pb2 import ListWfRunsResponse
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -28,8 +29,7 @@ from littlehorse.model import (
 )
 from littlehorse.server.data_services import Call
 from littlehorse.server.rpc.identity import store_first_objects
-from littlehorse.server.search import wf_run_search
-from littlehorse.server.search.wf_run_search import newest_first
+from littlehorse.server.search import wf_run_rows
 from littlehorse.shard.scan import Position, decode_position
 from littlehorse.text.run_ids import run_name
 from tests.server.fakes import TENANT, FakeServer
@@ -240,34 +240,36 @@ def test_pages_in_descending_order(server: FakeServer, seed: int) -> None:
         expected = model.expected(request)[::-1]
         request.limit = limit = model.random.choice([1, 2, 3, 100])
         for first in range(0, max(len(expected), 1), limit):
-            page = newest_first(server.services, Call(TENANT, "anonymous"), request)
-            assert page.records == [record_of(server, run.id) for run in expected[first : first + limit]], request
+            page = newest_first(server, request)
+            assert ids_in(page) == [run.id for run in expected[first : first + limit]], request
             remaining = expected[first + limit :]
-            assert (page.bookmark and decode_position(page.bookmark)) == (
-                remaining[0].position if remaining else None
-            ), request
-            request.bookmark = page.bookmark or b""
+            assert decode_position(page.bookmark) == (remaining[0].position if remaining else None), request
+            request.bookmark = page.bookmark
 
 
-def record_of(server: FakeServer, id: WfRunId) -> bytes | None:
-    """Returns the stored record of a run."""
-    key = server.keys.run_key(TENANT, id.SerializeToString())
-    return server.stores[server.shard_of(id)].entries.get(key)
+def newest_first(server: FakeServer, request: SearchWfRunRequest) -> ListWfRunsResponse:
+    """Returns a page of a list of runs."""
+    return wf_run_rows.list_runs(server.services, Call(TENANT, "anonymous"), request, newest_first=True)
+
+
+def ids_in(page: ListWfRunsResponse) -> list[WfRunId]:
+    """Returns the ids in the records from which the rows were made."""
+    return [row.wf_run.id for row in page.rows]
 
 
 def test_a_page_examines_a_limited_number_of_runs(server: FakeServer, monkeypatch: pytest.MonkeyPatch) -> None:
     """Without an index, only the newest runs are examined; the next page continues after them."""
-    monkeypatch.setattr(wf_run_search, "SCANNED_MAX", 10)
+    monkeypatch.setattr(wf_run_rows, "SCANNED_MAX", 10)
     put_indexed(server, searchable=False)
     ids = add_runs(server, 35)
     request = SearchWfRunRequest(wf_spec_name=SPEC, limit=5)
     request.variable_filters.add(var_name="order", value=VariableValue(str="o12"))
-    pages = []
+    pages: list[ListWfRunsResponse] = []
     while not pages or pages[-1].bookmark:
-        pages.append(newest_first(server.services, Call(TENANT, "anonymous"), request))
-        request.bookmark = pages[-1].bookmark or b""
-    assert [page.examined for page in pages] == [10, 10, 10, 5]
-    assert [page.records for page in pages] == [[], [], [record_of(server, ids[12])], []]
+        pages.append(newest_first(server, request))
+        request.bookmark = pages[-1].bookmark
+    assert [page.looked_at for page in pages] == [10, 10, 10, 5]
+    assert [ids_in(page) for page in pages] == [[], [], [ids[12]], []]
 
 
 def put_indexed(server: FakeServer, *, searchable: bool = True) -> None:

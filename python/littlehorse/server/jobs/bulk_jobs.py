@@ -10,6 +10,7 @@ import itertools
 import time
 from collections.abc import Iterator
 from functools import partial
+from typing import Any
 
 from littlehorse.model import (
     BULK_JOB_COMPLETED,
@@ -17,6 +18,7 @@ from littlehorse.model import (
     BulkDeleteWfRun,
     BulkJob,
     DeleteWfRunRequest,
+    LHStatus,
     WfRunId,
 )
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange, StoredDefinition
@@ -99,9 +101,10 @@ class BulkJobRunner:
             part.status = BULK_JOB_COMPLETED
             return
         ids = [WfRunId.FromString(decode(found.value).id) for found in selected]
-        commands = [_deletion(tenant, id, filter_).SerializeToString() for id in ids]
+        status = filter_.wf_run_status
+        commands = [conditional_command(tenant, id, status, delete_wf_run=DeleteWfRunRequest(id=id)) for id in ids]
         # Commands for runs whose status has changed since they were selected are rejected.
-        services.engine.propose(part.id, commands, STEP_TIMEOUT_MS)
+        services.engine.propose(part.id, [it.SerializeToString() for it in commands], STEP_TIMEOUT_MS)
         part.last_seen_key.FromMilliseconds(selected[-1].position.time_ms)
 
     def _save(self, tenant: str, stored: StoredDefinition, job: BulkJob) -> None:
@@ -116,10 +119,7 @@ class BulkJobRunner:
         self._services.definitions.change_unread(evaluate)
 
 
-def _deletion(tenant: str, id: WfRunId, filter_: BulkDeleteWfRun) -> Command:
-    """Returns a command that deletes the run if it still has the status by which it was selected."""
-    deletion = Command(tenant=tenant, delete_wf_run=DeleteWfRunRequest(id=id))
-    return Command(
-        tenant=tenant,
-        conditional_command=ConditionalCommand(wf_run_id=id, status=filter_.wf_run_status, command=deletion),
-    )
+def conditional_command(tenant: str, id: WfRunId, status: LHStatus, **fields: Any) -> Command:
+    """Returns the command with these fields, which applies only if the run still has this status."""
+    condition = ConditionalCommand(wf_run_id=id, status=status, command=Command(tenant=tenant, **fields))
+    return Command(tenant=tenant, conditional_command=condition)

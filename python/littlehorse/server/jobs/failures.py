@@ -9,10 +9,8 @@ from littlehorse.runs.fallback.messages import OF_CHILD, has_pasted_cause
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.fallback.tracebacks import whole_reason_of
 from littlehorse.runs.story.outcome import message_of, outcome_of, root_failure
+from littlehorse.server.search.run_index import RunWithNodes
 from littlehorse.text.run_ids import run_name
-
-# A WfRun and the NodeRuns of its row. The last one of each thread is its current one.
-RunWithNodes = tuple[WfRun, list[NodeRun]]
 
 
 @dataclass(slots=True)

@@ -24,8 +24,9 @@ from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.story.step_order import next_steps, reachable, steps_of
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind
-from littlehorse.server.jobs.failures import RunWithNodes, is_stopped
+from littlehorse.server.jobs.failures import is_stopped
 from littlehorse.server.search.definition_lookup import resolve
+from littlehorse.server.search.run_index import RunWithNodes
 from littlehorse.server.services import Services
 
 _ENDED = (COMPLETED, ERROR, EXCEPTION)

@@ -27,14 +27,9 @@ from littlehorse.model import (
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.story.outcome import root_failure
 from littlehorse.server.definitions import StoredDefinition
-from littlehorse.server.jobs.failures import (
-    FailurePoint,
-    RunWithNodes,
-    failure_of,
-    has_failed_with,
-    is_stopped,
-)
+from littlehorse.server.jobs.failures import FailurePoint, failure_of, has_failed_with, is_stopped
 from littlehorse.server.jobs.migrations import result_of_migration
+from littlehorse.server.search.run_index import RunWithNodes
 from littlehorse.text.run_ids import run_name
 
 # Maximum number of results in the repair itself, all of which are written in each step. Beyond it, only the latest ones
@@ -136,14 +131,9 @@ class RepairJob:
             "rescues",
             "is_ended_early",
         )
-        content = {name: value for name, value in self.as_dict().items() if name not in optional or value}
+        content = {name: value for name, value in asdict(self).items() if name not in optional or value}
+        content["told"] = content.pop("results")
         return json.dumps(content, sort_keys=True).encode()
-
-    def as_dict(self) -> dict[str, Any]:
-        """Returns the fields by their names in JSON, which stored repairs and clients use."""
-        fields = asdict(self)
-        fields["told"] = fields.pop("results")
-        return fields
 
     def search_request(self) -> SearchWfRunRequest:
         """Returns the search that finds the runs."""

@@ -22,11 +22,9 @@ from littlehorse.model import (
     ApplyWorkflowMigrationPlanRequest,
     DeleteWfRunRequest,
     LHStatus,
-    NodeRun,
     RescueThreadRunRequest,
     ResumeWfRunRequest,
     StopWfRunRequest,
-    WfRun,
     WfRunId,
     WorkflowMigrationPlanId,
 )
@@ -34,9 +32,10 @@ from littlehorse.runs.fallback.names import is_python, with_titles
 from littlehorse.runs.story.rescue_target import further_requests, planned_request, refusal_of_request
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange, StoredDefinition
-from littlehorse.server.internal.command_pb2 import CancelWfRun, Command, ConditionalCommand
+from littlehorse.server.internal.command_pb2 import CancelWfRun, Command
 from littlehorse.server.job_thread import JobRetries
-from littlehorse.server.jobs.failures import FailurePoint, RunWithNodes
+from littlehorse.server.jobs.bulk_jobs import conditional_command
+from littlehorse.server.jobs.failures import FailurePoint
 from littlehorse.server.jobs.migrations import MigrationRoute, refusal_of, result_without_move
 from littlehorse.server.jobs.repair_job import (
     ACTIVE,
@@ -59,8 +58,8 @@ from littlehorse.server.jobs.repair_job import (
 from littlehorse.server.jobs.reruns import is_repetition, new_run_id, relatives_of, rerun_command, result_of_rerun
 from littlehorse.server.jobs.retried_steps import RetriedSteps
 from littlehorse.server.search.definition_lookup import resolve
-from littlehorse.server.search.run_index import RunIndex, decode, open_index
-from littlehorse.server.search.store_views import open_stores, refuse_if_stopped
+from littlehorse.server.search.run_index import RunIndex, RunWithNodes, decode, open_index
+from littlehorse.server.search.store_views import refuse_if_stopped
 from littlehorse.server.search.tree_lookup import count_shards_with_runs, shards_of_tree
 from littlehorse.server.search.wf_run_search import WfRunSearch
 from littlehorse.server.services import Services
@@ -76,6 +75,9 @@ SCANNED_MAX = 1000
 IN_PROGRESS_MAX = 100
 # Maximum number of runs that the trial of a migration passes in one step because they are refused.
 REFUSALS_PER_STEP_MAX = 20
+
+# An examined run. It has no FailurePoint if the repair does not apply to it, and no row if it is gone.
+Candidate = tuple[Position, FailurePoint | None, RunWithNodes | None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,9 +121,8 @@ class RepairRunner:
         return STEP_SECONDS if found else None
 
     def _run_step(self, tenant: str, stored: StoredDefinition, repair: RepairJob) -> None:
-        with open_stores(self._services, is_exact=False) as views:
-            index = RunIndex(self._services, tenant, views)
-            self._check_in_progress(index, RetriedSteps(self._services, tenant, views.values()), repair)
+        with open_index(self._services, tenant, is_exact=False) as index:
+            self._check_in_progress(index, repair)
             planned = self._plan_next(index, repair)
             if repair.state == AWAITING_DECISION and not self._is_any_left(index, repair):
                 repair.state = DONE
@@ -144,18 +145,19 @@ class RepairRunner:
                 if repair.watched or repair.state in (TRIAL, ACTIVE):
                     yield tenant.name, stored, repair
 
-    def _check_in_progress(self, index: RunIndex, retried: RetriedSteps, repair: RepairJob) -> None:
+    def _check_in_progress(self, index: RunIndex, repair: RepairJob) -> None:
         """Checks the results of the runs in progress. Their earlier state is no longer in the store."""
         watched, repair.watched = repair.watched, []
+        retried = RetriedSteps(self._services.keys, index)
         route = MigrationRoute.load(self._services, index.tenant, repair.plan) if repair.does == MIGRATE else None
         for before in watched:
-            row = self._row(index, run_id_of(before.run))
+            row = index.find_run(run_id_of(before.run))
             if route is not None and row is not None and route.has_not_moved(row[0]):
                 refusal = retried.record(row[0].id).history.migration_refusal
                 result = result_without_move(row, refusal, self._services.clock_ms())
             elif repair.does == RERUN:
                 new_id = new_run_id(self._services.keys, index.tenant, repair.id, before.run)
-                result = result_of_rerun(before, repair.step, new_id, self._row(index, run_id_of(new_id)))
+                result = result_of_rerun(before, repair.step, new_id, index.find_run(run_id_of(new_id)))
             else:
                 result = result_of(repair, before, row, retried.is_open)
             if result is None:
@@ -194,7 +196,7 @@ class RepairRunner:
 
     def _rescue_plan(self, tenant: str, id: WfRunId) -> RescuePlan:
         """Returns the plan of a run. Without one, the command for its thread 0 says what has happened to it."""
-        shard = next(shards_of_tree(self._services, tenant, _root(id)))
+        shard = next(shards_of_tree(self._services, tenant, id))
         found = self._services.engine.run_history(shard, tenant, id.SerializeToString(), STEP_TIMEOUT_MS)
         history = WfRunHistory.FromString(found or b"")
         return history.rescue if history.HasField("rescue") else RescuePlan(wf_run_id=id, origin_wf_run_id=id)
@@ -215,10 +217,8 @@ class RepairRunner:
             examined += 1
         return examined == SCANNED_MAX
 
-    def _candidates(
-        self, index: RunIndex, repair: RepairJob
-    ) -> Iterator[tuple[Position, FailurePoint | None, RunWithNodes | None]]:
-        """Yields the runs after the last one that was taken; without a FailurePoint if the repair does not apply."""
+    def _candidates(self, index: RunIndex, repair: RepairJob) -> Iterator[Candidate]:
+        """Yields the runs after the last one that was taken."""
         if repair.runs:
             yield from self._named_candidates(index, repair)
             return
@@ -230,9 +230,7 @@ class RepairRunner:
                     is_covered = self._rescue_plan(index.tenant, row[0].id).reason == RescuePlan.TAKEN_OVER
                 yield position, None if is_covered else failure, row
 
-    def _search(
-        self, index: RunIndex, repair: RepairJob, start: Position
-    ) -> Iterator[tuple[Position, FailurePoint | None, RunWithNodes | None]]:
+    def _search(self, index: RunIndex, repair: RepairJob, start: Position) -> Iterator[Candidate]:
         """Yields the runs from `start` on, in one order for all statuses: none is missed because its status changes."""
         call, requests = Call(index.tenant, ""), [repair.search_request() for _ in repair.statuses()]
         has_variables = bool(requests[0].variable_filters)
@@ -251,7 +249,7 @@ class RepairRunner:
         for position, group in itertools.groupby(merged, key=lambda it: it[0].position):
             entries = ((found, search, decode(found.value)) for found, search in group)
             id = next((entry.id for found, search, entry in entries if search.accepts(found, entry)), None)
-            row = None if id is None else self._row(index, WfRunId.FromString(id))
+            row = None if id is None else index.find_run(WfRunId.FromString(id))
             yield position, None if row is None else repair.matching_failure(*row), row
 
     def _is_covered(self, index: RunIndex, repair: RepairJob, position: Position) -> bool:
@@ -269,7 +267,7 @@ class RepairRunner:
         selects_failed = repair.search_request().status in (ERROR, EXCEPTION)
         own_rerun = new_run_id(self._services.keys, index.tenant, repair.id, name)
         for run in relatives_of(name, links):
-            row = self._row(index, run_id_of(run))
+            row = index.find_run(run_id_of(run))
             if row is None or run == own_rerun:
                 continue
             other = Position(row[0].start_time.ToMilliseconds(), run.encode())
@@ -281,21 +279,13 @@ class RepairRunner:
                 return True
         return False
 
-    def _named_candidates(
-        self, index: RunIndex, repair: RepairJob
-    ) -> Iterator[tuple[Position, FailurePoint | None, RunWithNodes | None]]:
+    def _named_candidates(self, index: RunIndex, repair: RepairJob) -> Iterator[Candidate]:
         """Does the same for listed runs. The time of their position is the number in the list."""
         repaired = {result["run"] for result in repair.results if result["result"] == "good"}
         for number, run in enumerate(repair.runs[repair.last_ms :], start=repair.last_ms + 1):
             if run not in repaired:
-                row = self._row(index, run_id_of(run))
+                row = index.find_run(run_id_of(run))
                 yield Position(number, run.encode()), None if row is None else repair.matching_failure(*row), row
-
-    def _row(self, index: RunIndex, id: WfRunId) -> RunWithNodes | None:
-        keys = self._services.keys
-        record = index.find_run_record(id)
-        row = None if record is None else keys.run_row(record)
-        return None if row is None else (WfRun.FromString(row[0]), [NodeRun.FromString(node) for node in row[2]])
 
     def _command(self, index: RunIndex, repair: RepairJob, failure: FailurePoint, row: RunWithNodes) -> Command:
         """Returns the command for a run, which applies only if the run still has its present status."""
@@ -313,11 +303,7 @@ class RepairRunner:
         if repair.does == RERUN:
             new_id = new_run_id(self._services.keys, index.tenant, repair.id, failure.run)
             commands[RERUN] = {"rerun_wf_run": rerun_command(id, new_id, repair)}
-        command = Command(tenant=index.tenant, **commands[repair.does])
-        return Command(
-            tenant=index.tenant,
-            conditional_command=ConditionalCommand(wf_run_id=id, status=row[0].status, command=command),
-        )
+        return conditional_command(index.tenant, id, row[0].status, **commands[repair.does])
 
     def _execute(self, tenant: str, repair: RepairJob, planned: list[PlannedAction]) -> None:
         """Submits the commands. Raises RpcError if a shard is unavailable: the next step continues with its run."""
@@ -345,7 +331,7 @@ class RepairRunner:
     def _submit(self, tenant: str, repair: RepairJob, command: Command) -> str | None:
         """Returns the rejection of a command. It is repeated once if the run has changed to another selected status."""
         condition = command.conditional_command
-        shard = next(shards_of_tree(self._services, tenant, _root(condition.wf_run_id)))
+        shard = next(shards_of_tree(self._services, tenant, condition.wf_run_id))
         rejection = self._services.engine.propose(shard, [command.SerializeToString()], STEP_TIMEOUT_MS)[0]
         for status in repair.statuses() if repair.does in FURTHER_STATUSES else ():
             if rejection == f"WfRun {run_name(condition.wf_run_id)} is {LHStatus.Name(status)} now.":
@@ -385,9 +371,7 @@ class RepairRunner:
 
 
 def _rescue_command(tenant: str, request: RescueThreadRunRequest) -> Command:
-    inner = Command(tenant=tenant, rescue_thread_run=request)
-    condition = ConditionalCommand(wf_run_id=request.wf_run_id, status=ERROR, command=inner)
-    return Command(tenant=tenant, conditional_command=condition)
+    return conditional_command(tenant, request.wf_run_id, ERROR, rescue_thread_run=request)
 
 
 def _for_migration(action: PlannedAction, route: MigrationRoute | None, row: RunWithNodes) -> PlannedAction:
@@ -397,7 +381,3 @@ def _for_migration(action: PlannedAction, route: MigrationRoute | None, row: Run
         return replace(action, refusal=refusal)
     omitted = "" if route is None else ", ".join(route.omitted_steps(row))
     return replace(action, omitted=shorten(with_titles(omitted) if action.has_titles else omitted))
-
-
-def _root(id: WfRunId) -> str:
-    return run_name(id).partition("_")[0]

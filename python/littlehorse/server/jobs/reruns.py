@@ -18,8 +18,9 @@ from littlehorse.runs.fallback.names import node_title
 from littlehorse.server.cluster.placement.slot_plan import SLOTS
 from littlehorse.server.engine_port import KeyLayout
 from littlehorse.server.internal.command_pb2 import Command, RerunWfRun
-from littlehorse.server.jobs.failures import FailurePoint, RunWithNodes, failure_of
+from littlehorse.server.jobs.failures import FailurePoint, failure_of
 from littlehorse.server.jobs.repair_job import RepairJob
+from littlehorse.server.search.run_index import RunWithNodes
 
 
 def new_run_id(keys: KeyLayout, tenant: str, repair: str, run: str) -> str:

@@ -11,10 +11,9 @@ from collections.abc import Callable, Iterable, Iterator
 from littlehorse.definitions.spec_extensions import ACTIVATION_NODE
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, NodeRun, NodeRunId, ThreadRun, WfRunId
 from littlehorse.runs.fallback.names import is_branch
-from littlehorse.server.data_services import DataServices
+from littlehorse.server.engine_port import KeyLayout
 from littlehorse.server.internal.record_pb2 import NodeRecord, RunRecord
-from littlehorse.server.search.run_index import whole_record
-from littlehorse.shard.scan import View
+from littlehorse.server.search.run_index import RunIndex
 
 # Number of a thread's latest steps among which its rescue is searched. A thread that has executed more has moved on.
 STEPS_MAX = 50
@@ -25,8 +24,8 @@ _LONG_WAITS = ("external_event", "user_task", "sleep", "wait_for_condition")
 class RetriedSteps:
     """Reads the steps that the runs of a tenant have executed since their latest rescue."""
 
-    def __init__(self, services: DataServices, tenant: str, views: Iterable[View]) -> None:
-        self._keys, self._tenant, self._views = services.keys, tenant, list(views)
+    def __init__(self, keys: KeyLayout, index: RunIndex) -> None:
+        self._keys, self._tenant, self._index = keys, index.tenant, index
 
     def record(self, id: WfRunId) -> RunRecord:
         """Returns the record of a run; an empty one if there is none."""
@@ -59,11 +58,7 @@ class RetriedSteps:
         return NodeRecord.FromString(self._read(self._keys.node_key(self._tenant, id.SerializeToString()))).node_run
 
     def _read(self, key: bytes) -> bytes:
-        for view in self._views:
-            if (record := view.get(key)) is not None:
-                found = self._keys.message_in(key, whole_record(self._keys, view, key, record))
-                return b"" if found is None else found[1]
-        return b""
+        return next(filter(None, (self._index.message(shard, key) for shard in self._index.shards)), b"")
 
 
 def _since_rescue(latest_first: Iterable[NodeRun]) -> list[NodeRun]:

@@ -8,7 +8,7 @@ from datetime import UTC, datetime, tzinfo
 from urllib.parse import urlencode
 from zoneinfo import ZoneInfo
 
-from littlehorse.server.notifications.problems import Problem, ProblemText
+from littlehorse.server.notifications.problems import Problem
 
 # A message describes so many problems, and counts the others.
 PROBLEMS_MAX = 20
@@ -56,14 +56,14 @@ def plain_text(paragraphs: Sequence[Paragraph]) -> str:
     return "\n\n".join(texts)
 
 
-def compose(id: str, tenant: str, texts: Sequence[ProblemText], dashboard: str, time_zone: str) -> Message:
+def compose(id: str, tenant: str, problems: Sequence[Problem], dashboard: str, time_zone: str) -> Message:
     """Writes a message about these problems. Without any, it says that the channel works."""
     base = dashboard.partition("#")[0]
-    if not texts:
+    if not problems:
         return Message(id, tenant, "Notifications from LittleHorse work", base)
-    first = texts[0].problem.title
-    title = first if len(texts) == 1 else f"{len(texts)} problems: {first}, …"
-    return Message(id, tenant, title, base, [_paragraph(text, base, tenant, time_zone) for text in texts])
+    first = problems[0].title
+    title = first if len(problems) == 1 else f"{len(problems)} problems: {first}, …"
+    return Message(id, tenant, title, base, [_paragraph(problem, base, tenant, time_zone) for problem in problems])
 
 
 def compose_trial(id: str, tenant: str, dashboard: str) -> Message:
@@ -84,10 +84,9 @@ def zone_named(name: str) -> tzinfo:
     return UTC if name == "UTC" else ZoneInfo(name)
 
 
-def _paragraph(text: ProblemText, base: str, tenant: str, time_zone: str) -> Paragraph:
-    problem = text.problem
+def _paragraph(problem: Problem, base: str, tenant: str, time_zone: str) -> Paragraph:
     began = datetime.fromtimestamp(problem.first_ms / 1000, zone_named(time_zone))
-    after = f", {text.after}" if text.after else ""
+    after = f", {problem.after}" if problem.after else ""
     since = f"Since {began:%Y-%m-%d %H:%M} ({time_zone}){after}."
     url = base + problem.page
     if problem.page and tenant != "default":  # the dashboard needs no name for that one

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
+from dataclasses import replace
 from functools import partial
 
 from littlehorse.server.definitions import Kind
@@ -14,14 +15,7 @@ from littlehorse.server.errors import RpcError
 from littlehorse.server.notifications.channel import NotificationChannel, recipients, reported_key
 from littlehorse.server.notifications.deferred import DeferredMail, DeferredMails
 from littlehorse.server.notifications.message import PROBLEMS_MAX, Message, compose, compose_resolution
-from littlehorse.server.notifications.problems import (
-    IncompleteSearch,
-    Problem,
-    ProblemText,
-    Topic,
-    deployment_before,
-    find_problems,
-)
+from littlehorse.server.notifications.problems import IncompleteSearch, Problem, Topic, deployment_before, find_problems
 from littlehorse.server.services import Services
 
 logger = logging.getLogger(__name__)
@@ -121,7 +115,7 @@ class Notifier:
             return self._waits[tenant][1], True
         found = []
         try:
-            for problem in find_problems(self._services, tenant, [topic]):
+            for problem in find_problems(self._services, tenant, topic):
                 found.append(problem)
         except IncompleteSearch:
             return found, False
@@ -156,10 +150,10 @@ class Notifier:
 
     def _send_new(self, key: Key, channel: NotificationChannel, new: list[Problem]) -> None:
         tenant, clock_ms = key[0], self._services.clock_ms
-        texts = [ProblemText(problem, deployment_before(self._services, tenant, problem)) for problem in new]
+        described = [replace(problem, after=deployment_before(self._services, tenant, problem)) for problem in new]
         causes = sorted(reported_key(problem) for problem in new)
         id = message_id(key, channel.target, channel.last_sent_ms or self._found_channels[key], channel.sent, causes)
-        message = compose(id, tenant, texts, channel.dashboard, channel.time_zone)
+        message = compose(id, tenant, described, channel.dashboard, channel.time_zone)
         pending = [] if channel.is_webhook else recipients(channel.target)
 
         def on_accepted() -> None:

@@ -4,7 +4,7 @@ long waits, starts of schedules without a run, and servers that need attention."
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from enum import StrEnum
 from urllib.parse import urlencode
@@ -23,8 +23,6 @@ from littlehorse.model import (
     LHStatus,
     SearchTaskRunRequest,
     SearchWfRunRequest,
-    TaskRun,
-    TaskRunId,
     TaskStatus,
     WfSpec,
 )
@@ -33,15 +31,12 @@ from littlehorse.runs.story import RunData, describe_run, wait_reasons
 from littlehorse.server.cluster.cluster_status import cluster_status
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind
-from littlehorse.server.internal.record_pb2 import IndexEntry
-from littlehorse.server.search import wf_run_search
 from littlehorse.server.search.acknowledgements import acknowledged, acknowledgement_of
 from littlehorse.server.search.metric_windows import task_sums
 from littlehorse.server.search.run_counts import counts_of
-from littlehorse.server.search.run_index import RunIndex
 from littlehorse.server.search.schedules import stored_schedules
 from littlehorse.server.search.task_run_search import find_task_runs
-from littlehorse.server.search.wf_run_rows import rows_of
+from littlehorse.server.search.wf_run_rows import list_runs
 from littlehorse.server.services import Services
 from littlehorse.text.run_ids import run_name
 
@@ -82,7 +77,7 @@ class Problem:
     """One cause, of which operators are notified once.
 
     `key` identifies the cause, `page` is the address of the dashboard's page that shows it. The problem began at
-    `first_ms` and still existed at `last_ms`.
+    `first_ms` and still existed at `last_ms`. `after` names the deployment before it, for a message.
     """
 
     topic: Topic
@@ -92,21 +87,12 @@ class Problem:
     page: str
     first_ms: int
     last_ms: int
-
-
-@dataclass(frozen=True, slots=True)
-class ProblemText:
-    """A problem as a message describes it, with the deployment before it."""
-
-    problem: Problem
     after: str = ""
 
 
-def find_problems(services: Services, tenant: str, topics: Collection[Topic]) -> Iterator[Problem]:
-    """Yields the present problems of a tenant, and those of the servers. May end with IncompleteSearch."""
-    for topic, find in _FINDERS.items():
-        if topic in topics:
-            yield from find(services, tenant)
+def find_problems(services: Services, tenant: str, topic: Topic) -> Iterator[Problem]:
+    """Yields the present problems of a tenant, or those of the servers. May end with IncompleteSearch."""
+    return _FINDERS[topic](services, tenant)
 
 
 def _failures(services: Services, tenant: str) -> Iterator[Problem]:
@@ -179,23 +165,15 @@ def _unserved_queues(services: Services, tenant: str) -> Iterator[Problem]:
 
 def _misfit(services: Services, tenant: str, task_def: str) -> str:
     """Returns why a worker has declined the oldest waiting task (04/E-1300); nothing if none has."""
-
-    def reason(index: RunIndex, shard: int, entry: IndexEntry) -> str:
-        id = TaskRunId.FromString(entry.id)
-        record = index.run_record(shard, id.wf_run_id)
-        row = None if record is None else services.keys.run_row(record)
-        tasks = (it for it in map(TaskRun.FromString, row[3] if row else ()) if it.id == id)
-        return next((each.attempts[-1].error.message for each in tasks if each.attempts), "")
-
     request = SearchTaskRunRequest(task_def_name=task_def, status=TASK_SCHEDULED, limit=1)
-    return "".join(find_task_runs(services, tenant, request, reason, is_exact=False)[0])
+    rows = find_task_runs(services, tenant, request, is_exact=False, with_task_runs=True).rows
+    return next((row.task_run.attempts[-1].error.message for row in rows if row.task_run.attempts), "")
 
 
 def _first_scheduled_ms(services: Services, tenant: str, task_def: str, status: TaskStatus) -> int | None:
     """Returns when the oldest TaskRun in this status was scheduled; None if there is none."""
     request = SearchTaskRunRequest(task_def_name=task_def, status=status, limit=1)
-    times, _ = find_task_runs(services, tenant, request, lambda _index, _shard, entry: entry.time_ms, is_exact=False)
-    return times[0] if times else None
+    return next((row.scheduled_ms for row in find_task_runs(services, tenant, request, is_exact=False).rows), None)
 
 
 def _long_waits(services: Services, tenant: str) -> Iterator[Problem]:
@@ -213,7 +191,7 @@ def _long_waits(services: Services, tenant: str) -> Iterator[Problem]:
         limit = max(LONG_WAIT_MS_MIN, LONG_WAIT_FACTOR * slowest)
         steps = set()
         for row in (row for row in oldest if now - _started(row) >= limit):
-            data = RunData(row.wf_run, variables=[], nodes=list(row.node_runs), tasks=list(row.task_runs))
+            data = RunData(row.wf_run, nodes=list(row.node_runs), tasks=list(row.task_runs))
             [wait, *_] = wait_reasons(describe_run(data)) or [None]
             step = node_title(wait.subject) if wait else ""
             if step in steps:
@@ -236,8 +214,7 @@ def _rows(
     services: Services, tenant: str, name: str, status: LHStatus, limit: int, *, newest_first: bool
 ) -> list[WfRunRow]:
     request = SearchWfRunRequest(wf_spec_name=name, status=status, limit=limit)
-    find = wf_run_search.newest_first if newest_first else wf_run_search.oldest_first
-    return list(rows_of(services, find(services, Call(tenant, ""), request)).rows)
+    return list(list_runs(services, Call(tenant, ""), request, newest_first=newest_first).rows)
 
 
 def _started(row: WfRunRow) -> int:

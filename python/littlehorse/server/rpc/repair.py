@@ -23,7 +23,7 @@ from littlehorse.connection.admin.admin_pb2 import (
 from littlehorse.model import DeleteWfRunRequest, LHStatus, SearchWfRunRequest, WorkflowMigrationPlanId
 from littlehorse.runs.fallback.messages import pasted_cause
 from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import Kind, MetadataChange
+from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
 from littlehorse.server.errors import Code, RpcError, invalid, not_found
 from littlehorse.server.jobs.repair_job import (
     ACTIVE,
@@ -137,9 +137,7 @@ def change(services: Services, call: Call, request: ChangeRepairRequest) -> Repa
         raise invalid(f"state must be one of {', '.join(ORDERS)}, but is {state[:50]!r}.")
 
     def evaluate() -> MetadataChange[RepairJob]:
-        stored = services.definitions.get(Kind.REPAIR, call.tenant, request.id)
-        if stored is None:
-            raise _no_such_repair(request.id)
+        stored = _existing(services, call, request.id)
         repair = RepairJob.from_json(stored)
         if repair.state == DONE:
             raise RpcError(Code.FAILED_PRECONDITION, f"Repair {repair.id!r} has already ended.")
@@ -157,10 +155,7 @@ def change(services: Services, call: Call, request: ChangeRepairRequest) -> Repa
 
 def get(services: Services, call: Call, request: GetRepairRequest) -> Repair:
     """Returns a repair, or NOT_FOUND. A run that was tried again has only its latest result."""
-    stored = services.definitions.get(Kind.REPAIR, call.tenant, request.id)
-    if stored is None:
-        raise _no_such_repair(request.id)
-    repair = RepairJob.from_json(stored)
+    repair = RepairJob.from_json(_existing(services, call, request.id))
     if request.all_results:
         parts = services.definitions.versions(Kind.REPAIR_RESULTS, call.tenant, repair.id)
         earlier = [result for part in parts for result in json.loads(part.value)]
@@ -251,5 +246,8 @@ def _to_message(repair: RepairJob) -> Repair:
     return Repair(**fields)
 
 
-def _no_such_repair(id: str) -> RpcError:
-    return not_found(f"Couldn't find the repair {id[:100]!r}.")
+def _existing(services: Services, call: Call, id: str) -> StoredDefinition:
+    stored = services.definitions.get(Kind.REPAIR, call.tenant, id)
+    if stored is None:
+        raise not_found(f"Couldn't find the repair {id[:100]!r}.")
+    return stored

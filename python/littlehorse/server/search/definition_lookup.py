@@ -6,9 +6,17 @@ from collections.abc import Iterator
 
 from google.protobuf.message import Message
 
-from littlehorse.model import StructDefId, TypeDefinition, VariableValue, WfSpec
+from littlehorse.model import (
+    SearchVariableRequest,
+    SearchWfRunRequest,
+    StructDefId,
+    TypeDefinition,
+    VariableValue,
+    WfSpec,
+)
 from littlehorse.server.data_services import Call, DataServices
 from littlehorse.server.definitions import Kind
+from littlehorse.server.errors import invalid
 
 
 def resolve(services: DataServices, call: Call, name: str, major: int | None, revision: int | None) -> WfSpec | None:
@@ -18,6 +26,15 @@ def resolve(services: DataServices, call: Call, name: str, major: int | None, re
     else:
         stored = services.definitions.latest(Kind.WF_SPEC, call.tenant, name, major)
     return None if stored is None else WfSpec.FromString(stored.value)
+
+
+def requested_wf_spec(services: DataServices, call: Call, search: SearchWfRunRequest | SearchVariableRequest) -> WfSpec:
+    """Returns the WfSpec that a search names. Raises INVALID_ARGUMENT if there is none."""
+    major = search.wf_spec_major_version if search.HasField("wf_spec_major_version") else None
+    revision = search.wf_spec_revision if search.HasField("wf_spec_revision") else None
+    if (wf_spec := resolve(services, call, search.wf_spec_name, major, revision)) is None:
+        raise invalid(f"Couldn't find wfSpec '{search.wf_spec_name}' in the version given.")
+    return wf_spec
 
 
 def struct_defs_in(message: Message) -> Iterator[StructDefId]:

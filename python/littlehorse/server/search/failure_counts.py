@@ -22,7 +22,7 @@ from littlehorse.model import ERROR, EXCEPTION, LHStatus, NodeRun, WfRun, WfRunI
 from littlehorse.runs.story.outcome import cause_id, outcome_of, root_failure
 from littlehorse.server.data_services import DataServices
 from littlehorse.server.internal.record_pb2 import RunCounts
-from littlehorse.server.search.run_index import Index, RunIndex, decode
+from littlehorse.server.search.run_index import Index, RunIndex, decode, run_with_nodes
 from littlehorse.server.search.store_views import open_stores
 from littlehorse.shard.scan import FORMAT, Position, TimeRange, View
 from littlehorse.text.run_ids import run_id_of, run_name
@@ -267,7 +267,7 @@ def _examine(
 
 
 def _failure(services: DataServices, index: RunIndex, shard: int, wf_spec: str, record: bytes) -> Failure:
-    row = _row(services, record)
+    row = run_with_nodes(services.keys, record)
     if row is None:
         return Failure(hash(record), None, "", 0, "")
     run, nodes = row
@@ -287,16 +287,11 @@ def _failure(services: DataServices, index: RunIndex, shard: int, wf_spec: str, 
     original, child, below = failure.original_cause_id, outcome.child, failure
     # Runs that have stored no outcome do not know the cause of their child.
     while child and not below.original_cause_id and not below.outcome.original.earlier_step:
-        found = _row(services, index.run_record(shard, run_id_of(child)))
+        found = run_with_nodes(services.keys, index.run_record(shard, run_id_of(child)))
         if found is None or (root := root_failure(*found)) is None:
             break
         original, child, below = root.original_cause_id or root.cause_id, root.outcome.child, root
     return Failure(hash(record), cause, run_name(run.id), ended, failure.text, *places, original, bool(outcome.rerun))
-
-
-def _row(services: DataServices, record: bytes | None) -> tuple[WfRun, list[NodeRun]] | None:
-    row = None if record is None else services.keys.run_row(record)
-    return None if row is None else (WfRun.FromString(row[0]), [NodeRun.FromString(node) for node in row[2]])
 
 
 def _positions(run: WfRun, nodes: Iterable[NodeRun]) -> tuple[ThreadPosition, ...]:

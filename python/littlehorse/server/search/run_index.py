@@ -12,7 +12,7 @@ from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.model import LHStatus, TaskRunId, WfRunId
+from littlehorse.model import LHStatus, NodeRun, TaskRunId, WfRun, WfRunId
 from littlehorse.server.data_services import DataServices
 from littlehorse.server.engine_port import KeyLayout
 from littlehorse.server.errors import invalid
@@ -31,13 +31,16 @@ from littlehorse.shard.scan import (
     merge,
     result_bytes,
 )
-from littlehorse.text.run_ids import run_name
+from littlehorse.text.run_ids import run_id_of
 
 # Value of an index entry whose key has all information: that of a TaskRun (see rust/lh_machine/src/index.rs).
 EMPTY_VALUE = b"\x02"
 
 # Terminator of a text in a key (`TEXT_END` in rust/lh_machine/src/key.rs).
 TEXT_END = b"\0\1"
+
+# A WfRun and the NodeRuns of its row. The last one of each thread is its current one.
+RunWithNodes = tuple[WfRun, list[NodeRun]]
 
 
 class Index(IntEnum):
@@ -57,9 +60,10 @@ class Index(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class SearchPage:
-    """One page of a search: its entries and the start of the next page (None = there is none)."""
+    """One page of a search: its entries, their shards, and the start of the next page (None = there is none)."""
 
     entries: list[IndexEntry]
+    shards: list[int]
     bookmark: bytes | None
 
 
@@ -114,9 +118,19 @@ class RunIndex:
 
     def find_run_record(self, wf_run_id: WfRunId) -> bytes | None:
         """Returns the stored record of a WfRun wherever it is; None if there is none."""
-        root_id = run_name(wf_run_id).partition("_")[0]
-        shards = shards_of_tree(self._services, self._tenant, root_id)
+        shards = shards_of_tree(self._services, self._tenant, wf_run_id)
         return next(filter(None, (self.run_record(shard, wf_run_id) for shard in shards)), None)
+
+    def find_run(self, wf_run_id: WfRunId) -> RunWithNodes | None:
+        """Returns a WfRun with the NodeRuns of its row, wherever it is; None if there is none."""
+        return run_with_nodes(self._services.keys, self.find_run_record(wf_run_id))
+
+    def message(self, shard: int, key: bytes) -> bytes:
+        """Returns the message in the record under this key; nothing if there is none."""
+        keys, view = self._services.keys, self._views[shard]
+        record = view.get(key)
+        found = None if record is None else keys.message_in(key, whole_record(keys, view, key, record))
+        return b"" if found is None else found[1]
 
     def wf_specs(self, shard: int, name: str) -> Iterator[bytes]:
         """Yields the stored SpecRecords of all WfSpecs that a run of this name may use, and perhaps of deleted ones."""
@@ -172,6 +186,12 @@ def open_index(services: DataServices, tenant: str, *, is_exact: bool = True) ->
         yield RunIndex(services, tenant, views)
 
 
+def run_with_nodes(keys: KeyLayout, record: bytes | None) -> RunWithNodes | None:
+    """Returns the WfRun in a record with the NodeRuns of its row; None if there is none."""
+    row = None if record is None else keys.run_row(record)
+    return None if row is None else (WfRun.FromString(row[0]), [NodeRun.FromString(node) for node in row[2]])
+
+
 def whole_record(keys: KeyLayout, view: View, key: bytes, record: bytes) -> bytes:
     """Returns the record under this key with all of its data, some of which large runs have in other records."""
     record = with_large_values(keys, view, key, record)
@@ -200,10 +220,7 @@ def read(found: FoundEntry) -> IndexEntry:
     if found.value != EMPTY_VALUE:
         return decode(found.value)
     path, _, guid = found.position.id.decode().partition("/")
-    wf_run_id = None
-    for part in path.split("_"):
-        wf_run_id = WfRunId(id=part, parent_wf_run_id=wf_run_id)
-    task_run_id = TaskRunId(wf_run_id=wf_run_id, task_guid=guid)
+    task_run_id = TaskRunId(wf_run_id=run_id_of(path), task_guid=guid)
     return IndexEntry(id=task_run_id.SerializeToString(), time_ms=found.position.time_ms)
 
 
@@ -213,6 +230,7 @@ def page_of(found: Iterator[FoundEntry], limit: int, accept: Callable[[FoundEntr
     The page is shorter if its ids have more than `PAGE_BYTES_MAX`.
     """
     entries: list[IndexEntry] = []
+    shards: list[int] = []
     page_bytes = 0
     for candidate in found:
         entry = read(candidate)
@@ -220,9 +238,10 @@ def page_of(found: Iterator[FoundEntry], limit: int, accept: Callable[[FoundEntr
             continue
         page_bytes += result_bytes(len(entry.id))
         if len(entries) == limit or page_bytes > PAGE_BYTES_MAX:
-            return SearchPage(entries, encode_position(candidate.position))
+            return SearchPage(entries, shards, encode_position(candidate.position))
         entries.append(entry)
-    return SearchPage(entries, None)
+        shards.append(candidate.shard)
+    return SearchPage(entries, shards, None)
 
 
 def time_range(earliest: Timestamp | None, latest: Timestamp | None) -> TimeRange:

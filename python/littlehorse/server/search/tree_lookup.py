@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from littlehorse.model import WfRunId
 from littlehorse.server.cluster.placement.slot_plan import SLOTS, next_move, owners_of, settled, switched
 from littlehorse.server.data_services import DataServices
 from littlehorse.server.definitions import CLUSTER_SCOPE, Definitions, Kind
 from littlehorse.server.internal.record_pb2 import SlotTable
+from littlehorse.text.run_ids import run_name
 
 
 def slot_table(definitions: Definitions) -> SlotTable | None:
@@ -16,8 +18,9 @@ def slot_table(definitions: Definitions) -> SlotTable | None:
     return SlotTable.FromString(stored.value) if stored else None
 
 
-def shards_of_tree(services: DataServices, tenant: str, root_id: str) -> Iterator[int]:
-    """Yields the shards that may have a tree, the most likely one first. Commands to any of them reach the tree."""
+def shards_of_tree(services: DataServices, tenant: str, id: WfRunId) -> Iterator[int]:
+    """Yields the shards that may have a run's tree, the most likely one first. Commands to any of them reach it."""
+    root_id = run_name(id).partition("_")[0]
     table = slot_table(services.definitions)
     if table is None:
         count = len(services.stores)

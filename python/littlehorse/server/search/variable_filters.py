@@ -178,10 +178,14 @@ def _unindexed_variables(stored: bytes) -> tuple[str, frozenset[str]]:
     return wf_spec.id.name, frozenset(unindexed)
 
 
-def _is_indexed(variable: ThreadVarDef) -> bool:
+def primitive_type_of(variable: ThreadVarDef) -> int | None:
+    """Returns the type of a variable, if that is a primitive one."""
     defined = variable.var_def.type_def
-    is_primitive = defined.WhichOneof("defined_type") == "primitive_type"
-    return variable.searchable and is_primitive and defined.primitive_type in INDEXED_TYPES
+    return defined.primitive_type if defined.WhichOneof("defined_type") == "primitive_type" else None
+
+
+def _is_indexed(variable: ThreadVarDef) -> bool:
+    return variable.searchable and primitive_type_of(variable) in INDEXED_TYPES
 
 
 def _is_equal(value: VariableValue, expected: VariableValue) -> bool:

@@ -1,23 +1,55 @@
-"""Converts a page of WfRuns to the rows that lists show."""
+"""Finds the WfRuns for a page of a list, with the content of their rows."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from littlehorse.connection.admin.admin_pb2 import ListWfRunsResponse, WfRunRow
-from littlehorse.server.data_services import DataServices
-from littlehorse.server.search.wf_run_search import WfRunPage
-from littlehorse.shard.scan import decode_position
+from littlehorse.model import SearchWfRunRequest, WfRunId
+from littlehorse.server.data_services import Call, DataServices
+from littlehorse.server.search.masked_variables import require_unmasked_access
+from littlehorse.server.search.paging import limit_of, start_of
+from littlehorse.server.search.run_index import open_index, page_of
+from littlehorse.server.search.wf_run_search import WfRunSearch, require_legal
+from littlehorse.shard.scan import FoundEntry, decode_position, encode_position
+
+# Maximum number of runs examined for a page of a list: some tenths of a second if each record has to be read.
+SCANNED_MAX = 5000
 
 
-def rows_of(services: DataServices, found: WfRunPage) -> ListWfRunsResponse:
-    """Returns the rows of the WfRuns that still exist."""
-    response = ListWfRunsResponse(looked_at=found.examined, bookmark=found.bookmark)
-    for record in found.records:
-        row = None if record is None else services.keys.run_row(record)
-        if row is not None:
-            _add_row(response.rows.add(), *row)
-    if found.bookmark is not None:
-        next_position = decode_position(found.bookmark)
-        response.until_ms = 0 if next_position is None else next_position.time_ms
+def list_runs(
+    services: DataServices, call: Call, request: SearchWfRunRequest, *, newest_first: bool
+) -> ListWfRunsResponse:
+    """Returns a page with the rows of the matching WfRuns that still exist.
+
+    It is as of about a second ago, so that open pages cause no work for the shards. If no index covers the filters, a
+    page ends after SCANNED_MAX runs, however few match, so that its cost does not depend on the number of runs.
+    """
+    wf_spec = require_legal(services, call, request)
+    limit, start = limit_of(request), start_of(request)
+    response = ListWfRunsResponse()
+    with open_index(services, call.tenant, is_exact=False) as index:
+        compared = {match.var_name for match in request.variable_filters}
+        hidden = require_unmasked_access(services, call, index, request.wf_spec_name, compared)
+        search = WfRunSearch(services, call, request, wf_spec, index, hidden, with_names=True)
+
+        def candidates() -> Iterator[FoundEntry]:
+            for candidate in search.candidates(start, newest_first=newest_first):
+                if response.looked_at == max(SCANNED_MAX, limit + 1):
+                    response.bookmark = encode_position(candidate.position)
+                    return
+                response.looked_at += 1
+                yield candidate
+
+        page = page_of(candidates(), limit, search.accepts)
+        for shard, entry in zip(page.shards, page.entries, strict=True):
+            record = index.run_record(shard, WfRunId.FromString(entry.id))
+            if record is not None and (row := services.keys.run_row(record)) is not None:
+                _add_row(response.rows.add(), *row)
+    if page.bookmark is not None:
+        response.bookmark = page.bookmark
+    if (next_position := decode_position(response.bookmark)) is not None:
+        response.until_ms = next_position.time_ms
     return response
 
 

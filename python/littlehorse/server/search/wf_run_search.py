@@ -4,87 +4,18 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass
 
 from littlehorse.model import LHStatus, SearchWfRunRequest, VariableMatch, WfRunId, WfSpec
 from littlehorse.server.data_services import Call, DataServices
 from littlehorse.server.definitions import Kind
 from littlehorse.server.errors import invalid
 from littlehorse.server.internal.record_pb2 import IndexEntry
-from littlehorse.server.search.definition_lookup import resolve
-from littlehorse.server.search.masked_variables import require_unmasked_access
-from littlehorse.server.search.paging import limit_of, start_of
-from littlehorse.server.search.run_index import (
-    Index,
-    RunIndex,
-    decode,
-    open_index,
-    page_of,
-    requested_times,
-)
+from littlehorse.server.search.definition_lookup import requested_wf_spec
+from littlehorse.server.search.run_index import Index, RunIndex, decode, requested_times
 from littlehorse.server.search.variable_filters import VariableFilters, entrypoint_variables, of_its_run
 from littlehorse.shard.intersect import Source, intersect
-from littlehorse.shard.scan import LAST, FoundEntry, Position, TimeRange, encode_position
+from littlehorse.shard.scan import LAST, FoundEntry, Position, TimeRange
 from littlehorse.text.run_ids import run_name
-
-# Maximum number of runs examined for a page of a list: some tenths of a second if each record has to be read.
-SCANNED_MAX = 5000
-
-
-@dataclass(frozen=True, slots=True)
-class WfRunPage:
-    """Records of WfRuns (None = deleted meanwhile), the bookmark of the next page, and the number of runs examined."""
-
-    records: list[bytes | None]
-    bookmark: bytes | None
-    examined: int
-
-
-def newest_first(services: DataServices, call: Call, request: SearchWfRunRequest) -> WfRunPage:
-    """Returns matching WfRuns with their records, the latest start first; see `_list_page`."""
-    return _list_page(services, call, request, newest_first=True)
-
-
-def oldest_first(services: DataServices, call: Call, request: SearchWfRunRequest) -> WfRunPage:
-    """Returns matching WfRuns with their records, the oldest start first; see `_list_page`."""
-    return _list_page(services, call, request, newest_first=False)
-
-
-def _list_page(services: DataServices, call: Call, request: SearchWfRunRequest, *, newest_first: bool) -> WfRunPage:
-    """Returns a page of matching WfRuns with their records.
-
-    It is as of about a second ago, so that open pages cause no work for the shards. If no index covers the filters, a
-    page ends after SCANNED_MAX runs, however few match, so that its cost does not depend on the number of runs.
-    """
-    wf_spec = require_legal(services, call, request)
-    limit, start = limit_of(request), start_of(request)
-    with open_index(services, call.tenant, is_exact=False) as index:
-        compared = {match.var_name for match in request.variable_filters}
-        hidden = require_unmasked_access(services, call, index, request.wf_spec_name, compared)
-        search = WfRunSearch(services, call, request, wf_spec, index, hidden, with_names=True)
-        found = {}
-        examined = 0
-        next_bookmark: bytes | None = None
-
-        def candidates() -> Iterator[FoundEntry]:
-            nonlocal examined, next_bookmark
-            for candidate in search.candidates(start, newest_first=newest_first):
-                if examined == max(SCANNED_MAX, limit + 1):
-                    next_bookmark = encode_position(candidate.position)
-                    return
-                examined += 1
-                yield candidate
-
-        def accept(candidate: FoundEntry, entry: IndexEntry) -> bool:
-            is_accepted = search.accepts(candidate, entry)
-            if is_accepted:
-                found[entry.id] = candidate.shard
-            return is_accepted
-
-        page = page_of(candidates(), limit, accept)
-        ids = [(found[entry.id], WfRunId.FromString(entry.id)) for entry in page.entries]
-        records = [index.run_record(shard, id) for shard, id in ids]
-        return WfRunPage(records, page.bookmark or next_bookmark, examined)
 
 
 class WfRunSearch:
@@ -239,15 +170,7 @@ def require_legal(services: DataServices, call: Call, request: SearchWfRunReques
         return None
     if has_revision and not has_major:
         raise invalid("Cannot search by revision without wfSpecMajorVersion: set wf_spec_major_version.")
-    wf_spec = resolve(
-        services,
-        call,
-        request.wf_spec_name,
-        request.wf_spec_major_version if has_major else None,
-        request.wf_spec_revision if has_revision else None,
-    )
-    if wf_spec is None:
-        raise invalid(f"Couldn't find wfSpec '{request.wf_spec_name}' in the version given.")
+    wf_spec = requested_wf_spec(services, call, request)
     declared = {variable.var_def.name for variable in entrypoint_variables(wf_spec)}
     for match in request.variable_filters:
         if match.var_name not in declared:

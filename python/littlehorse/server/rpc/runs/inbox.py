@@ -23,7 +23,6 @@ from littlehorse.server.search.store_views import open_stores
 from littlehorse.server.search.tree_lookup import shards_of_tree
 from littlehorse.server.services import Services
 from littlehorse.shard.scan import PAGE_BYTES_MAX, TIME_MS_MAX, FoundEntry, result_bytes
-from littlehorse.text.run_ids import run_name
 
 LIMIT_DEFAULT = 50
 LIMIT_MAX = 200
@@ -84,7 +83,7 @@ def get(services: Services, call: Call, id: UserTaskRunId) -> InboxTask:
     """Returns a task with its form. NOT_FOUND; PERMISSION_DENIED if it is neither the caller's nor of its groups."""
     if not id.wf_run_id.id or not id.user_task_guid:
         raise invalid("Missing required field wf_run_id or user_task_guid.")
-    for shard in shards_of_tree(services, call.tenant, run_name(id.wf_run_id).partition("_")[0]):
+    for shard in shards_of_tree(services, call.tenant, id.wf_run_id):
         others = [other for other in range(len(services.stores)) if other != shard]
         with open_stores(services, is_exact=True, without=others) as views:
             reader = TaskReader(services, call.tenant, views)

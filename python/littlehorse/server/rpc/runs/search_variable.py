@@ -17,17 +17,15 @@ from littlehorse.model import (
 from littlehorse.server.data_services import Call
 from littlehorse.server.errors import RpcError, invalid
 from littlehorse.server.internal.record_pb2 import IndexEntry
-from littlehorse.server.search.definition_lookup import resolve
+from littlehorse.server.search.definition_lookup import requested_wf_spec
 from littlehorse.server.search.masked_variables import require_unmasked_access
 from littlehorse.server.search.paging import limit_of, start_of
 from littlehorse.server.search.run_index import Index, RunIndex, open_index, page_of
 from littlehorse.server.search.spellings import Spellings
-from littlehorse.server.search.variable_filters import index_texts
+from littlehorse.server.search.variable_filters import RESERVED_NAME, index_texts, primitive_type_of
 from littlehorse.server.services import Services
 from littlehorse.shard.scan import FoundEntry, TimeRange
 
-# The input of a handler thread is declared under this name in many threads and is never indexed (07/V-2.4).
-RESERVED_NAME = "INPUT"
 # Separates a variable's name from a path into its JSON (07/V-4).
 PATH_MARK = "_$"
 SEARCHABLE_CASES = {
@@ -86,15 +84,7 @@ def _require_legal(services: Services, call: Call, request: SearchVariableReques
         raise invalid("If providing version, must also provide revision: set wf_spec_revision.")
     if request.value.WhichOneof("value") not in SEARCHABLE_CASES:
         raise _unsupported(request.value)
-    wf_spec = resolve(
-        services,
-        call,
-        request.wf_spec_name,
-        request.wf_spec_major_version if has_major else None,
-        request.wf_spec_revision if has_major else None,
-    )
-    if wf_spec is None:
-        raise invalid(f"Couldn't find wfSpec '{request.wf_spec_name}' in the version given.")
+    wf_spec = requested_wf_spec(services, call, request)
     name, mark, rest = request.var_name.partition(PATH_MARK)
     declared = _variables(wf_spec)
     if mark and request.var_name not in declared:
@@ -112,7 +102,7 @@ def _require_json_index(variable: ThreadVarDef | None, name: str, path: str) -> 
     """Raises INVALID_ARGUMENT unless the variable declares the path as indexed (07/V-2.7)."""
     if variable is None:
         raise invalid(f"There is no variable named '{name}' for the path '{path}'.")
-    if _primitive_type(variable) not in JSON_TYPES:
+    if primitive_type_of(variable) not in JSON_TYPES:
         raise invalid(f"Variable '{name}' is not of type JSON_OBJ or JSON_ARR, so it has no path '{path}'.")
     if path not in {index.field_path for index in variable.json_indexes}:
         raise invalid(f"Variable '{name}' has no indexed field '{path}'.")
@@ -121,7 +111,7 @@ def _require_json_index(variable: ThreadVarDef | None, name: str, path: str) -> 
 def _cast(services: Services, value: VariableValue, variable: ThreadVarDef) -> VariableValue:
     """Casts a value to the indexed type of the variable; INVALID_ARGUMENT if it is not assignable (07/V-2.6,
     02/T-3)."""
-    target = _primitive_type(variable)
+    target = primitive_type_of(variable)
     source = SEARCHABLE_CASES[str(value.WhichOneof("value"))]
     if target is None or target == source or target not in SEARCHABLE_CASES.values():
         return value
@@ -144,11 +134,6 @@ def _variables(wf_spec: WfSpec) -> dict[str, ThreadVarDef]:
         for variable in thread.variable_defs
         if variable.var_def.name != RESERVED_NAME
     }
-
-
-def _primitive_type(variable: ThreadVarDef) -> int | None:
-    defined = variable.var_def.type_def
-    return defined.primitive_type if defined.WhichOneof("defined_type") == "primitive_type" else None
 
 
 def _unsupported(value: VariableValue) -> RpcError:

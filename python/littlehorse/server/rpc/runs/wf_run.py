@@ -22,8 +22,7 @@ from littlehorse.server.data_services import Call
 from littlehorse.server.search.acknowledgements import Acknowledgement, acknowledged, acknowledgement_of
 from littlehorse.server.search.failure_counts import Cause, CauseCount, FailureTotals
 from littlehorse.server.search.run_counts import counts_of
-from littlehorse.server.search.wf_run_rows import rows_of
-from littlehorse.server.search.wf_run_search import newest_first, oldest_first
+from littlehorse.server.search.wf_run_rows import list_runs
 from littlehorse.server.services import Services
 
 DAY_MS = 24 * 60 * 60 * 1000
@@ -112,12 +111,12 @@ def rows(services: Services, call: Call, request: SearchWfRunRequest) -> ListWfR
 
     A page may have few rows although there is a next one, because it also ends after a number of examined runs.
     """
-    return rows_of(services, newest_first(services, call, request))
+    return list_runs(services, call, request, newest_first=True)
 
 
 def oldest_rows(services: Services, call: Call, request: SearchWfRunRequest) -> ListWfRunsResponse:
     """Returns the same as `rows`, the oldest start first."""
-    return rows_of(services, oldest_first(services, call, request))
+    return list_runs(services, call, request, newest_first=False)
 
 
 def _to_count(wf_spec: str, major_version: int, revision: int, day: int, total: _RunTotal) -> WfRunCount:

@@ -25,7 +25,7 @@ from littlehorse.runs.fallback.names import named_variables
 from littlehorse.server.data_services import DataServices
 from littlehorse.server.definitions import Kind
 from littlehorse.server.internal.record_pb2 import NodeRecord, RunRecord, SpecRecord
-from littlehorse.server.search.run_index import RunIndex, whole_record, with_large_values
+from littlehorse.server.search.run_index import RunIndex, whole_record
 from littlehorse.shard.scan import FORMAT, View
 
 TITLE_VALUES_MAX = 4
@@ -108,17 +108,14 @@ class TaskReader:
 
     def _spilled_node(self, shard: int, id: UserTaskRunId) -> NodeRecord | None:
         """Returns the NodeRun of a task that has a record of its own, as closed nodes of long runs have."""
-        keys, view = self._services.keys, self.views[shard]
         try:
             thread, position = map(int, id.user_task_guid.partition("g")[0].split("-"))
             node_run_id = NodeRunId(wf_run_id=id.wf_run_id, thread_run_number=thread, position=position)
         except ValueError:  # no task has such a guid (06/U-13)
             return None
-        key = keys.node_key(self._tenant, node_run_id.SerializeToString())
-        stored = view.get(key)
-        message = None if stored is None else keys.message_in(key, with_large_values(keys, view, key, stored))
-        node = None if message is None else NodeRecord.FromString(message[1])
-        return node if node is not None and node.user_task_run.id == id else None
+        key = self._services.keys.node_key(self._tenant, node_run_id.SerializeToString())
+        node = NodeRecord.FromString(self.index.message(shard, key))
+        return node if node.user_task_run.id == id else None
 
     def _spec(self, shard: int, run: RunRecord, thread: int) -> WfSpec:
         """Returns the WfSpec that a thread is bound to, which may be deleted or, during a migration, not the run's."""

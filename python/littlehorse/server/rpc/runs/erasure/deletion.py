@@ -65,7 +65,7 @@ def erase(services: Services, call: Call, request: EraseWfRunsRequest) -> EraseW
 
 
 def _shard_of(services: Services, tenant: str, id: WfRunId) -> int:
-    return next(shards_of_tree(services, tenant, run_name(id).partition("_")[0]))
+    return next(shards_of_tree(services, tenant, id))
 
 
 def _propose(services: Services, shard: int, commands: list[Command]) -> None:
