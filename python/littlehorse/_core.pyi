@@ -230,10 +230,11 @@ def stored_identity(data_dir: str, /) -> tuple[bool, int, int, bytes, int, bytes
     """
 
 def stored_member(data_dir: str, /) -> tuple[bytes, int] | None:
-    """Returns the cluster and the number of a server, also despite small damage; None if it has no identity."""
+    """Returns the cluster and the number of a server, also if SHARDS is damaged or a bit of IDENTITY has flipped; None
+    if it has no identity. OSError."""
 
 def logged_shards(data_dir: str, /) -> list[int]:
-    """Returns the shards that have records in the log of a stopped server."""
+    """Returns the shards that have records in the log of a stopped server. OSError."""
 
 def write_member_identity(
     data_dir: str, /, *, cluster: bytes, copy_of: bytes | None, server: int, run_shards: int
@@ -267,9 +268,9 @@ def is_copied_in_use(data_dir: str, /) -> bool:
     """Returns whether a directory that is not in use is a copy that was made while its server was running."""
 
 def copy_log(data_dir: str, stores: Sequence[Store | None], target: str, /, *, as_backup: bool) -> None:
-    """Copies the log like `LogPin.copy`, for a backup or a server.
+    """Copies the log like `LogPin.copy`, for a backup or a server, with a new identity. OSError.
 
-    No server may use the directory, and the caller must hold its lock.
+    `data_dir` is the original: a backup, or the directory of a stopped server, whose lock the caller holds.
     """
 
 def restore_until(
@@ -288,7 +289,7 @@ def restore_until(
     """
 
 def init_logging(as_json: bool, /) -> None:
-    """Writes the engine's lines on standard error, including panics, as JSON or as text from now on."""
+    """Writes the engine's lines on standard error, including panics, as JSON or as text, like `monitoring.log`."""
 
 def flush_log() -> None:
     """Waits until the engine's log lines are written, at most for a second."""

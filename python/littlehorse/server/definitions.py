@@ -6,6 +6,7 @@ changed the same entries meanwhile, the handler evaluates again.
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
@@ -30,6 +31,7 @@ NAME_BYTES_MAX = 4096
 # Entries fetched from the extension at once: few at first, because most pages need few.
 SCAN_CHUNK_MIN = 32
 SCAN_CHUNK = 256
+_SIMPLE_NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 
 
 class Kind(IntEnum):
@@ -107,13 +109,26 @@ class MetadataChange(Generic[Response]):
         self.expects.setdefault(seen.key, seen.version)
 
 
-def deletion(stored: StoredDefinition | None, absent: RpcError) -> MetadataChange[Empty]:
-    """Returns the change that deletes an entry. Raises `absent` if there is none."""
+def required(stored: StoredDefinition | None, absent: RpcError) -> StoredDefinition:
+    """Returns the entry that a lookup has found. Raises `absent` if there is none."""
     if stored is None:
         raise absent
+    return stored
+
+
+def deletion(stored: StoredDefinition) -> MetadataChange[Empty]:
+    """Returns the change that deletes an entry."""
     change = MetadataChange(Empty())
     change.delete(stored)
     return change
+
+
+def check_name(name: str, noun: str) -> None:
+    """Raises INVALID_ARGUMENT unless the name can be that of a limit, a webhook or a notification channel."""
+    if not _SIMPLE_NAME.fullmatch(name):
+        raise invalid(
+            f"{name[:100]!r} is not a valid name of a {noun}: use lower-case letters, digits and hyphens, at most 63."
+        )
 
 
 class Definitions:
@@ -152,6 +167,11 @@ class Definitions:
         """Yields every definition of a kind in a tenant, in the order of keys (names compared without their
         versions)."""
         return self._scan(kind, self._keys.meta_prefix(kind, tenant, None))
+
+    def in_all_tenants(self, kind: Kind) -> Iterator[tuple[str, StoredDefinition]]:
+        """Yields every definition of a kind with its tenant."""
+        for stored in self._scan(kind, bytes([kind])):
+            yield self._keys.parse_meta_key(stored.key, kind.version_numbers)[1], stored
 
     def scan(
         self, kind: Kind, tenant: str, name: str, numbers: tuple[int, ...] = (), *, is_after: bool = False
@@ -193,6 +213,10 @@ class Definitions:
         Two callers that write the same values may both succeed.
         """
         return self.change(evaluate, lambda: True)
+
+    def replace_unread(self, seen: StoredDefinition, value: bytes) -> None:
+        """Replaces an entry that no run shard reads, unless it has changed since it was `seen`."""
+        self.write(MetadataChange(None, [(seen.key, value)], {seen.key: seen.version}), is_delivered=lambda: True)
 
     def write(self, change: MetadataChange[Response], is_delivered: Callable[[], bool] | None = None) -> bool:
         """Writes a change once; returns False if an entry has changed since it was seen.

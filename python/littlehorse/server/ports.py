@@ -90,6 +90,6 @@ class AuditRecord(TypedDict):
     """Number of the gRPC status."""
     reason: str
     request: bytes
+    """Serialized, without its large fields; empty if the request was rejected before it was read."""
     uses_struct: NotRequired[bool]
     """Whether a `google.protobuf.Struct` replaces the request of an administrative RPC; the default is True."""
-    """Serialized, without its large fields; empty if the request was rejected before it was read."""

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import KW_ONLY, asdict, dataclass
 from typing import Any, Generic, Self, TypeVar
 
-from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange, StoredDefinition
+from littlehorse.server.definitions import Kind, StoredDefinition
 from littlehorse.server.delivery.errors import DeliveryRejected, ReceiverGone
 from littlehorse.server.delivery.signature import Signature
 from littlehorse.server.services import Services
@@ -115,11 +115,9 @@ class RetryLoop(Generic[R]):
         self._any_finished.clear()
         for key in [key for key, delivery in self._in_flight.items() if delivery.is_finished]:
             self._record(key, self._in_flight.pop(key))
-        definitions = self._services.definitions
         self._found = {
-            (tenant.name, stored.name): (stored, self._receiver.from_json(stored))
-            for tenant in definitions.all(Kind.TENANT, CLUSTER_SCOPE)
-            for stored in definitions.all(self._kind, tenant.name)
+            (tenant, stored.name): (stored, self._receiver.from_json(stored))
+            for tenant, stored in self._services.definitions.in_all_tenants(self._kind)
         }
         self._last_turns = {key: self._last_turns.get(key, 0) for key in self._found}
         receivers = {key: receiver for key, (_, receiver) in self._found.items()}
@@ -160,7 +158,8 @@ class RetryLoop(Generic[R]):
 
     def save(self, key: Key) -> None:
         """Stores the changes of a receiver that `refresh` has returned."""
-        self._save(*self._found[key])
+        stored, receiver = self._found[key]
+        self._services.definitions.replace_unread(stored, receiver.to_json())
 
     def _send(self, key: Key, delivery: _Delivery[R], send: Callable[[], str | None]) -> None:
         try:
@@ -182,7 +181,8 @@ class RetryLoop(Generic[R]):
             delivery.on_accepted()
         elif failure := delivery.on_rejected(delivery.rejection):
             self._record_failure(key, receiver, failure)
-        self._save(delivery.stored, receiver)
+        # If the receiver was changed meanwhile, its new settings take precedence.
+        self._services.definitions.replace_unread(delivery.stored, receiver.to_json())
 
     def _record_failure(self, key: Key, receiver: R, failure: DeliveryRejected) -> None:
         receiver.failures, receiver.error = receiver.failures + 1, str(failure)[:ERROR_LENGTH_MAX]
@@ -195,12 +195,6 @@ class RetryLoop(Generic[R]):
         receiver.next_ms = self._services.clock_ms() + delay_ms
         if receiver.failures == 1:
             logger.warning("%s: %s; the server will try again", self._title(key), receiver.error)
-
-    def _save(self, stored: StoredDefinition, receiver: R) -> None:
-        """Stores a receiver. If it was changed meanwhile, the write fails, and its new settings take precedence."""
-        change = MetadataChange(None)
-        change.put(stored.key, receiver.to_json(), stored)
-        self._services.definitions.write(change, is_delivered=lambda: True)
 
     def _problem(self, key: Key, receiver: R) -> str:
         if receiver.next_ms == NEVER_MS:

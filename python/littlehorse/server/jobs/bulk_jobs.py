@@ -21,7 +21,7 @@ from littlehorse.model import (
     LHStatus,
     WfRunId,
 )
-from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange, StoredDefinition
+from littlehorse.server.definitions import Kind, StoredDefinition
 from littlehorse.server.internal.command_pb2 import Command, ConditionalCommand
 from littlehorse.server.job_thread import JobRetries
 from littlehorse.server.search.run_index import Index, RunIndex, decode, time_range
@@ -77,15 +77,14 @@ class BulkJobRunner:
             self._delete_next_runs(tenant, job.bulk_delete_wf_run, part)
         if all(part.status == BULK_JOB_COMPLETED for part in job.subprocesses):
             job.status = BULK_JOB_COMPLETED
-        self._save(tenant, stored, job)
+        # Another server may have continued the job as well.
+        self._services.definitions.replace_unread(stored, job.SerializeToString(deterministic=True))
 
     def _running(self) -> Iterator[tuple[str, StoredDefinition, BulkJob]]:
-        definitions = self._services.definitions
-        for tenant in definitions.all(Kind.TENANT, CLUSTER_SCOPE):
-            for stored in definitions.all(Kind.BULK_JOB, tenant.name):
-                job = BulkJob.FromString(stored.value)
-                if job.status == BULK_JOB_RUNNING:
-                    yield tenant.name, stored, job
+        for tenant, stored in self._services.definitions.in_all_tenants(Kind.BULK_JOB):
+            job = BulkJob.FromString(stored.value)
+            if job.status == BULK_JOB_RUNNING:
+                yield tenant, stored, job
 
     def _delete_next_runs(self, tenant: str, filter_: BulkDeleteWfRun, part: BulkJob.Subprocess) -> None:
         """Deletes the next runs of a shard. Large runs need several steps; the shard is done when no run is left."""
@@ -106,17 +105,6 @@ class BulkJobRunner:
         # Commands for runs whose status has changed since they were selected are rejected.
         services.engine.propose(part.id, [it.SerializeToString() for it in commands], STEP_TIMEOUT_MS)
         part.last_seen_key.FromMilliseconds(selected[-1].position.time_ms)
-
-    def _save(self, tenant: str, stored: StoredDefinition, job: BulkJob) -> None:
-        def evaluate() -> MetadataChange[None]:
-            change: MetadataChange[None] = MetadataChange(None)
-            now = self._services.definitions.get(Kind.BULK_JOB, tenant, stored.name)
-            # Another server may have continued the job as well.
-            if now is not None and now.version == stored.version:
-                change.put(stored.key, job.SerializeToString(deterministic=True), now)
-            return change
-
-        self._services.definitions.change_unread(evaluate)
 
 
 def conditional_command(tenant: str, id: WfRunId, status: LHStatus, **fields: Any) -> Command:

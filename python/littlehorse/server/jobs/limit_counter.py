@@ -8,14 +8,13 @@ from __future__ import annotations
 
 import itertools
 from collections import defaultdict
-from collections.abc import Iterator
 from enum import Enum, auto
 from functools import partial
 
 from littlehorse.connection.admin.admin_pb2 import Limit
 from littlehorse.definitions.limit_numbers import has_numbers
 from littlehorse.model import HALTED, RUNNING, STARTING, TASK_RUNNING, TaskRunId, WfRunId
-from littlehorse.server.definitions import SCAN_CHUNK, Kind
+from littlehorse.server.definitions import Kind
 from littlehorse.server.internal.command_pb2 import Command, CountWork
 from littlehorse.server.job_thread import JobRetries
 from littlehorse.server.search.run_index import Index, open_index, read
@@ -126,13 +125,13 @@ class LimitCounter:
     def step(self) -> float | None:
         """Runs one step of each count. Returns the seconds to pause, None if there is no count."""
         former, self._counts, self._has_progress = self._counts, {}, False
-        for key, version, value in self._stored_limits():
-            limit = Limit.FromString(value)
+        for _, stored in self._services.definitions.in_all_tenants(Kind.LIMIT):
+            limit = Limit.FromString(stored.value)
             if limit.is_counting or (has_numbers(limit) and not limit.has_hashed_keys):
-                count = former.get(key)
-                if count is None or count.version != version:
-                    count = LimitCount(self._services, key, version, value)
-                self._counts[key] = count
+                count = former.get(stored.key)
+                if count is None or count.version != stored.version:
+                    count = LimitCount(self._services, stored.key, stored.version, stored.value)
+                self._counts[stored.key] = count
                 self._retries.run(f"count for the limit {limit.name}", partial(self._continue, count))
         if not self._counts:
             return None
@@ -140,9 +139,3 @@ class LimitCounter:
 
     def _continue(self, count: LimitCount) -> None:
         self._has_progress |= count.step() is not CountState.BLOCKED
-
-    def _stored_limits(self) -> Iterator[tuple[bytes, int, bytes]]:
-        prefix = start = bytes([Kind.LIMIT])
-        while entries := self._services.engine.meta_scan(prefix, start, SCAN_CHUNK):
-            yield from entries
-            start = entries[-1][0] + b"\0"

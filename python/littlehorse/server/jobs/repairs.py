@@ -31,7 +31,7 @@ from littlehorse.model import (
 from littlehorse.runs.fallback.names import is_python, with_titles
 from littlehorse.runs.story.rescue_target import further_requests, planned_request, refusal_of_request
 from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange, StoredDefinition
+from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
 from littlehorse.server.internal.command_pb2 import CancelWfRun, Command
 from littlehorse.server.job_thread import JobRetries
 from littlehorse.server.jobs.bulk_jobs import conditional_command
@@ -138,12 +138,10 @@ class RepairRunner:
             self._save(tenant, stored, repair)
 
     def _active(self) -> Iterator[tuple[str, StoredDefinition, RepairJob]]:
-        definitions = self._services.definitions
-        for tenant in definitions.all(Kind.TENANT, CLUSTER_SCOPE):
-            for stored in definitions.all(Kind.REPAIR, tenant.name):
-                repair = RepairJob.from_json(stored)
-                if repair.watched or repair.state in (TRIAL, ACTIVE):
-                    yield tenant.name, stored, repair
+        for tenant, stored in self._services.definitions.in_all_tenants(Kind.REPAIR):
+            repair = RepairJob.from_json(stored)
+            if repair.watched or repair.state in (TRIAL, ACTIVE):
+                yield tenant, stored, repair
 
     def _check_in_progress(self, index: RunIndex, repair: RepairJob) -> None:
         """Checks the results of the runs in progress. Their earlier state is no longer in the store."""

@@ -20,7 +20,7 @@ from littlehorse.server.backup.backup_list import BackupEntry
 from littlehorse.server.backup.bucket import SCHEME
 from littlehorse.server.backup.log_archiver import ArchiveSettings
 from littlehorse.server.data_services import Call
-from littlehorse.server.errors import Code, CopyError, RpcError, invalid
+from littlehorse.server.errors import Code, RpcError, invalid
 from littlehorse.server.search.store_views import refuse_if_stopped
 from littlehorse.server.services import Services
 
@@ -28,34 +28,19 @@ from littlehorse.server.services import Services
 def take(services: Services, _call: Call, request: BackupRequest) -> BackupResponse:
     """Writes a backup to a directory of the server's machine or to a bucket; returns its size."""
     refuse_if_stopped(services.stopped_shards(), "No backup was made")
-    directory = request.directory
-    if directory.startswith(SCHEME):
-        return _upload(services, request)
-    if not Path(directory).is_absolute() or "\0" in directory:
+    directory, is_bucket = request.directory, request.directory.startswith(SCHEME)
+    if not is_bucket and (not Path(directory).is_absolute() or "\0" in directory):
         raise invalid("'directory' must be an absolute path on the machine of the server, or s3://BUCKET/PATH.")
-    if services.back_up is None:
+    if services.back_up is None or services.upload_backup is None or services.backup_list is None:
         raise RpcError(Code.UNIMPLEMENTED, "This server cannot make backups.")
     created_ms = services.clock_ms()
-    try:
-        size = services.back_up(Path(directory))
-    except CopyError as error:
-        raise RpcError(Code.FAILED_PRECONDITION, str(error)) from error
-    if services.backup_list is not None:
-        services.backup_list.add(BackupEntry(directory, created_ms, request.kept_until_ms))
-    return BackupResponse(directory=directory, bytes=size)
-
-
-def _upload(services: Services, request: BackupRequest) -> BackupResponse:
-    if services.upload_backup is None:
-        raise RpcError(Code.UNIMPLEMENTED, "This server cannot make backups.")
-    created_ms = services.clock_ms()
-    try:
-        backup = services.upload_backup(request.directory, request.kept_until_ms)
-    except CopyError as error:
-        raise RpcError(Code.FAILED_PRECONDITION, str(error)) from error
-    if services.backup_list is not None:
+    if is_bucket:
+        backup = services.upload_backup(directory, request.kept_until_ms)
         services.backup_list.add(BackupEntry(backup.address, created_ms, request.kept_until_ms), backup.deleted)
-    return BackupResponse(directory=backup.address, bytes=backup.size)
+        return BackupResponse(directory=backup.address, bytes=backup.size)
+    size = services.back_up(Path(directory))
+    services.backup_list.add(BackupEntry(directory, created_ms, request.kept_until_ms))
+    return BackupResponse(directory=directory, bytes=size)
 
 
 def list_all(services: Services, _call: Call, _request: ListBackupsRequest) -> ListBackupsResponse:
@@ -81,10 +66,7 @@ def set_archive(services: Services, _call: Call, request: SetArchiveRequest) -> 
     if request.kept_seconds < 0:
         raise invalid("'kept_seconds' must not be negative.")
     before = archive.status(only_this=True)
-    try:
-        archive.change(ArchiveSettings(directory, request.kept_seconds) if directory else None)
-    except CopyError as error:
-        raise RpcError(Code.FAILED_PRECONDITION, str(error)) from error
+    archive.change(ArchiveSettings(directory, request.kept_seconds) if directory else None)
     if before.directory not in ("", directory) and services.backup_list is not None:
         # The files of an archive that has ended stay, like those of a backup.
         services.backup_list.add(BackupEntry(before.directory, min((it.first_ms for it in before.servers), default=0)))

@@ -22,7 +22,7 @@ from littlehorse.model import (
     SearchBulkJobRequest,
 )
 from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import Kind, MetadataChange
+from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition, deletion, required
 from littlehorse.server.errors import Code, RpcError, invalid, not_found
 from littlehorse.server.search.paging import by_name, limit_of, start_of
 from littlehorse.server.search.run_index import time_range
@@ -72,10 +72,7 @@ def _check(filter_: BulkDeleteWfRun) -> None:
 
 def get(services: Services, call: Call, request: GetBulkJobRequest) -> BulkJob:
     """Returns the job with its progress, or NOT_FOUND (07/B-9)."""
-    stored = services.definitions.get(Kind.BULK_JOB, call.tenant, request.id.id)
-    if stored is None:
-        raise not_found(f"Couldn't find specified BulkJob {request.id.id!r}.")
-    return BulkJob.FromString(stored.value)
+    return BulkJob.FromString(_existing(services, call, request.id.id).value)
 
 
 def search(services: Services, call: Call, request: SearchBulkJobRequest) -> BulkJobIdList:
@@ -96,13 +93,14 @@ def delete(services: Services, call: Call, request: DeleteBulkJobRequest) -> Emp
     """Deletes a completed job; NOT_FOUND if there is none, FAILED_PRECONDITION while it runs (07/B-11)."""
 
     def evaluate() -> MetadataChange[Empty]:
-        stored = services.definitions.get(Kind.BULK_JOB, call.tenant, request.id.id)
-        if stored is None:
-            raise not_found(f"Couldn't find specified BulkJob {request.id.id!r}.")
+        stored = _existing(services, call, request.id.id)
         if BulkJob.FromString(stored.value).status == BULK_JOB_RUNNING:
             raise RpcError(Code.FAILED_PRECONDITION, f"BulkJob {request.id.id!r} is still running.")
-        change = MetadataChange(Empty())
-        change.delete(stored)
-        return change
+        return deletion(stored)
 
     return services.definitions.change_unread(evaluate)
+
+
+def _existing(services: Services, call: Call, id: str) -> StoredDefinition:
+    stored = services.definitions.get(Kind.BULK_JOB, call.tenant, id)
+    return required(stored, not_found(f"Couldn't find specified BulkJob {id!r}."))

@@ -17,13 +17,13 @@ from littlehorse.connection.admin.admin_pb2 import (
 )
 from littlehorse.connection.admin.admin_pb2 import Webhook as WebhookResponse
 from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import Kind, MetadataChange, deletion
+from littlehorse.server.definitions import Kind, MetadataChange, check_name, deletion, required
 from littlehorse.server.delivery.http_post import InvalidWebhookUrl, parse_url
 from littlehorse.server.delivery.signature import Signature, is_standard_secret, new_secret
 from littlehorse.server.errors import Code, RpcError, invalid, not_found
 from littlehorse.server.jobs.webhooks import Webhook
 from littlehorse.server.rpc.principal import expect_admin
-from littlehorse.server.rpc.receiver_settings import check_name, choose_signature
+from littlehorse.server.rpc.receiver_settings import choose_signature
 from littlehorse.server.search import change_feed
 from littlehorse.server.services import Services
 
@@ -102,11 +102,10 @@ def list_webhooks(services: Services, call: Call, _request: ListWebhooksRequest)
 
 def delete_webhook(services: Services, call: Call, request: DeleteWebhookRequest) -> Empty:
     """Deletes the webhook `name`. NOT_FOUND if there is none."""
-    name = request.name
 
     def evaluate() -> MetadataChange[Empty]:
-        stored = services.definitions.get(Kind.WEBHOOK, call.tenant, name)
-        return deletion(stored, not_found(f"Couldn't find the webhook {name[:100]!r}."))
+        stored = services.definitions.get(Kind.WEBHOOK, call.tenant, request.name)
+        return deletion(required(stored, not_found(f"Couldn't find the webhook {request.name[:100]!r}.")))
 
     return services.definitions.change_unread(evaluate)
 

@@ -26,7 +26,7 @@ from littlehorse.server.cluster.cluster_status import cluster_status
 from littlehorse.server.cluster.resharding import shard_requests
 from littlehorse.server.cluster.transfer.copy_provider import CopyInProgress
 from littlehorse.server.data_services import Call
-from littlehorse.server.errors import Code, CopyError, RpcError
+from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.search.store_views import refuse_if_stopped
 from littlehorse.server.services import Services
 
@@ -50,19 +50,13 @@ def copy_for_member(services: Services, _call: Call, request: CopyForMemberReque
         files = provider.prepare(request.server, with_log=request.with_log)
     except CopyInProgress as error:
         raise RpcError(Code.RESOURCE_EXHAUSTED, str(error), may_retry=True) from error
-    except CopyError as error:
-        raise RpcError(Code.FAILED_PRECONDITION, str(error)) from error
     return CopyForMemberResponse(files=files)
 
 
 def piece_of_copy(services: Services, _call: Call, request: PieceOfCopyRequest) -> BytesValue:
     """Returns a chunk of the file `name` of the copy for `server`, from `offset` on, as a zstandard frame."""
     provider = services.require_cluster().copy_provider
-    try:
-        chunk = provider.read_chunk(request.server, request.name, request.offset)
-    except CopyError as error:
-        raise RpcError(Code.FAILED_PRECONDITION, str(error)) from error
-    return BytesValue(value=chunk)
+    return BytesValue(value=provider.read_chunk(request.server, request.name, request.offset))
 
 
 def status(services: Services, _call: Call, request: ClusterStatusRequest) -> ClusterStatusResponse:

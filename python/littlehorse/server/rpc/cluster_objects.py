@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, TypeVar
 
 from littlehorse.model import Principal, Tenant
-from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange, StoredDefinition
+from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange, StoredDefinition, required
 from littlehorse.server.errors import not_found
 from littlehorse.server.services import Services
 
@@ -15,9 +15,8 @@ T = TypeVar("T", Principal, Tenant)
 def get(services: Services, kind: Kind, name: str, message: type[T]) -> T:
     """Returns the object with this name. Raises NOT_FOUND."""
     stored = services.definitions.get(kind, CLUSTER_SCOPE, name)
-    if stored is None:
-        raise not_found(f"Couldn't find specified {message.__name__} '{name}'.")
-    return message.FromString(stored.value)
+    absent = not_found(f"Couldn't find specified {message.__name__} '{name}'.")
+    return message.FromString(required(stored, absent).value)
 
 
 def put(

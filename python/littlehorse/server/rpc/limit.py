@@ -6,7 +6,6 @@ They are administrative RPCs. The right to change a TaskDef or WfSpec includes t
 from __future__ import annotations
 
 import logging
-import re
 import time
 from collections.abc import Iterable
 from typing import Any
@@ -34,7 +33,7 @@ from littlehorse.model import (
     WfSpec,
 )
 from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
+from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition, check_name, required
 from littlehorse.server.errors import RpcError, invalid, not_found
 from littlehorse.server.jobs.limit_counter import CountState, LimitCount
 from littlehorse.server.rpc.definitions.deployment import deploy
@@ -48,7 +47,6 @@ COUNT_SECONDS = 2.0
 STARTS_MAX = 100_000
 """Most starts in a period. The server remembers each of them until its period is over."""
 PERIOD_MS_MAX = 366 * 24 * 3_600_000
-NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 
 
 def put(services: Services, call: Call, request: Limit) -> Limit:
@@ -62,11 +60,7 @@ def put(services: Services, call: Call, request: Limit) -> Limit:
         limit = Limit()
         change = MetadataChange(limit)
         _expect_right(services, call, request, change)
-        if not NAME.fullmatch(request.name):
-            raise invalid(
-                f"{request.name[:100]!r} is not a valid name of a limit: use lower-case letters, digits and hyphens, "
-                "at most 63."
-            )
+        check_name(request.name, "limit")
         _check(request, _subject(services, call, request))
         before = services.definitions.get(Kind.LIMIT, call.tenant, request.name)
         former = Limit() if before is None else Limit.FromString(before.value)
@@ -149,9 +143,7 @@ def delete(services: Services, call: Call, request: DeleteLimitRequest) -> Empty
 
 def _stored(services: Services, call: Call, name: str) -> StoredDefinition:
     stored = services.definitions.get(Kind.LIMIT, call.tenant, name)
-    if stored is None:
-        raise not_found(f"Couldn't find the limit {name[:100]!r}.")
-    return stored
+    return required(stored, not_found(f"Couldn't find the limit {name[:100]!r}."))
 
 
 def _expect_right(services: Services, call: Call, limit: Limit, change: MetadataChange[Any]) -> None:

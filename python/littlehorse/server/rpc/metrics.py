@@ -25,13 +25,15 @@ from littlehorse.server.definitions import Kind
 from littlehorse.server.errors import invalid, not_found
 from littlehorse.server.search.metric_windows import MINUTE_MS, MetricSubject, task_sums, windows
 from littlehorse.server.search.paging import limit_of, start_of
-from littlehorse.server.search.run_index import time_range
+from littlehorse.server.search.run_index import requested_times, time_range
 from littlehorse.server.services import Services
 from littlehorse.shard.scan import Position, TimeRange, encode_position
 from littlehorse.values.readers.timestamps import from_milliseconds
 
 # 07/M-10: the default range of a list.
 DEFAULT_RANGE_MS = 60 * MINUTE_MS
+
+ListRequest = ListWfMetricsRequest | ListTaskMetricsRequest | ListQuotaUsageMetricsRequest
 
 
 def get_window(services: Services, call: Call, request: MetricWindowId) -> MetricWindow:
@@ -101,20 +103,13 @@ def _quota(call: Call, id: QuotaId) -> MetricSubject:
     return MetricSubject(QUOTA_USAGE_METRIC, id.principal.id)
 
 
-def _list_windows(
-    services: Services,
-    call: Call,
-    subject: MetricSubject,
-    request: ListWfMetricsRequest | ListTaskMetricsRequest | ListQuotaUsageMetricsRequest,
-) -> MetricsList:
+def _list_windows(services: Services, call: Call, subject: MetricSubject, request: ListRequest) -> MetricsList:
     """Returns all windows of the range: the response has no bookmark (07/M-12)."""
     times = _times(services, request)
     return MetricsList(windows=windows(services, call.tenant, subject, times.earliest_ms, times.latest_ms))
 
 
-def _times(
-    services: Services, request: ListWfMetricsRequest | ListTaskMetricsRequest | ListQuotaUsageMetricsRequest
-) -> TimeRange:
+def _times(services: Services, request: ListRequest) -> TimeRange:
     """Returns the range of the request, by default the last hour."""
     now_ms = services.clock_ms()
     return time_range(
@@ -128,11 +123,7 @@ def search_workflows(services: Services, call: Call, request: SearchWfMetricWind
     if not request.wf_spec_name.strip():
         raise invalid("wfSpecName is required")
     limit, start = limit_of(request), start_of(request)
-    has_range = not request.latest_only
-    times = time_range(
-        request.earliest_start if has_range and request.HasField("earliest_start") else None,
-        request.latest_start if has_range and request.HasField("latest_start") else None,
-    )
+    times = time_range(None, None) if request.latest_only else requested_times(request)
     subject = MetricSubject(WORKFLOW_METRIC, request.wf_spec_name)
     ids = [window.id for window in windows(services, call.tenant, subject, times.earliest_ms, times.latest_ms)]
     if request.latest_only and ids:

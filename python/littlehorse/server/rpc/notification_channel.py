@@ -18,14 +18,15 @@ from littlehorse.connection.admin.admin_pb2 import (
 )
 from littlehorse.connection.admin.admin_pb2 import NotificationChannel as ChannelResponse
 from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
+from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition, check_name, deletion, required
 from littlehorse.server.delivery.errors import DeliveryRejected
 from littlehorse.server.delivery.signature import message_id, new_secret
 from littlehorse.server.errors import Code, RpcError, invalid, not_found
 from littlehorse.server.notifications.channel import InvalidChannel, NotificationChannel, check, is_url
 from littlehorse.server.notifications.message import compose_trial
+from littlehorse.server.rpc.definitions.store_definition import require_upgraded_members
 from littlehorse.server.rpc.principal import expect_admin
-from littlehorse.server.rpc.receiver_settings import check_name, choose_signature, require_upgraded_servers
+from littlehorse.server.rpc.receiver_settings import SETTINGS_SINCE, choose_signature
 from littlehorse.server.services import Services
 
 
@@ -37,7 +38,7 @@ def put(services: Services, call: Call, request: PutNotificationChannelRequest) 
     expect_admin(services, call, MetadataChange(None))
     check_name(request.name, "notification channel")
     if request.format:
-        require_upgraded_servers(services, "A format")
+        require_upgraded_members(services, SETTINGS_SINCE, "A format cannot be used")
 
     def evaluate() -> MetadataChange[NotificationChannel]:
         stored = services.definitions.get(Kind.NOTIFICATION_CHANNEL, call.tenant, request.name)
@@ -101,13 +102,7 @@ def list_all(
 
 def delete(services: Services, call: Call, request: DeleteNotificationChannelRequest) -> Empty:
     """Deletes a channel, or NOT_FOUND."""
-
-    def evaluate() -> MetadataChange[Empty]:
-        change = MetadataChange(Empty())
-        change.delete(_existing(services, call, request.name))
-        return change
-
-    return services.definitions.change_unread(evaluate)
+    return services.definitions.change_unread(lambda: deletion(_existing(services, call, request.name)))
 
 
 def send_trial(services: Services, call: Call, request: TestNotificationChannelRequest) -> Empty:
@@ -139,6 +134,4 @@ def _is_admin(services: Services, call: Call) -> bool:
 
 def _existing(services: Services, call: Call, name: str) -> StoredDefinition:
     stored = services.definitions.get(Kind.NOTIFICATION_CHANNEL, call.tenant, name)
-    if stored is None:
-        raise not_found(f"Couldn't find the notification channel {name[:100]!r}.")
-    return stored
+    return required(stored, not_found(f"Couldn't find the notification channel {name[:100]!r}."))

@@ -15,8 +15,8 @@ from littlehorse.model import (
     TenantId,
 )
 from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange
-from littlehorse.server.errors import RpcError, invalid, not_found
+from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange, StoredDefinition, required
+from littlehorse.server.errors import invalid, not_found
 from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.rpc.principal import expect_grant
 from littlehorse.server.search.paging import by_name
@@ -53,10 +53,7 @@ def put(services: Services, call: Call, request: PutQuotaRequest) -> Quota:
 
 def get(services: Services, _call: Call, request: QuotaId) -> Quota:
     """Returns the quota, or NOT_FOUND (Q-3)."""
-    stored = services.definitions.get(Kind.QUOTA, CLUSTER_SCOPE, _name(request))
-    if stored is None:
-        raise _absent(request)
-    return Quota.FromString(stored.value)
+    return Quota.FromString(_existing(services, request).value)
 
 
 def delete(services: Services, call: Call, request: DeleteQuotaRequest) -> Empty:
@@ -67,10 +64,7 @@ def delete(services: Services, call: Call, request: DeleteQuotaRequest) -> Empty
     def evaluate() -> MetadataChange[Empty]:
         change = MetadataChange(Empty())
         expect_grant(services, call, "DeleteQuota", request, change)
-        before = services.definitions.get(Kind.QUOTA, CLUSTER_SCOPE, _name(request.id))
-        if before is None:
-            raise _absent(request.id)
-        change.delete(before)
+        change.delete(_existing(services, request.id))
         return change
 
     return deploy(services, evaluate)
@@ -101,5 +95,6 @@ def _id(name: str) -> QuotaId:
     return QuotaId(tenant=TenantId(id=tenant), principal=PrincipalId(id=principal) if blank else None)
 
 
-def _absent(id: QuotaId) -> RpcError:
-    return not_found(f"Couldn't find specified Quota '{_name(id)}'.")
+def _existing(services: Services, id: QuotaId) -> StoredDefinition:
+    stored = services.definitions.get(Kind.QUOTA, CLUSTER_SCOPE, _name(id))
+    return required(stored, not_found(f"Couldn't find specified Quota '{_name(id)}'."))

@@ -23,7 +23,7 @@ from littlehorse.connection.admin.admin_pb2 import (
 from littlehorse.model import DeleteWfRunRequest, LHStatus, SearchWfRunRequest, WorkflowMigrationPlanId
 from littlehorse.runs.fallback.messages import pasted_cause
 from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
+from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition, required
 from littlehorse.server.errors import Code, RpcError, invalid, not_found
 from littlehorse.server.jobs.repair_job import (
     ACTIVE,
@@ -248,6 +248,4 @@ def _to_message(repair: RepairJob) -> Repair:
 
 def _existing(services: Services, call: Call, id: str) -> StoredDefinition:
     stored = services.definitions.get(Kind.REPAIR, call.tenant, id)
-    if stored is None:
-        raise not_found(f"Couldn't find the repair {id[:100]!r}.")
-    return stored
+    return required(stored, not_found(f"Couldn't find the repair {id[:100]!r}."))

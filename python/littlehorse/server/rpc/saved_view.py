@@ -17,7 +17,7 @@ from littlehorse.connection.admin.admin_pb2 import (
     SavedView,
 )
 from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import Kind, MetadataChange, deletion
+from littlehorse.server.definitions import Kind, MetadataChange, deletion, required
 from littlehorse.server.errors import Code, RpcError, invalid, not_found
 from littlehorse.server.services import Services
 
@@ -62,7 +62,7 @@ def delete(services: Services, call: Call, request: DeleteSavedViewRequest) -> E
 
     def evaluate() -> MetadataChange[Empty]:
         stored = services.definitions.get(Kind.SAVED_VIEW, call.tenant, _key_name(request.name))
-        return deletion(stored, not_found(f"Couldn't find the saved view {request.name[:100]!r}."))
+        return deletion(required(stored, not_found(f"Couldn't find the saved view {request.name[:100]!r}.")))
 
     return services.definitions.change_unread(evaluate)
 

@@ -22,7 +22,7 @@ from littlehorse.connection.admin.struct_form import InvalidStruct, from_struct,
 from littlehorse.connection.admin.task_schema_pb2 import PutTaskDefWithSchemaRequest
 from littlehorse.server.cluster.membership.server_calls import ServerCalls
 from littlehorse.server.data_services import Call
-from littlehorse.server.errors import Code, RpcError, invalid
+from littlehorse.server.errors import Code, CopyError, RpcError, invalid
 from littlehorse.server.rpc import (
     acknowledgement,
     backup,
@@ -252,6 +252,8 @@ class ColdRpcs:
             if uses_struct and has_struct_form(type(response)):
                 response = to_struct(response)
             return response.SerializeToString()
+        except CopyError as error:
+            raise RpcError(Code.FAILED_PRECONDITION, str(error)) from error
         except TimeoutError as error:
             text = f"{rpc} did not finish in time; it may still take effect."
             raise RpcError(Code.DEADLINE_EXCEEDED, text) from error

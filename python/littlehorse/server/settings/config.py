@@ -14,6 +14,7 @@ import os
 import textwrap
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -29,16 +30,17 @@ from littlehorse.server.settings.identity_settings import (
     list_items,
 )
 from littlehorse.server.settings.setting import (
+    CONNECTIONS_MAX,
+    SHARDS_MAX,
+    THREADS_MAX,
     Setting,
     parse_address,
     parse_address_or_off,
     parse_bytes,
-    parse_connections,
+    parse_count,
     parse_log_format,
     parse_seconds,
-    parse_shards,
     parse_switch,
-    parse_threads,
     parse_trace_url,
 )
 from littlehorse.server.settings.setting_sources import InvalidSetting, Variables, of_environment, of_file
@@ -71,7 +73,7 @@ SETTINGS: tuple[Setting, ...] = (
         "[::], the one that the worker called.",
     ),
     Setting(
-        "shards", "N", None, parse_shards, "count",
+        "shards", "N", None, partial(parse_count, SHARDS_MAX), "count",
         "Minimum number of shards that runs are divided into. Raising it adds shards, and runs move to them without "
         "interruption. Use the same value on all servers of a cluster. Unset = the number of threads.",
         {"LHS_CLUSTER_PARTITIONS": str},
@@ -86,7 +88,7 @@ SETTINGS: tuple[Setting, ...] = (
         "Read all tables once a day to find damage early, at 1 MiB per second and at most 1% of a processor.",
     ),
     Setting(
-        "threads", "N", None, parse_threads, "count",
+        "threads", "N", None, partial(parse_count, THREADS_MAX), "count",
         "Number of threads that shards and connections are spread over. More threads than shards bring little "
         "benefit. Unset = half of the processors that the process may use, at least 1.",
     ),
@@ -96,7 +98,7 @@ SETTINGS: tuple[Setting, ...] = (
         "memory of the machine or container, at most 1GiB.",
     ),
     Setting(
-        "max_connections", "N", "10000", parse_connections, "count",
+        "max_connections", "N", "10000", partial(parse_count, CONNECTIONS_MAX), "count",
         "The server refuses connections above this number. Each takes about 30 KB and an open file; the system may "
         "allow fewer.",
     ),

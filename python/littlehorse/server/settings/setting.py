@@ -75,22 +75,8 @@ def parse_address(text: str) -> str:
     return text
 
 
-def parse_shards(text: str) -> int:
-    """Parses a number of shards. Raises ValueError."""
-    return _count(text, SHARDS_MAX)
-
-
-def parse_threads(text: str) -> int:
-    """Parses a number of threads. Raises ValueError."""
-    return _count(text, THREADS_MAX)
-
-
-def parse_connections(text: str) -> int:
-    """Parses a number of connections. Raises ValueError."""
-    return _count(text, CONNECTIONS_MAX)
-
-
-def _count(text: str, maximum: int) -> int:
+def parse_count(maximum: int, text: str) -> int:
+    """Parses a number from 1 to `maximum`. Raises ValueError."""
     if not text.isdecimal() or not 1 <= int(text) <= maximum:
         raise ValueError(f"{text!r} is not a number from 1 to {maximum}")
     return int(text)

@@ -77,8 +77,6 @@ def of_file(settings: Sequence[Setting], path: Path) -> Variables:
         variables = Variables(settings, read_properties(path, ("",)), str(path))
     except OSError as error:
         raise InvalidSetting(f"{path}: {error.strerror}") from error
-    except InvalidSetting:
-        raise
     except ValueError as error:
         raise InvalidSetting(str(error)) from error
     if variables.unknown:

@@ -10,11 +10,13 @@ import re
 import socket
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import TypeVar
 from urllib.parse import SplitResult, unquote, urlsplit
 
 from littlehorse.server.internal.engine_settings_pb2 import TracerSettings
+from littlehorse.server.settings.setting import parse_count
 
 logger = logging.getLogger(__name__)
 
@@ -34,6 +36,7 @@ NUMBER_MAX = 2**31 - 1
 _RATIOS = {"always_on": 1.0, "always_off": 0.0, "traceidratio": None}
 _PARENT_BASED = "parentbased_"
 _HEADER_NAME = re.compile(r"[a-z0-9_.-]+")
+_number = partial(parse_count, NUMBER_MAX)
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,12 +161,6 @@ def _one_of(*choices: str) -> Callable[[str], str]:
 
 def _is_true(text: str) -> bool:
     return _one_of("true", "false")(text) == "true"
-
-
-def _number(text: str) -> int:
-    if not text.isdecimal() or not 1 <= int(text) <= NUMBER_MAX:
-        raise ValueError(f"{text!r} is not a number from 1 to {NUMBER_MAX}")
-    return int(text)
 
 
 def _ratio(text: str) -> float:

@@ -13,10 +13,10 @@ from littlehorse.model import (
     SearchExternalEventDefRequest,
 )
 from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import Kind, MetadataChange, deletion
+from littlehorse.server.definitions import Kind, MetadataChange, required
 from littlehorse.server.errors import missing
 from littlehorse.server.rpc.definitions.deployment import deploy
-from littlehorse.server.rpc.definitions.store_definition import expect_struct_defs
+from littlehorse.server.rpc.definitions.store_definition import check, delete_definition, expect_struct_defs
 from littlehorse.server.search.paging import by_name
 from littlehorse.server.services import Services
 
@@ -24,12 +24,10 @@ from littlehorse.server.services import Services
 def put(services: Services, call: Call, request: PutExternalEventDefRequest) -> ExternalEventDef:
     """Stores an ExternalEventDef, or returns the stored one if it is equal; replaces a different one (02/EE-1,
     EE-2)."""
-    serialized = request.SerializeToString()
     key = services.definitions.key(Kind.EXTERNAL_EVENT_DEF, call.tenant, request.name)
 
     def evaluate() -> MetadataChange[ExternalEventDef]:
-        checked = services.engine.check("PutExternalEventDef", call.tenant, serialized, services.clock_ms())
-        event_def = ExternalEventDef.FromString(checked)
+        event_def = ExternalEventDef.FromString(check(services, call, "PutExternalEventDef", request))
         stored = services.definitions.get(Kind.EXTERNAL_EVENT_DEF, call.tenant, request.name)
         change = MetadataChange(event_def)
         if stored is None or ExternalEventDef.FromString(stored.value) != event_def:
@@ -43,9 +41,7 @@ def put(services: Services, call: Call, request: PutExternalEventDefRequest) -> 
 def get(services: Services, call: Call, request: ExternalEventDefId) -> ExternalEventDef:
     """Returns the ExternalEventDef, or NOT_FOUND (05/E-7)."""
     stored = services.definitions.get(Kind.EXTERNAL_EVENT_DEF, call.tenant, request.name)
-    if stored is None:
-        raise missing("ExternalEventDef", request.name)
-    return ExternalEventDef.FromString(stored.value)
+    return ExternalEventDef.FromString(required(stored, missing("ExternalEventDef", request.name)).value)
 
 
 def search(services: Services, call: Call, request: SearchExternalEventDefRequest) -> ExternalEventDefIdList:
@@ -56,10 +52,5 @@ def search(services: Services, call: Call, request: SearchExternalEventDefReques
 
 def delete(services: Services, call: Call, request: DeleteExternalEventDefRequest) -> Empty:
     """Deletes the ExternalEventDef even if other definitions use it, or NOT_FOUND (05/E-7, 02/D-1)."""
-    name = request.id.name
-
-    def evaluate() -> MetadataChange[Empty]:
-        stored = services.definitions.get(Kind.EXTERNAL_EVENT_DEF, call.tenant, name)
-        return deletion(stored, missing("ExternalEventDef", name, verb="provided"))
-
-    return deploy(services, evaluate)
+    absent = missing("ExternalEventDef", request.id.name, verb="provided")
+    return delete_definition(services, call, Kind.EXTERNAL_EVENT_DEF, request.id.name, absent=absent)

@@ -16,9 +16,10 @@ from littlehorse.model import (
     WorkflowMigrationPlanIdList,
 )
 from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition, deletion
-from littlehorse.server.errors import RpcError, missing
+from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition, required
+from littlehorse.server.errors import missing
 from littlehorse.server.rpc.definitions.deployment import deploy
+from littlehorse.server.rpc.definitions.store_definition import check, delete_definition
 from littlehorse.server.rpc.principal import expect_grant
 from littlehorse.server.search.paging import by_name
 from littlehorse.server.services import Services
@@ -26,12 +27,10 @@ from littlehorse.server.services import Services
 
 def put(services: Services, call: Call, request: PutWorkflowMigrationPlanRequest) -> WorkflowMigrationPlan:
     """Stores a plan, replacing one of the same name; runs in migration continue with the previous one (02/M-14)."""
-    serialized = request.SerializeToString()
 
     def evaluate() -> MetadataChange[WorkflowMigrationPlan]:
         before = services.definitions.get(Kind.MIGRATION_PLAN, call.tenant, request.name)
-        checked = services.engine.check("PutWorkflowMigrationPlan", call.tenant, serialized, services.clock_ms())
-        plan = WorkflowMigrationPlan.FromString(checked)
+        plan = WorkflowMigrationPlan.FromString(check(services, call, "PutWorkflowMigrationPlan", request))
         change = MetadataChange(plan)
         former = plan if before is None else WorkflowMigrationPlan.FromString(before.value)
         if former.old_wfSpec.name != plan.old_wfSpec.name:
@@ -48,9 +47,7 @@ def put(services: Services, call: Call, request: PutWorkflowMigrationPlanRequest
 def get(services: Services, call: Call, request: WorkflowMigrationPlanId) -> WorkflowMigrationPlan:
     """Returns the plan, or NOT_FOUND (02/M-15)."""
     stored = services.definitions.get(Kind.MIGRATION_PLAN, call.tenant, request.name)
-    if stored is None:
-        raise _no_such_plan(request.name)
-    return WorkflowMigrationPlan.FromString(stored.value)
+    return WorkflowMigrationPlan.FromString(required(stored, missing("WorkflowMigrationPlan", request.name)).value)
 
 
 def search(services: Services, call: Call, request: SearchWorkflowMigrationPlanRequest) -> WorkflowMigrationPlanIdList:
@@ -70,13 +67,5 @@ def search(services: Services, call: Call, request: SearchWorkflowMigrationPlanR
 
 def delete(services: Services, call: Call, request: DeleteWorkflowMigrationPlanRequest) -> Empty:
     """Deletes the plan, or NOT_FOUND; runs in migration continue (02/M-15)."""
-
-    def evaluate() -> MetadataChange[Empty]:
-        stored = services.definitions.get(Kind.MIGRATION_PLAN, call.tenant, request.id.name)
-        return deletion(stored, _no_such_plan(request.id.name))
-
-    return deploy(services, evaluate)
-
-
-def _no_such_plan(name: str) -> RpcError:
-    return missing("WorkflowMigrationPlan", name)
+    absent = missing("WorkflowMigrationPlan", request.id.name)
+    return delete_definition(services, call, Kind.MIGRATION_PLAN, request.id.name, absent=absent)

@@ -15,10 +15,10 @@ from littlehorse.model import (
     ValidateStructDefEvolutionResponse,
 )
 from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition, deletion
+from littlehorse.server.definitions import Kind, MetadataChange, required
 from littlehorse.server.errors import missing
 from littlehorse.server.rpc.definitions.deployment import deploy
-from littlehorse.server.rpc.definitions.store_definition import store_once
+from littlehorse.server.rpc.definitions.store_definition import check, delete_definition, store_once
 from littlehorse.server.search.paging import by_name
 from littlehorse.server.services import Services
 
@@ -27,11 +27,9 @@ LATEST = -1
 
 def put(services: Services, call: Call, request: PutStructDefRequest) -> StructDef:
     """Stores a new version, or returns the latest one if nothing changed (02/SD-1)."""
-    serialized = request.SerializeToString()
 
     def evaluate() -> MetadataChange[StructDef]:
-        checked = services.engine.check("PutStructDef", call.tenant, serialized, services.clock_ms())
-        struct_def = StructDef.FromString(checked)
+        struct_def = StructDef.FromString(check(services, call, "PutStructDef", request))
         key = services.definitions.key(Kind.STRUCT_DEF, call.tenant, struct_def.id.name, struct_def.id.version)
         return store_once(services, call.tenant, key, struct_def)
 
@@ -48,14 +46,12 @@ def validate_evolution(
 
 def get(services: Services, call: Call, request: StructDefId) -> StructDef:
     """Returns the StructDef of this version (-1 = latest), or NOT_FOUND (02/SD-8)."""
-    stored: StoredDefinition | None
     if request.version == LATEST:
         stored = services.definitions.latest(Kind.STRUCT_DEF, call.tenant, request.name)
     else:
         stored = services.definitions.get(Kind.STRUCT_DEF, call.tenant, request.name, request.version)
-    if stored is None:
-        raise missing("StructDef", request.name, f"version {request.version}")
-    return StructDef.FromString(stored.value)
+    absent = missing("StructDef", request.name, f"version {request.version}")
+    return StructDef.FromString(required(stored, absent).value)
 
 
 def search(services: Services, call: Call, request: SearchStructDefRequest) -> StructDefIdList:
@@ -67,10 +63,5 @@ def search(services: Services, call: Call, request: SearchStructDefRequest) -> S
 
 def delete(services: Services, call: Call, request: DeleteStructDefRequest) -> Empty:
     """Deletes one version, or NOT_FOUND (02/SD-8, D-1)."""
-    name, version = request.id.name, request.id.version
-
-    def evaluate() -> MetadataChange[Empty]:
-        stored = services.definitions.get(Kind.STRUCT_DEF, call.tenant, name, version)
-        return deletion(stored, missing("StructDef", name, f"version {version}", verb="provided"))
-
-    return deploy(services, evaluate)
+    absent = missing("StructDef", request.id.name, f"version {request.id.version}", verb="provided")
+    return delete_definition(services, call, Kind.STRUCT_DEF, request.id.name, request.id.version, absent=absent)

@@ -17,10 +17,16 @@ from littlehorse.model import (
     VariableType,
 )
 from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import Kind, MetadataChange, deletion
+from littlehorse.server.definitions import Kind, MetadataChange, required
 from littlehorse.server.errors import missing
 from littlehorse.server.rpc.definitions.deployment import deploy
-from littlehorse.server.rpc.definitions.store_definition import expect_struct_defs, require_upgraded_members, store_once
+from littlehorse.server.rpc.definitions.store_definition import (
+    check,
+    delete_definition,
+    expect_struct_defs,
+    require_upgraded_members,
+    store_once,
+)
 from littlehorse.server.search.paging import by_name
 from littlehorse.server.services import Services
 
@@ -41,8 +47,8 @@ def put(
     def evaluate() -> MetadataChange[TaskDef]:
         stored = services.definitions.get(Kind.TASK_DEF, call.tenant, request.name)
         known = TaskDef.FromString(stored.value if stored and widens else b"")
-        serialized, widened = _with_stored_numbers(request, known)
-        checked = TaskDef.FromString(services.engine.check("PutTaskDef", call.tenant, serialized, services.clock_ms()))
+        adapted, widened = _with_stored_numbers(request, known)
+        checked = TaskDef.FromString(check(services, call, "PutTaskDef", adapted))
         for position in widened:
             innermost(checked.input_vars[position].type_def).primitive_type = VariableType.DOUBLE
         if stored is None:
@@ -63,22 +69,20 @@ def put(
     return deploy(services, extended)
 
 
-def _with_stored_numbers(request: PutTaskDefRequest, stored: TaskDef) -> tuple[bytes, list[int]]:
+def _with_stored_numbers(request: PutTaskDefRequest, stored: TaskDef) -> tuple[PutTaskDefRequest, list[int]]:
     """Returns the request with the stored types where only one has INT for DOUBLE, and those positions (02/E-1312)."""
     adapted, positions = PutTaskDefRequest(), []
     adapted.CopyFrom(request)
     for position, (new, old) in enumerate(zip(adapted.input_vars, stored.input_vars, strict=False)):
         if take_numbers(new.type_def, old.type_def):
             positions.append(position)
-    return adapted.SerializeToString(), positions
+    return adapted, positions
 
 
 def get(services: Services, call: Call, request: TaskDefId) -> TaskDef:
     """Returns the TaskDef, or NOT_FOUND (02/TD-4)."""
     stored = services.definitions.get(Kind.TASK_DEF, call.tenant, request.name)
-    if stored is None:
-        raise missing("TaskDef", request.name)
-    return TaskDef.FromString(stored.value)
+    return TaskDef.FromString(required(stored, missing("TaskDef", request.name)).value)
 
 
 def search(services: Services, call: Call, request: SearchTaskDefRequest) -> TaskDefIdList:
@@ -89,15 +93,5 @@ def search(services: Services, call: Call, request: SearchTaskDefRequest) -> Tas
 
 def delete(services: Services, call: Call, request: DeleteTaskDefRequest) -> Empty:
     """Deletes the TaskDef even if other definitions use it, or NOT_FOUND (02/TD-4, D-1)."""
-    name = request.id.name
-
-    def evaluate() -> MetadataChange[Empty]:
-        stored = services.definitions.get(Kind.TASK_DEF, call.tenant, name)
-        change = deletion(stored, missing("TaskDef", name, verb="provided"))
-        if (schema := services.definitions.get(Kind.TASK_DEF_SCHEMA, call.tenant, name)) is not None:
-            change.delete(schema)
-        else:
-            change.expects[services.definitions.key(Kind.TASK_DEF_SCHEMA, call.tenant, name)] = 0
-        return change
-
-    return deploy(services, evaluate)
+    absent = missing("TaskDef", request.id.name, verb="provided")
+    return delete_definition(services, call, Kind.TASK_DEF, request.id.name, absent=absent)

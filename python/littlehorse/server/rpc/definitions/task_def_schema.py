@@ -8,7 +8,7 @@ from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange
 from littlehorse.server.errors import Code, invalid
 from littlehorse.server.rpc.definitions import task_def
-from littlehorse.server.rpc.definitions.store_definition import require_upgraded_members
+from littlehorse.server.rpc.definitions.store_definition import check, require_upgraded_members
 from littlehorse.server.services import Services
 
 SCHEMAS_SINCE = 12
@@ -23,7 +23,7 @@ def put(services: Services, call: Call, request: PutTaskDefWithSchemaRequest) ->
     require_upgraded_members(
         services, SCHEMAS_SINCE, f"TaskDef '{request.name}' cannot have a schema", Code.UNIMPLEMENTED
     )
-    value = services.engine.check("TaskDefSchema", call.tenant, request.schema.SerializeToString(), services.clock_ms())
+    value = check(services, call, "TaskDefSchema", request.schema)
 
     def add_schema(change: MetadataChange[TaskDef]) -> None:
         stored = services.definitions.get(Kind.TASK_DEF_SCHEMA, call.tenant, request.name)

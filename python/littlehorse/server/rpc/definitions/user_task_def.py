@@ -14,21 +14,19 @@ from littlehorse.model import (
     UserTaskDefIdList,
 )
 from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import Kind, MetadataChange, deletion
+from littlehorse.server.definitions import Kind, MetadataChange, required
 from littlehorse.server.errors import missing
 from littlehorse.server.rpc.definitions.deployment import deploy
-from littlehorse.server.rpc.definitions.store_definition import store_once
+from littlehorse.server.rpc.definitions.store_definition import check, delete_definition, store_once
 from littlehorse.server.search.paging import by_name
 from littlehorse.server.services import Services
 
 
 def put(services: Services, call: Call, request: PutUserTaskDefRequest) -> UserTaskDef:
     """Stores the next version, or returns the latest one if nothing changed (02/UT-1, UT-2)."""
-    serialized = request.SerializeToString()
 
     def evaluate() -> MetadataChange[UserTaskDef]:
-        checked = services.engine.check("PutUserTaskDef", call.tenant, serialized, services.clock_ms())
-        user_task_def = UserTaskDef.FromString(checked)
+        user_task_def = UserTaskDef.FromString(check(services, call, "PutUserTaskDef", request))
         key = services.definitions.key(Kind.USER_TASK_DEF, call.tenant, user_task_def.name, user_task_def.version)
         return store_once(services, call.tenant, key, user_task_def)
 
@@ -38,17 +36,14 @@ def put(services: Services, call: Call, request: PutUserTaskDefRequest) -> UserT
 def get(services: Services, call: Call, request: UserTaskDefId) -> UserTaskDef:
     """Returns the UserTaskDef of exactly this version, or NOT_FOUND (02/UT-3)."""
     stored = services.definitions.get(Kind.USER_TASK_DEF, call.tenant, request.name, request.version)
-    if stored is None:
-        raise missing("UserTaskDef", request.name, f"version {request.version}")
-    return UserTaskDef.FromString(stored.value)
+    absent = missing("UserTaskDef", request.name, f"version {request.version}")
+    return UserTaskDef.FromString(required(stored, absent).value)
 
 
 def get_latest(services: Services, call: Call, request: GetLatestUserTaskDefRequest) -> UserTaskDef:
     """Returns the highest version of a name, or NOT_FOUND (02/UT-3)."""
     stored = services.definitions.latest(Kind.USER_TASK_DEF, call.tenant, request.name)
-    if stored is None:
-        raise missing("UserTaskDef", request.name)
-    return UserTaskDef.FromString(stored.value)
+    return UserTaskDef.FromString(required(stored, missing("UserTaskDef", request.name)).value)
 
 
 def search(services: Services, call: Call, request: SearchUserTaskDefRequest) -> UserTaskDefIdList:
@@ -62,10 +57,5 @@ def search(services: Services, call: Call, request: SearchUserTaskDefRequest) ->
 
 def delete(services: Services, call: Call, request: DeleteUserTaskDefRequest) -> Empty:
     """Deletes one version, or NOT_FOUND (02/UT-3, D-1)."""
-    name, version = request.id.name, request.id.version
-
-    def evaluate() -> MetadataChange[Empty]:
-        stored = services.definitions.get(Kind.USER_TASK_DEF, call.tenant, name, version)
-        return deletion(stored, missing("UserTaskDef", name, f"version {version}", verb="provided"))
-
-    return deploy(services, evaluate)
+    absent = missing("UserTaskDef", request.id.name, f"version {request.id.version}", verb="provided")
+    return delete_definition(services, call, Kind.USER_TASK_DEF, request.id.name, request.id.version, absent=absent)

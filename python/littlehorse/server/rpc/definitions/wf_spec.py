@@ -21,11 +21,11 @@ from littlehorse.model import (
     WfSpecIdList,
 )
 from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
+from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition, required
 from littlehorse.server.errors import missing, not_found
 from littlehorse.server.internal.check_pb2 import CheckedWfSpec
 from littlehorse.server.rpc.definitions.deployment import deploy
-from littlehorse.server.rpc.definitions.store_definition import require_upgraded_members
+from littlehorse.server.rpc.definitions.store_definition import check, delete_definition, require_upgraded_members
 from littlehorse.server.search.definition_lookup import resolve
 from littlehorse.server.search.paging import by_name, limit_of, start_of
 from littlehorse.server.services import Services
@@ -57,12 +57,9 @@ def put(
         refusal = f"WfSpec '{request.name}' cannot have jitter, a deadline for retries or an expiry"
         require_upgraded_members(services, RETRY_OPTIONS_SINCE, refusal)
 
-    def check(release: int | None) -> CheckedWfSpec:
+    def check_as(release: int | None) -> CheckedWfSpec:
         set_release(request, release)
-        serialized = request.SerializeToString()
-        return CheckedWfSpec.FromString(
-            services.engine.check("PutWfSpec", call.tenant, serialized, services.clock_ms())
-        )
+        return CheckedWfSpec.FromString(check(services, call, "PutWfSpec", request))
 
     def evaluate() -> MetadataChange[WfSpec]:
         latest = resolve(services, call, request.name, None, None)
@@ -70,9 +67,9 @@ def put(
         if latest is not None and in_force != release:
             if in_force is not None and release is not None and in_force > release:
                 return MetadataChange(latest)
-            if (checked := check(in_force)).unchanged:  # a new release without changes gets no new version
+            if (checked := check_as(in_force)).unchanged:  # a new release without changes gets no new version
                 return MetadataChange(checked.wf_spec)
-        checked = check(release)
+        checked = check_as(release)
         change = MetadataChange(checked.wf_spec)
         if not checked.unchanged:
             number = checked.wf_spec.id
@@ -109,18 +106,15 @@ def _breaks_callers(services: Services, call: Call, new: WfSpec) -> bool:
 def get(services: Services, call: Call, request: WfSpecId) -> WfSpec:
     """The WfSpec of exactly this version (unset = 0.0), or NOT_FOUND (02/V-7)."""
     stored = services.definitions.get(Kind.WF_SPEC, call.tenant, request.name, request.major_version, request.revision)
-    if stored is None:
-        raise missing("WfSpec", request.name, f"version {request.major_version}.{request.revision}")
-    return _public(stored)
+    absent = missing("WfSpec", request.name, f"version {request.major_version}.{request.revision}")
+    return _public(required(stored, absent))
 
 
 def get_latest(services: Services, call: Call, request: GetLatestWfSpecRequest) -> WfSpec:
     """Returns the highest version of a name, or of one of its major versions; NOT_FOUND if there is none (02/V-7)."""
     major = request.major_version if request.HasField("major_version") else None
     stored = services.definitions.latest(Kind.WF_SPEC, call.tenant, request.name, major)
-    if stored is None:
-        raise missing("WfSpec", request.name, "" if major is None else f"major version {major}")
-    return _public(stored)
+    return _public(required(stored, missing("WfSpec", request.name, "" if major is None else f"major version {major}")))
 
 
 def _public(stored: StoredDefinition) -> WfSpec:
@@ -164,24 +158,10 @@ def list_children(services: Services, call: Call, request: ListChildWorkflowsReq
 
 def delete(services: Services, call: Call, request: DeleteWfSpecRequest) -> Empty:
     """Deletes one version (unset = 0.0), even while WfRuns use it; NOT_FOUND if absent (02/D-1, D-2)."""
-    number = request.id
-
-    def evaluate() -> MetadataChange[Empty]:
-        stored = services.definitions.get(Kind.WF_SPEC, call.tenant, number.name, number.major_version, number.revision)
-        if stored is None:
-            text = f"'{number.name}' version {number.major_version}.{number.revision}"
-            raise not_found(f"Couldn't find provided WfSpec {text}.")
-        change = MetadataChange(Empty())
-        change.delete(stored)
-        for kind in (Kind.WF_SPEC_SOURCE, Kind.WF_SPEC_CODE):
-            if (part := services.definitions.get(kind, call.tenant, stored.name, *stored.numbers)) is not None:
-                change.delete(part)
-            else:
-                change.expects[services.definitions.key(kind, call.tenant, stored.name, *stored.numbers)] = 0
-        return change
-
-    deploy(services, evaluate)
-    services.child_workflows.expire(call.tenant, number.name)
+    id = request.id
+    absent = not_found(f"Couldn't find provided WfSpec '{id.name}' version {id.major_version}.{id.revision}.")
+    delete_definition(services, call, Kind.WF_SPEC, id.name, id.major_version, id.revision, absent=absent)
+    services.child_workflows.expire(call.tenant, id.name)
     return Empty()
 
 

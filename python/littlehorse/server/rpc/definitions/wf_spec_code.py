@@ -15,7 +15,7 @@ from littlehorse.definitions.spec_extensions import activation_header, is_resuma
 from littlehorse.definitions.workflow_release import is_outdated, release_of
 from littlehorse.model import WfSpec, WfSpecId
 from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
+from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition, required
 from littlehorse.server.errors import Code, invalid, not_found
 from littlehorse.server.permissions import may_deploy_code
 from littlehorse.server.rpc.definitions import wf_spec
@@ -83,11 +83,9 @@ def _merge(code: WfSpecCode, given: WfSpecCode, deployer: str, is_new: bool) -> 
 
 def get(services: Services, call: Call, request: WfSpecId) -> WfSpecCode:
     """Returns the code of exactly this version, or NOT_FOUND."""
-    stored = _find(services, call, Kind.WF_SPEC_CODE, request)
-    if stored is None:
-        number = f"{request.major_version}.{request.revision}"
-        raise not_found(f"Couldn't find code of WfSpec '{request.name}' version {number}.")
-    return WfSpecCode.FromString(stored.value)
+    number = f"{request.major_version}.{request.revision}"
+    absent = not_found(f"Couldn't find code of WfSpec '{request.name}' version {number}.")
+    return WfSpecCode.FromString(required(_find(services, call, Kind.WF_SPEC_CODE, request), absent).value)
 
 
 def list_all(services: Services, call: Call, request: ListWfSpecCodeRequest) -> ListWfSpecCodeResponse:

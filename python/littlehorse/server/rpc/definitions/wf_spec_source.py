@@ -10,7 +10,7 @@ from google.protobuf.empty_pb2 import Empty
 from littlehorse.connection.admin.admin_pb2 import GetWfSpecSourceRequest, PutWfSpecSourceRequest, WfSpecSource
 from littlehorse.model import WfSpec, WfSpecId
 from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import Kind, MetadataChange
+from littlehorse.server.definitions import Kind, MetadataChange, required
 from littlehorse.server.errors import invalid, not_found
 from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.rpc.definitions.store_definition import require_upgraded_members
@@ -32,9 +32,8 @@ def put(services: Services, call: Call, request: PutWfSpecSourceRequest) -> Empt
     place = (call.tenant, id.name, id.major_version, id.revision)
 
     def evaluate() -> MetadataChange[Empty]:
-        wf_spec = services.definitions.get(Kind.WF_SPEC, *place)
-        if wf_spec is None:
-            raise not_found(f"Couldn't find specified WfSpec {_name(id)}.")
+        absent = not_found(f"Couldn't find specified WfSpec {_name(id)}.")
+        wf_spec = required(services.definitions.get(Kind.WF_SPEC, *place), absent)
         _check(request.source, WfSpec.FromString(wf_spec.value))
         stored = services.definitions.get(Kind.WF_SPEC_SOURCE, *place)
         change = MetadataChange(Empty(), expects={wf_spec.key: wf_spec.version})
@@ -50,9 +49,7 @@ def get(services: Services, call: Call, request: GetWfSpecSourceRequest) -> WfSp
     """Returns the source of exactly this version, or NOT_FOUND."""
     id = request.wf_spec_id
     stored = services.definitions.get(Kind.WF_SPEC_SOURCE, call.tenant, id.name, id.major_version, id.revision)
-    if stored is None:
-        raise not_found(f"Couldn't find a source of WfSpec {_name(id)}.")
-    return WfSpecSource.FromString(stored.value)
+    return WfSpecSource.FromString(required(stored, not_found(f"Couldn't find a source of WfSpec {_name(id)}.")).value)
 
 
 def _check(source: WfSpecSource, wf_spec: WfSpec) -> None:

@@ -13,22 +13,21 @@ from littlehorse.model import (
     WorkflowEventDefIdList,
 )
 from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import Kind, MetadataChange, deletion
+from littlehorse.server.definitions import Kind, MetadataChange, required
 from littlehorse.server.errors import missing
 from littlehorse.server.rpc.definitions.deployment import deploy
-from littlehorse.server.rpc.definitions.store_definition import store_once
+from littlehorse.server.rpc.definitions.store_definition import check, delete_definition, store_once
 from littlehorse.server.search.paging import by_name
 from littlehorse.server.services import Services
 
 
 def put(services: Services, call: Call, request: PutWorkflowEventDefRequest) -> WorkflowEventDef:
     """Stores a WorkflowEventDef, or returns the stored one if it is equal. ALREADY_EXISTS if it differs (02/WE-1)."""
-    serialized = request.SerializeToString()
     key = services.definitions.key(Kind.WORKFLOW_EVENT_DEF, call.tenant, request.name)
 
     def evaluate() -> MetadataChange[WorkflowEventDef]:
-        checked = services.engine.check("PutWorkflowEventDef", call.tenant, serialized, services.clock_ms())
-        return store_once(services, call.tenant, key, WorkflowEventDef.FromString(checked))
+        event_def = WorkflowEventDef.FromString(check(services, call, "PutWorkflowEventDef", request))
+        return store_once(services, call.tenant, key, event_def)
 
     return deploy(services, evaluate)
 
@@ -36,9 +35,7 @@ def put(services: Services, call: Call, request: PutWorkflowEventDefRequest) -> 
 def get(services: Services, call: Call, request: WorkflowEventDefId) -> WorkflowEventDef:
     """Returns the WorkflowEventDef, or NOT_FOUND (05/E-10)."""
     stored = services.definitions.get(Kind.WORKFLOW_EVENT_DEF, call.tenant, request.name)
-    if stored is None:
-        raise missing("WorkflowEventDef", request.name)
-    return WorkflowEventDef.FromString(stored.value)
+    return WorkflowEventDef.FromString(required(stored, missing("WorkflowEventDef", request.name)).value)
 
 
 def search(services: Services, call: Call, request: SearchWorkflowEventDefRequest) -> WorkflowEventDefIdList:
@@ -49,10 +46,5 @@ def search(services: Services, call: Call, request: SearchWorkflowEventDefReques
 
 def delete(services: Services, call: Call, request: DeleteWorkflowEventDefRequest) -> Empty:
     """Deletes the WorkflowEventDef even if other definitions use it, or NOT_FOUND (05/E-10, 02/D-1)."""
-    name = request.id.name
-
-    def evaluate() -> MetadataChange[Empty]:
-        stored = services.definitions.get(Kind.WORKFLOW_EVENT_DEF, call.tenant, name)
-        return deletion(stored, missing("WorkflowEventDef", name, verb="provided"))
-
-    return deploy(services, evaluate)
+    absent = missing("WorkflowEventDef", request.id.name, verb="provided")
+    return delete_definition(services, call, Kind.WORKFLOW_EVENT_DEF, request.id.name, absent=absent)
