@@ -6,10 +6,9 @@ import contextlib
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-import grpc
-
 from littlehorse.connection.admin.admin_pb2 import GetWfSpecSourceRequest, PutWfSpecSourceRequest, WfSpecSource
 from littlehorse.connection.admin.client import rpc_on
+from littlehorse.connection.reads import NOT_FOUND, UNIMPLEMENTED, ignoring
 from littlehorse.model.object_id_pb2 import WfSpecId
 
 if TYPE_CHECKING:
@@ -32,10 +31,7 @@ def put_source(config: LHConfig, wf_spec_id: WfSpecId, source: WfSpecSource, tim
 def get_source(config: LHConfig, wf_spec_id: WfSpecId, timeout: float | None = None) -> WfSpecSource | None:
     """Returns the source of a version; None if it has none, or if the server stores none. Raises grpc.RpcError."""
     request = GetWfSpecSourceRequest(wf_spec_id=wf_spec_id)
-    try:
+    with ignoring(NOT_FOUND, UNIMPLEMENTED):
         source: WfSpecSource = rpc_on(config.channel(), "GetWfSpecSource")(request, timeout=timeout)
-    except grpc.RpcError as error:
-        if error.code() in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.UNIMPLEMENTED):
-            return None
-        raise
-    return source
+        return source
+    return None

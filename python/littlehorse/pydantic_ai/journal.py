@@ -20,6 +20,7 @@ from typing import Any, TypedDict
 import grpc
 
 import littlehorse.worker as settings
+from littlehorse.connection.reads import ignoring
 from littlehorse.model import (
     CheckpointId,
     PutCheckpointRequest,
@@ -203,13 +204,10 @@ async def replaced_tasks(context: WorkerContext, first_position: int) -> list[Ta
 
 async def _count_checkpoints(context: WorkerContext, id: TaskRunId) -> int:
     count = 0
-    try:
+    with ignoring(grpc.StatusCode.NOT_FOUND):
         while True:
             await context._read_checkpoint(CheckpointId(task_run=id, checkpoint_number=count))
             count += 1
-    except grpc.RpcError as error:
-        if error.code() is not grpc.StatusCode.NOT_FOUND:
-            raise
     return count
 
 
