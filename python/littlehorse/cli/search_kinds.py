@@ -68,12 +68,20 @@ class Kind:
         return request_class(self.rpc)(**fields, **span, **page)
 
 
-def _is_yes(text: str) -> bool:
-    return text == "yes"
+def _yes_or_no(argument: str, field: str, help: str) -> Filter:
+    return Filter(argument, field, help, read=lambda text: text == "yes", choices=_YES_OR_NO)
 
 
 def _event(name: str) -> ExternalEventDefId:
     return ExternalEventDefId(name=name)
+
+
+def _name_cells(id: Any) -> list[str]:
+    return [id.name]
+
+
+def _version_cells(id: Any) -> list[str]:
+    return [id.name, str(id.version)]
 
 
 def _step_cells(step: NodeRun) -> list[str]:
@@ -89,7 +97,7 @@ _NAME = Filter("--name", "name", "all versions of this name")
 _YES_OR_NO = ("yes", "no")
 
 KINDS = {
-    "task-def": Kind("TaskDefs", "SearchTaskDef", [_PREFIX], ["TASK DEF"], lambda found: [found.name]),
+    "task-def": Kind("TaskDefs", "SearchTaskDef", [_PREFIX], ["TASK DEF"], _name_cells),
     "node-run": Kind(
         "steps of runs",
         "SearchNodeRun",
@@ -114,7 +122,7 @@ KINDS = {
         "SearchExternalEvent",
         [
             Filter("EVENT", "external_event_def_id", "name of the event", read=_event, is_required=True),
-            Filter("--claimed", "is_claimed", "whether a step has taken the event", read=_is_yes, choices=_YES_OR_NO),
+            _yes_or_no("--claimed", "is_claimed", "whether a step has taken the event"),
         ],
         ["WF RUN", "EVENT", "GUID"],
         lambda found: [run_name(found.wf_run_id), found.external_event_def_id.name, found.guid],
@@ -127,13 +135,7 @@ KINDS = {
         "SearchCorrelatedEvent",
         [
             Filter("EVENT", "external_event_def_id", "name of the event", read=_event, is_required=True),
-            Filter(
-                "--reached",
-                "has_external_events",
-                "whether a run has received the event",
-                read=_is_yes,
-                choices=_YES_OR_NO,
-            ),
+            _yes_or_no("--reached", "has_external_events", "whether a run has received the event"),
         ],
         ["EVENT", "KEY"],
         lambda found: [found.external_event_def_id.name, found.key],
@@ -160,39 +162,19 @@ KINDS = {
         details=("GetWorkflowEvent", ["TIME", "CONTENT"], _event_cells),
     ),
     "external-event-def": Kind(
-        "ExternalEventDefs",
-        "SearchExternalEventDef",
-        [_PREFIX],
-        ["EXTERNAL EVENT DEF"],
-        lambda found: [found.name],
+        "ExternalEventDefs", "SearchExternalEventDef", [_PREFIX], ["EXTERNAL EVENT DEF"], _name_cells
     ),
     "workflow-event-def": Kind(
-        "WorkflowEventDefs",
-        "SearchWorkflowEventDef",
-        [_PREFIX],
-        ["WORKFLOW EVENT DEF"],
-        lambda found: [found.name],
+        "WorkflowEventDefs", "SearchWorkflowEventDef", [_PREFIX], ["WORKFLOW EVENT DEF"], _name_cells
     ),
-    "user-task-def": Kind(
-        "forms",
-        "SearchUserTaskDef",
-        [_PREFIX, _NAME],
-        ["USER TASK DEF", "VERSION"],
-        lambda found: [found.name, str(found.version)],
-    ),
-    "struct-def": Kind(
-        "StructDefs",
-        "SearchStructDef",
-        [_PREFIX, _NAME],
-        ["STRUCT DEF", "VERSION"],
-        lambda found: [found.name, str(found.version)],
-    ),
+    "user-task-def": Kind("forms", "SearchUserTaskDef", [_PREFIX, _NAME], ["USER TASK DEF", "VERSION"], _version_cells),
+    "struct-def": Kind("StructDefs", "SearchStructDef", [_PREFIX, _NAME], ["STRUCT DEF", "VERSION"], _version_cells),
     "tenant": Kind("tenants", "SearchTenant", [], ["TENANT"], lambda found: [found.id]),
     "principal": Kind(
         "principals",
         "SearchPrincipal",
         [
-            Filter("--admin", "is_admin", "whether they are administrators", read=_is_yes, choices=_YES_OR_NO),
+            _yes_or_no("--admin", "is_admin", "whether they are administrators"),
             Filter("--tenant", "tenant_id", "only principals with their own rights in this tenant"),
         ],
         ["PRINCIPAL"],
@@ -221,6 +203,6 @@ KINDS = {
         "SearchWorkflowMigrationPlan",
         [_PREFIX, Filter("--workflow --wf-spec", "wf_spec_name", "only plans of this workflow")],
         ["MIGRATION PLAN"],
-        lambda found: [found.name],
+        _name_cells,
     ),
 }

@@ -56,7 +56,6 @@ class CallbackServer:
                 f"lh cannot use port {port} of this machine ({error.strerror}): set {CALLBACK_PORT} to another port "
                 "that the provider knows."
             ) from error
-        self._server.daemon_threads = True
         self._thread = Thread(target=self._server.serve_forever, daemon=True)
         self._outcomes: Queue[dict[str, str]] = Queue()
         self._host = f"{HOST}:{self._server.server_port}"

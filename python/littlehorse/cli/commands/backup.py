@@ -7,13 +7,14 @@ import os
 import time
 from pathlib import Path
 
-from google.protobuf.struct_pb2 import Struct
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.data_files import archive, buckets, cluster_restore
-from littlehorse.cli.display.output import CommandResult, FieldList
+from littlehorse.cli.data_files.copy_errors import explaining_copy_errors
+from littlehorse.cli.display.output import CommandResult, FieldList, struct_of
 from littlehorse.cli.errors import CliError
+from littlehorse.cli.parser import add_command
 from littlehorse.connection.admin.admin_pb2 import BackupRequest, BackupResponse
 from littlehorse.values.readers.durations import parse_duration
 from littlehorse.values.readers.timestamps import latest, time_text
@@ -53,14 +54,13 @@ def add_backup_arguments(parser: argparse.ArgumentParser) -> None:
 
 def declare_list(kinds: argparse._SubParsersAction[argparse.ArgumentParser], output: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh backups list`."""
-    backups = kinds.add_parser("backups", parents=[output], help="backups, and the state of the archive")
+    backups = add_command(kinds, "backups", list_backups, "backups, and the state of the archive", output)
     backups.add_argument(
         "directory",
         metavar="s3://BUCKET/PATH",
         nargs="?",
         help="list the contents of this bucket, which needs no server (default: the backups that the server has made)",
     )
-    backups.set_defaults(carry_out=list_backups)
 
 
 def add_restore_arguments(parser: argparse.ArgumentParser) -> None:
@@ -113,13 +113,10 @@ def backup(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         return _result(*buckets.back_up(arguments.data_dir, directory, kept_until_ms), "")
     if arguments.data_dir is not None:
         # Imported here, because a machine with the command line only may lack the extension.
-        from littlehorse.server.errors import CopyError
         from littlehorse.server.storage import data_copy
 
-        try:
+        with explaining_copy_errors():
             size = data_copy.back_up(arguments.data_dir, Path(directory))
-        except CopyError as error:
-            raise CliError(str(error)) from error
         return _result(directory, size, "this machine")
     request = BackupRequest(directory=directory, kept_until_ms=kept_until_ms)
     reply: BackupResponse = connection.call_admin("Backup", request, BACKUP_SECONDS)
@@ -131,16 +128,13 @@ def backup(connection: Connection, arguments: argparse.Namespace) -> CommandResu
 def restore(_connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Creates a data directory from a backup."""
     from littlehorse.server.backup.restore import single
-    from littlehorse.server.errors import CopyError
 
     is_bucket = buckets.is_address(arguments.backup)
     until_ms = None if arguments.until is None else arguments.until.ToMilliseconds()
-    try:
+    with explaining_copy_errors():
         if cluster_restore.is_requested(arguments):
             return cluster_restore.restore(arguments, until_ms)
         address, size = single.restore(arguments.backup, arguments.data_dir, until_ms)
-    except CopyError as error:
-        raise CliError(str(error)) from error
     result = _result(str(arguments.data_dir), size, "this machine", arguments.until)
     origin = f"Restored from {address}\n" if is_bucket and until_ms is None else ""
     result.note = f"{origin}Start it: lh server start --data-dir {arguments.data_dir}"
@@ -148,8 +142,7 @@ def restore(_connection: Connection, arguments: argparse.Namespace) -> CommandRe
 
 
 def _result(directory: str, size: int, machine: str, until: Timestamp | None = None) -> CommandResult:
-    message = Struct()
-    message.update({"directory": directory, "bytes": size})
+    message = struct_of({"directory": directory, "bytes": size})
     moment = "" if until is None else time_text(until)
     facts = [
         ("Directory", directory),

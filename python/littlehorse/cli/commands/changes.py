@@ -7,10 +7,10 @@ import json
 import threading
 
 from google.protobuf.json_format import MessageToDict
-from google.protobuf.struct_pb2 import Struct
 
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.display.output import CommandResult, Table
+from littlehorse.cli.display.output import CommandResult, Table, struct_of
+from littlehorse.cli.parser import add_command
 from littlehorse.connection.admin.admin_pb2 import (
     DeleteWebhookRequest,
     ListWebhooksRequest,
@@ -44,7 +44,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def add_webhook_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
     """Declares the subcommands of `lh webhooks`."""
     actions = parser.add_subparsers(required=True, metavar="ACTION")
-    put = actions.add_parser("put", parents=[output], help="send signed changes to a URL")
+    put = add_command(actions, "put", put_webhook, "send signed changes to a URL", output)
     put.add_argument("name", metavar="NAME", help="lower-case letters, digits and hyphens")
     put.add_argument("url", metavar="URL", help="e.g. https://example.com/changes")
     put.add_argument(
@@ -55,12 +55,9 @@ def add_webhook_arguments(parser: argparse.ArgumentParser, output: argparse.Argu
         help="where to start: oldest, now (default for a new webhook), or a position that `lh changes` printed",
     )
     add_signature_argument(put)
-    put.set_defaults(carry_out=put_webhook)
-    listing = actions.add_parser("list", parents=[output], help="list webhooks with their progress and problems")
-    listing.set_defaults(carry_out=list_webhooks)
-    delete = actions.add_parser("delete", parents=[output], help="delete a webhook")
+    add_command(actions, "list", list_webhooks, "list webhooks with their progress and problems", output)
+    delete = add_command(actions, "delete", delete_webhook, "delete a webhook", output)
     delete.add_argument("name", metavar="NAME", help="name of the webhook")
-    delete.set_defaults(carry_out=delete_webhook)
 
 
 def add_signature_argument(parser: argparse.ArgumentParser) -> None:
@@ -88,9 +85,7 @@ def follow(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         for change in page.changes:
             print(json.dumps(MessageToDict(change, always_print_fields_with_no_presence=True)))
         if not (page.has_more or arguments.follow):
-            message = Struct()
-            message.update({"position": position})
-            return CommandResult(message, [], position_line)
+            return CommandResult(struct_of({"position": position}), [], position_line)
         if page.changes:
             print(position_line, flush=True)
         if not page.has_more:

@@ -7,13 +7,12 @@ import os
 import re
 from pathlib import Path
 
-from google.protobuf.struct_pb2 import Struct
-
 from littlehorse.cli.access import private_file
 from littlehorse.cli.access.connection import ConnectionSettings, read_certificates
 from littlehorse.cli.access.sources import Contexts
-from littlehorse.cli.display.output import CommandResult, Table
+from littlehorse.cli.display.output import CommandResult, Table, struct_of
 from littlehorse.cli.errors import CliError
+from littlehorse.cli.parser import add_command
 from littlehorse.connection.client_settings import (
     API_HOST,
     API_PORT,
@@ -47,7 +46,7 @@ def add_arguments(parser: argparse.ArgumentParser, form: argparse.ArgumentParser
         "environment names a server. `lh whoami` shows which settings are in use."
     )
     actions = parser.add_subparsers(required=True, metavar="ACTION")
-    adding = actions.add_parser("add", parents=[form], help="save the settings of a server")
+    adding = add_command(actions, "add", add, "save the settings of a server", form)
     adding.add_argument("name", metavar="NAME", help="a name of your choice for the context")
     adding.add_argument("--address", metavar="HOST[:PORT]", help="address of the server (default: localhost:2023)")
     adding.add_argument(
@@ -59,16 +58,13 @@ def add_arguments(parser: argparse.ArgumentParser, form: argparse.ArgumentParser
         adding.add_argument(f"--{flag}", metavar=metavar, help=text)
     adding.add_argument("--config-file", metavar="FILE", help="copy all other settings from this file")
     adding.add_argument("--overwrite", action="store_true", help="replace an existing context of that name")
-    adding.set_defaults(carry_out=add)
-    using = actions.add_parser("use", parents=[form], help="choose the context that commands use from now on")
+    using = add_command(actions, "use", use, "choose the context that commands use from now on", form)
     using.add_argument(
         "name", metavar="NAME", nargs="?", help="a name from `lh contexts list`; omit it to select no context"
     )
-    using.set_defaults(carry_out=use)
-    actions.add_parser("list", parents=[form], help="list all contexts").set_defaults(carry_out=show_all)
-    removing = actions.add_parser("remove", parents=[form], help="delete a context and its login")
+    add_command(actions, "list", show_all, "list all contexts", form)
+    removing = add_command(actions, "remove", remove, "delete a context and its login", form)
     removing.add_argument("name", metavar="NAME", help="a name from `lh contexts list`")
-    removing.set_defaults(carry_out=remove)
 
 
 def add(arguments: argparse.Namespace) -> CommandResult:
@@ -91,7 +87,7 @@ def add(arguments: argparse.Namespace) -> CommandResult:
         private_file.delete(draft)
         raise CliError(str(error).replace(f" in {draft}", "")) from error
     next_step = f"lh contexts use {arguments.name}, or --context {arguments.name} with a single command"
-    return CommandResult(Struct(), [], f"Saved in {file}\nNext: {next_step}")
+    return CommandResult({}, [], f"Saved in {file}\nNext: {next_step}")
 
 
 def use(arguments: argparse.Namespace) -> CommandResult:
@@ -104,14 +100,14 @@ def use(arguments: argparse.Namespace) -> CommandResult:
     names = [name for name in (API_HOST, API_PORT) if os.environ.get(name)]
     if arguments.name is not None and names:
         note += f" This does not apply to this shell, because its environment has {' and '.join(names)}."
-    return CommandResult(Struct(), [], note)
+    return CommandResult({}, [], note)
 
 
 def show_all(_arguments: argparse.Namespace) -> CommandResult:
     """Lists all contexts with address, encryption and tenant."""
     contexts = Contexts()
     current = contexts.current()
-    table, reply = Table(["", "NAME", "ADDRESS", "ENCRYPTED", "TENANT"]), Struct()
+    table, reply = Table(["", "NAME", "ADDRESS", "ENCRYPTED", "TENANT"]), {}
     for name in contexts.names():
         file = str(contexts.file(name))
         try:
@@ -120,9 +116,9 @@ def show_all(_arguments: argparse.Namespace) -> CommandResult:
         except CliError as error:  # an invalid context does not hide the others
             facts = [str(error), "", ""]
         table.rows.append(["*" if name == current else "", name, *facts])
-        reply.update({name: {"address": facts[0], "tenant": facts[2], "file": file, "isChosen": name == current}})
+        reply[name] = {"address": facts[0], "tenant": facts[2], "file": file, "isChosen": name == current}
     note = f"The contexts are in {contexts.folder}" if table.rows else "Next: lh contexts add NAME --address HOST:PORT"
-    return CommandResult(reply, [table], note)
+    return CommandResult(struct_of(reply), [table], note)
 
 
 def remove(arguments: argparse.Namespace) -> CommandResult:
@@ -133,7 +129,7 @@ def remove(arguments: argparse.Namespace) -> CommandResult:
         contexts.choose(None)
     for each in (file, contexts.credentials(arguments.name)):
         private_file.delete(each)
-    return CommandResult(Struct(), [], f"Removed {arguments.name}")
+    return CommandResult({}, [], f"Removed {arguments.name}")
 
 
 def _settings(arguments: argparse.Namespace) -> dict[str, str]:

@@ -13,7 +13,7 @@ from littlehorse.cli.errors import CliError
 from littlehorse.cli.get_kinds import correlated_event_id
 from littlehorse.cli.input.values import parse_wf_run_id
 from littlehorse.cli.lookup import find, if_permitted
-from littlehorse.cli.parser import whole_number
+from littlehorse.cli.parser import add_command, whole_number
 from littlehorse.connection.admin.admin_pb2 import CancelWfRunRequest
 from littlehorse.model import (
     COMPLETED,
@@ -77,15 +77,14 @@ def add_rescue_arguments(parser: argparse.ArgumentParser) -> None:
 def add_delete_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
     """Declares the subcommands of `lh delete`."""
     kinds = parser.add_subparsers(required=True, metavar="KIND")
-    runs = kinds.add_parser("wf-run", parents=[output], help="a run in any status, and everything that belongs to it")
+    runs = add_command(kinds, "wf-run", delete_wf_run, "a run in any status, and everything that belongs to it", output)
     runs.add_argument("wf_run", nargs="+", metavar="RUN", help="id of a run; several may be given")
-    runs.set_defaults(carry_out=delete_wf_run)
-    schedules = kinds.add_parser("schedule", parents=[output], help="a schedule, which then starts no more runs")
+    schedules = add_command(kinds, "schedule", delete_schedule, "a schedule, which then starts no more runs", output)
     schedules.add_argument("id", metavar="SCHEDULE", help="id of the schedule")
-    schedules.set_defaults(carry_out=delete_schedule)
-    events = kinds.add_parser("correlated-event", parents=[output], help="all events of a key, received or not")
+    events = add_command(
+        kinds, "correlated-event", delete_correlated_event, "all events of a key, received or not", output
+    )
     events.add_argument("id", nargs="+", metavar="KEY/EVENT", help="the id; separate its parts with / or spaces")
-    events.set_defaults(carry_out=delete_correlated_event)
     limit.declare_delete(kinds, output)
     for name, kind in definitions.KINDS.items():
         subcommand = kinds.add_parser(

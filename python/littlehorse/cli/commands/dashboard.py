@@ -10,7 +10,6 @@ import time
 from dataclasses import replace
 
 import grpc
-from google.protobuf.struct_pb2 import Struct
 
 from littlehorse.cli.access.connection import Connection, credentials, read_certificates
 from littlehorse.cli.display.output import CommandResult
@@ -59,7 +58,7 @@ def show(connection: Connection, arguments: argparse.Namespace) -> CommandResult
     finally:
         signal.signal(signal.SIGTERM, previous)
         dashboard.close()
-    return CommandResult(Struct(), [], "The dashboard has stopped.")
+    return CommandResult({}, [], "The dashboard has stopped.")
 
 
 def _settings(connection: Connection, arguments: argparse.Namespace) -> WebSettings:

@@ -16,10 +16,9 @@ from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
 from google.protobuf import json_format
-from google.protobuf.struct_pb2 import Struct
 
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.display.output import CommandResult, Table
+from littlehorse.cli.display.output import CommandResult, Table, struct_of
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input import json_file
 from littlehorse.cli.input.required import required_inputs
@@ -85,14 +84,14 @@ def _findings(connection: Connection, decorated: Deployment, module: ModuleType,
 def _check(connection: Connection, source: str, module: ModuleType, only: str) -> CommandResult:
     """Reports what a deployment would do to open runs."""
     built, decorated = _definitions(source, module, only)
-    findings, content = _findings(connection, decorated, module, True), Struct()
+    findings = _findings(connection, decorated, module, True)
     findings.notes += (f"Workflow {each.name} was not checked, because the builder stores no schemas" for each in built)
     harms: list[Any] = [
         {"workflow": it.workflow, "version": it.version, "openRuns": it.open_runs, "usedBy": it.use}
         | it.problem._asdict()
         for it in findings.harms
     ]
-    content.update({"harms": harms, "conflicts": findings.conflicts, "notes": findings.notes})
+    content = struct_of({"harms": harms, "conflicts": findings.conflicts, "notes": findings.notes})
     lines = [*map(str, findings.harms), *findings.conflicts] or ["No open run or schedule would be harmed."]
     return CommandResult(
         content, [], "\n".join([*lines, *findings.notes]), exit_code=int(bool(harms or findings.conflicts))
@@ -105,9 +104,8 @@ def _with_migrations(connection: Connection, result: CommandResult) -> CommandRe
 
     assert isinstance(result.message, WfSpecIdList)
     table, rows = migrate_all(connection, [id.name for id in result.message.results])
-    content = Struct()
-    content.update(json_format.MessageToDict(result.message, always_print_fields_with_no_presence=True))
-    content.update({"migrations": rows})
+    registered = json_format.MessageToDict(result.message, always_print_fields_with_no_presence=True)
+    content = struct_of(registered | {"migrations": rows})
     has_stayed = any(row["stayed"] for row in rows)
     return CommandResult(content, [*result.blocks, *[table] * bool(rows)], result.note, int(has_stayed))
 

@@ -13,7 +13,7 @@ from littlehorse.cli.display import show, show_user_task
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.display.source_listing import whole_source
 from littlehorse.cli.input.values import id_number, id_parts, parse_user_task_run_id, parse_wf_run_id
-from littlehorse.cli.parser import whole_number
+from littlehorse.cli.parser import add_command, whole_number
 from littlehorse.model import NodeRunId, TaskDefId, TaskRunId, VariableId
 from littlehorse.runs.fallback.names import is_python
 from littlehorse.runs.story.run_data import fetch_program
@@ -24,9 +24,8 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     kinds = parser.add_subparsers(required=True, metavar="KIND")
 
     def kind(name: str, ids: str, text: str, carry_out: Callable[..., CommandResult]) -> argparse.ArgumentParser:
-        parser = kinds.add_parser(name, parents=[output], help=text)
+        parser = add_command(kinds, name, carry_out, text, output)
         parser.add_argument("id", nargs="+", metavar=ids, help="the id; separate its parts with / or spaces")
-        parser.set_defaults(carry_out=carry_out)
         return parser
 
     kind("wf-run", "RUN", "a run with its threads", wf_run)
@@ -44,9 +43,8 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     for name, row in get_kinds.KINDS.items():
         kind(name, row.form, row.text, row.get)
     limit.declare_get(kinds, output)
-    schedules = kinds.add_parser("schedule", parents=[output], help="a schedule: which runs it starts, and when")
+    schedules = add_command(kinds, "schedule", schedule.get, "a schedule: which runs it starts, and when", output)
     schedules.add_argument("id", metavar="SCHEDULE", help="id of the schedule")
-    schedules.set_defaults(carry_out=schedule.get)
 
 
 def wf_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:

@@ -13,7 +13,7 @@ from littlehorse.cli.display.output import Block, CommandResult, FieldList
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.acls import ACTIONS, EVERYTHING, RESOURCES, code_acl, describe, inbox_acl
 from littlehorse.cli.lookup import find
-from littlehorse.cli.parser import whole_number
+from littlehorse.cli.parser import add_command, whole_number
 from littlehorse.connection.trouble import common_name
 from littlehorse.model import (
     ACL_ALL_RESOURCES,
@@ -37,19 +37,17 @@ OPEN_TO_ALL = "Anyone who can connect to this server has full access."
 def add_put_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
     """Declares the subcommands of `lh put`."""
     kinds = parser.add_subparsers(required=True, metavar="KIND")
-    tenant = kinds.add_parser("tenant", parents=[output], help="a tenant: a separate space for definitions and runs")
+    tenant = add_command(kinds, "tenant", put_tenant, "a tenant: a separate space for definitions and runs", output)
     tenant.add_argument("id", metavar="TENANT", help="name of the tenant")
     changes = tenant.add_mutually_exclusive_group()
     changes.add_argument("--changes", action="store_true", help="record its changes from now on: see `lh changes`")
     changes.add_argument("--no-changes", action="store_true", help="stop recording its changes")
-    tenant.set_defaults(carry_out=put_tenant)
-    quota = kinds.add_parser("quota", parents=[output], help="how many changes a tenant may make per second")
+    quota = add_command(kinds, "quota", put_quota, "how many changes a tenant may make per second", output)
     quota.add_argument("tenant", metavar="TENANT", help="name of the tenant")
     quota.add_argument("rate", metavar="RATE", type=whole_number, help="changes per second")
     quota.add_argument("--principal", help="limit only this principal")
-    quota.set_defaults(carry_out=put_quota)
     limit.declare_put(kinds, output)
-    principal = kinds.add_parser("principal", parents=[output], help="a caller and the rights that it has")
+    principal = add_command(kinds, "principal", put_principal, "a caller and the rights that it has", output)
     principal.add_argument(
         "id",
         metavar="PRINCIPAL",
@@ -77,7 +75,6 @@ def add_put_arguments(parser: argparse.ArgumentParser, output: argparse.Argument
         action="store_true",
         help="add to the rights of an existing principal, and keep its rights in other tenants",
     )
-    principal.set_defaults(carry_out=put_principal)
 
 
 def _acls(text: str) -> list[ServerACL]:

@@ -11,7 +11,7 @@ from typing import get_args
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.parser import whole_number
+from littlehorse.cli.parser import add_command, whole_number
 from littlehorse.connection.admin.admin_pb2 import (
     DeleteLimitRequest,
     GetLimitRequest,
@@ -29,10 +29,8 @@ from littlehorse.runs.display.spelling import is_current
 
 def declare_put(kinds: argparse._SubParsersAction[argparse.ArgumentParser], output: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh limits put`."""
-    limit = kinds.add_parser(
-        "limit",
-        parents=[output],
-        help="how many tasks or runs there are at a time, and in which order tasks are executed",
+    limit = add_command(
+        kinds, "limit", put, "how many tasks or runs there are at a time, and in which order tasks are executed", output
     )
     limit.add_argument("name", metavar="NAME", help="lower-case letters, digits and hyphens")
     subject = limit.add_mutually_exclusive_group(required=True)
@@ -65,20 +63,18 @@ def declare_put(kinds: argparse._SubParsersAction[argparse.ArgumentParser], outp
         metavar="INPUT",
         help="input (or variable) whose values take turns: a value with many tasks does not delay the others",
     )
-    limit.set_defaults(carry_out=put)
 
 
 def declare_get(kinds: argparse._SubParsersAction[argparse.ArgumentParser], output: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh limits get`."""
-    limit = kinds.add_parser("limit", parents=[output], help="a limit, or all of them")
+    limit = add_command(kinds, "limit", get, "a limit, or all of them", output)
     limit.add_argument("name", nargs="?", metavar="NAME", help="name of the limit (default: all)")
-    limit.set_defaults(carry_out=get)
 
 
 def declare_list(kinds: argparse._SubParsersAction[argparse.ArgumentParser], output: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh limits list`."""
-    limits = kinds.add_parser(
-        "limits", parents=[output], help="how much work is running and waiting, per limit or per value"
+    limits = add_command(
+        kinds, "limits", list_use, "how much work is running and waiting, per limit or per value", output
     )
     limits.add_argument(
         "name", nargs="?", default="", metavar="NAME", help="name of a limit, to see each of its values"
@@ -86,14 +82,12 @@ def declare_list(kinds: argparse._SubParsersAction[argparse.ArgumentParser], out
     limits.add_argument(
         "--count", type=whole_number, default=0, metavar="N", help="maximum number of rows (default: 100)"
     )
-    limits.set_defaults(carry_out=list_use)
 
 
 def declare_delete(kinds: argparse._SubParsersAction[argparse.ArgumentParser], output: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh limits delete`."""
-    limit = kinds.add_parser("limit", parents=[output], help="a limit that no longer applies")
+    limit = add_command(kinds, "limit", delete, "a limit that no longer applies", output)
     limit.add_argument("name", metavar="NAME", help="name of the limit")
-    limit.set_defaults(carry_out=delete)
 
 
 def put(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -172,26 +166,14 @@ def _table(limits: Iterable[Limit]) -> Table:
     rows = [
         [
             limit.name,
-            _subject(limit),
+            f"task {limit.task}" if limit.task else f"workflow {limit.workflow}",
             limit.by,
-            _running(limit),
+            str(limit.running) if limit.HasField("running") else "",
             starts_text(limit),
             when_full(limit) if limit.workflow and has_numbers(limit) else "",
-            _priority(limit),
+            str(limit.priority) if limit.HasField("priority") else limit.priority_by,
             limit.fair_by,
         ]
         for limit in limits
     ]
     return Table(["NAME", "LIMITS", "BY", "RUNNING", "STARTS", "WHEN FULL", "PRIORITY", "FAIR BY"], rows)
-
-
-def _subject(limit: Limit) -> str:
-    return f"task {limit.task}" if limit.task else f"workflow {limit.workflow}"
-
-
-def _running(limit: Limit) -> str:
-    return str(limit.running) if limit.HasField("running") else ""
-
-
-def _priority(limit: Limit) -> str:
-    return str(limit.priority) if limit.HasField("priority") else limit.priority_by

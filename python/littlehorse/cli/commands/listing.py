@@ -12,7 +12,7 @@ from littlehorse.cli.commands.runs import newest
 from littlehorse.cli.display import show, show_user_task
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.input.values import parse_wf_run_id
-from littlehorse.cli.parser import whole_number
+from littlehorse.cli.parser import add_command, whole_number
 from littlehorse.connection.admin.client import request_class
 from littlehorse.connection.reads import all_results
 from littlehorse.model import (
@@ -39,14 +39,12 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         ("external-events", "the events that were sent to a run", external_events),
         ("workflow-events", "the events that a run threw", workflow_events),
     ):
-        kind = kinds.add_parser(name, parents=[output], help=text)
+        kind = add_command(kinds, name, carry_out, text, output)
         kind.add_argument("wf_run", metavar="RUN", help="id of the run (PARENT_CHILD for a child run)")
-        kind.set_defaults(carry_out=carry_out)
         if name == "node-runs":
             kind.add_argument("--thread", type=whole_number, help="only this thread")
-    runs = kinds.add_parser("runs", parents=[output], help="runs, newest first")
+    runs = add_command(kinds, "runs", newest.newest_runs, "runs, newest first", output)
     newest.add_arguments(runs)
-    runs.set_defaults(carry_out=newest.newest_runs)
     limit.declare_list(kinds, output)
     backup.declare_list(kinds, output)
 

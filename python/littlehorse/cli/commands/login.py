@@ -10,8 +10,6 @@ import webbrowser
 from collections.abc import Mapping
 from typing import Any
 
-from google.protobuf.struct_pb2 import Struct
-
 from littlehorse.cli.access.connection import ConnectionSettings
 from littlehorse.cli.access.loopback import CallbackServer
 from littlehorse.cli.access.stored_login import expiry_text
@@ -74,7 +72,7 @@ def login(arguments: argparse.Namespace) -> CommandResult:
         ("Login", settings.login.until()),
         ("Saved in", str(settings.login.file)),
     ]
-    return CommandResult(Struct(), [FieldList(facts)], "You are logged in. Next: lh whoami")
+    return CommandResult({}, [FieldList(facts)], "You are logged in. Next: lh whoami")
 
 
 def logout(arguments: argparse.Namespace) -> CommandResult:
@@ -82,7 +80,7 @@ def logout(arguments: argparse.Namespace) -> CommandResult:
     found = ConnectionSettings.of(arguments).login
     token = None if found is None else found.read()
     if found is None or token is None:
-        return CommandResult(Struct(), [], "You were not logged in.")
+        return CommandResult({}, [], "You were not logged in.")
     found.delete()
     try:
         provider = IdentityProvider.discover(found.issuer, found.client_id)
@@ -93,7 +91,7 @@ def logout(arguments: argparse.Namespace) -> CommandResult:
     note = "You are logged out."
     if problem:
         note += f" {problem} Anyone with a copy of the login can therefore use it {expiry_text(token.data)}."
-    return CommandResult(Struct(), [], note)
+    return CommandResult({}, [], note)
 
 
 def _by_browser(provider: IdentityProvider, scope: str, port: int) -> dict[str, Any]:

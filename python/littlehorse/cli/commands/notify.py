@@ -13,6 +13,7 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.changes import add_signature_argument, secret_text
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.errors import CliError
+from littlehorse.cli.parser import add_command
 from littlehorse.connection.admin.admin_pb2 import (
     DeleteNotificationChannelRequest,
     ListNotificationChannelsRequest,
@@ -37,8 +38,8 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         "disk or a silent server."
     )
     actions = parser.add_subparsers(required=True, metavar="ACTION")
-    put = actions.add_parser(
-        "put", parents=[output], help="notify a URL or e-mail addresses; a first message is sent immediately"
+    put = add_command(
+        actions, "put", put_channel, "notify a URL or e-mail addresses; a first message is sent immediately", output
     )
     put.add_argument("name", metavar="NAME", help="lower-case letters, digits and hyphens")
     put.add_argument("target", metavar="TARGET", help="https://example.com/alerts, or ann@example.com,ops@example.com")
@@ -68,15 +69,11 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     )
     put.add_argument("--format", choices=FORMATS, help="format of the messages to a URL (default: that of its host)")
     add_signature_argument(put)
-    put.set_defaults(carry_out=put_channel)
-    trial = actions.add_parser("test", parents=[output], help="send a trial message and show whether it is accepted")
+    trial = add_command(actions, "test", send_trial, "send a trial message and show whether it is accepted", output)
     trial.add_argument("name", metavar="NAME", help="name of the channel")
-    trial.set_defaults(carry_out=send_trial)
-    listing = actions.add_parser("list", parents=[output], help="list the channels with their latest errors")
-    listing.set_defaults(carry_out=list_channels)
-    delete = actions.add_parser("delete", parents=[output], help="delete a channel")
+    add_command(actions, "list", list_channels, "list the channels with their latest errors", output)
+    delete = add_command(actions, "delete", delete_channel, "delete a channel", output)
     delete.add_argument("name", metavar="NAME", help="name of the channel")
-    delete.set_defaults(carry_out=delete_channel)
 
 
 def put_channel(connection: Connection, arguments: argparse.Namespace) -> CommandResult:

@@ -14,7 +14,7 @@ from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.values import parse_value, parse_wf_run_id
 from littlehorse.cli.lookup import find, if_permitted
-from littlehorse.cli.parser import whole_number
+from littlehorse.cli.parser import add_command, whole_number
 from littlehorse.client.keys import id_of_event
 from littlehorse.connection.event_ids import BY_KEY, SENT_BEFORE, event_metadata
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
@@ -45,7 +45,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     """Declares the subcommands of `lh post`."""
     kinds = parser.add_subparsers(required=True, metavar="KIND")
 
-    event = kinds.add_parser("event", parents=[output], help="an event for one run")
+    event = add_command(kinds, "event", post_event, "an event for one run", output)
     event.add_argument("wf_run", metavar="RUN", help="id of the run (PARENT_CHILD for a child run)")
     _add_content(event)
     event.add_argument(
@@ -55,17 +55,15 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     event.add_argument(
         "--node", type=whole_number, metavar="N", help="send it only to the step at this position of --thread"
     )
-    event.set_defaults(carry_out=post_event)
 
-    correlated = kinds.add_parser(
-        "correlated-event", parents=[output], help="an event for all runs that are waiting for its key"
+    correlated = add_command(
+        kinds, "correlated-event", post_correlated_event, "an event for all runs that are waiting for its key", output
     )
     correlated.add_argument("key", metavar="KEY", help="the key that the runs are waiting for, e.g. a payment's number")
     _add_content(correlated)
     correlated.add_argument(
         "--event-id", metavar="ID", help="id of this one event: repeating the command then has no effect"
     )
-    correlated.set_defaults(carry_out=post_correlated_event)
 
 
 def _add_content(parser: argparse.ArgumentParser) -> None:

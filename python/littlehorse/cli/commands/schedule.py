@@ -242,11 +242,6 @@ def _schedules(connection: Connection, wf_spec: str) -> list[Schedule]:
     return []
 
 
-def _row(row: Schedule) -> list[str]:
-    """Returns the id, workflow, cron expression and next start of a schedule."""
-    return [row.schedule.id.id, row.schedule.wf_spec_id.name, timing_text(row), _next_text(row)]
-
-
 def _refused_start(metadata: Mapping[str, str | bytes]) -> str:
     """Describes the latest start that failed. The contract's message has no field for it, so it is sent as metadata."""
     reason, minute_ms = metadata.get("refused-start-bin"), metadata.get("refused-start-ms")
@@ -274,4 +269,5 @@ def search(connection: Connection, arguments: argparse.Namespace) -> CommandResu
 
 
 def _table(schedules: Iterable[Schedule]) -> Table:
-    return Table(["SCHEDULE", "WF SPEC", "CRON", "NEXT START"], [_row(row) for row in schedules])
+    rows = [[it.schedule.id.id, it.schedule.wf_spec_id.name, timing_text(it), _next_text(it)] for it in schedules]
+    return Table(["SCHEDULE", "WF SPEC", "CRON", "NEXT START"], rows)

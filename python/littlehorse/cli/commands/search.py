@@ -23,7 +23,7 @@ from littlehorse.cli.display.show import error_text, result_text, wf_spec_id
 from littlehorse.cli.errors import CliError, explain
 from littlehorse.cli.input.values import parse_value
 from littlehorse.cli.lookup import find
-from littlehorse.cli.parser import Parser, whole_number
+from littlehorse.cli.parser import Parser, add_command, whole_number
 from littlehorse.model import (
     LHStatus,
     SearchTaskRunRequest,
@@ -59,11 +59,10 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     add_span(span)
     kinds = parser.add_subparsers(required=True, metavar="KIND")
 
-    runs = kinds.add_parser("wf-run", parents=[output, page, span], help="runs")
+    runs = add_command(kinds, "wf-run", wf_run, "runs", output, page, span)
     add_filters(runs)
-    runs.set_defaults(carry_out=wf_run)
 
-    tasks = kinds.add_parser("task-run", parents=[output, page, span], help="TaskRuns")
+    tasks = add_command(kinds, "task-run", task_run, "TaskRuns", output, page, span)
     tasks.add_argument("task_def", metavar="TASK", help="name of the task")
     tasks.add_argument(
         "--status",
@@ -72,9 +71,8 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         metavar="STATUS",
         help="e.g. failed, running, done, timed-out or in-the-queue",
     )
-    tasks.set_defaults(carry_out=task_run)
 
-    user_tasks = kinds.add_parser("user-task-run", parents=[output, page, span], help="user tasks: work for people")
+    user_tasks = add_command(kinds, "user-task-run", user_task_run, "user tasks: work for people", output, page, span)
     user_tasks.add_argument(
         "--status",
         choices=UserTaskRunStatus.keys(),
@@ -85,25 +83,22 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     user_tasks.add_argument("--user", help="id of the user to whom they are assigned")
     user_tasks.add_argument("--group", help="id of the group to which they are assigned")
     user_tasks.add_argument("--form", "--def", dest="user_task_def", metavar="FORM", help="name of the form")
-    user_tasks.set_defaults(carry_out=user_task_run)
 
-    variables = kinds.add_parser("variable", parents=[output, page], help="Variables by value")
+    variables = add_command(kinds, "variable", variable, "Variables by value", output, page)
     variables.add_argument("wf_spec", metavar="WORKFLOW", help="name of the workflow that declares the variable")
     variables.add_argument("name", metavar="NAME", help="name of the variable, or NAME_$.path for a field of its JSON")
     variables.add_argument("value", metavar="VALUE", help="the value")
     variables.add_argument("--type", choices=["STR", "INT", "DOUBLE", "BOOL"], type=str.upper, help="type of VALUE")
     variables.add_argument("--major", type=whole_number, help="major version of the workflow")
     variables.add_argument("--revision", type=whole_number, help="revision of the workflow")
-    variables.set_defaults(carry_out=variable)
 
-    specs = kinds.add_parser("wf-spec", parents=[output, page], help="workflows")
+    specs = add_command(kinds, "wf-spec", wf_spec, "workflows", output, page)
     criterion = specs.add_mutually_exclusive_group()
     criterion.add_argument("--name", help="all versions of this name")
     criterion.add_argument("--prefix", help="only names that begin with this text")
     criterion.add_argument(
         "--task", "--task-def", dest="task_def", metavar="TASK", help="only workflows that use this task"
     )
-    specs.set_defaults(carry_out=wf_spec)
 
     for name, kind in search_kinds.KINDS.items():
         parser_of_kind = kinds.add_parser(
@@ -113,9 +108,8 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
             found.declare(parser_of_kind)
         parser_of_kind.set_defaults(carry_out=_simple, kind=kind)
 
-    schedules = kinds.add_parser("schedule", parents=[output], help="schedules, and when each starts a run next")
+    schedules = add_command(kinds, "schedule", schedule.search, "schedules, and when each starts a run next", output)
     schedule.add_search_arguments(schedules)
-    schedules.set_defaults(carry_out=schedule.search)
 
 
 def _simple(connection: Connection, arguments: argparse.Namespace) -> CommandResult:

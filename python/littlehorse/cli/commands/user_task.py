@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Callable
+from typing import Any
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display import show_user_task
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.values import parse_user_task_run_id, parse_value, time_text
-from littlehorse.cli.parser import Assignments
+from littlehorse.cli.parser import Assignments, add_command
 from littlehorse.client.forms import has_answers
 from littlehorse.connection.reads import find
 from littlehorse.model import (
@@ -36,9 +37,8 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     actions = parser.add_subparsers(required=True, metavar="ACTION")
 
     def action(name: str, text: str, carry_out: Callable[..., CommandResult]) -> argparse.ArgumentParser:
-        parser = actions.add_parser(name, parents=[output], help=text)
+        parser = add_command(actions, name, carry_out, text, output)
         parser.add_argument("id", nargs="+", metavar="RUN/GUID", help="the id; separate its parts with / or spaces")
-        parser.set_defaults(carry_out=carry_out)
         return parser
 
     assigning = action("assign", "assign it to a user, a group, or a user of a group", assign)
@@ -68,15 +68,13 @@ def assign(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     """Calls AssignUserTaskRun (06/U-25)."""
     if arguments.user is None and arguments.group is None:
         raise CliError("Give --user, --group, or both.", exit_code=2)
-    user_task_run_id = parse_user_task_run_id(arguments.id)
     request = AssignUserTaskRunRequest(
-        user_task_run_id=user_task_run_id,
+        user_task_run_id=parse_user_task_run_id(arguments.id),
         user_id=arguments.user,
         user_group=arguments.group,
         override_claim=arguments.override,
     )
-    connection.call("AssignUserTaskRun", request)
-    return _updated_task(connection, user_task_run_id)
+    return _change(connection, "AssignUserTaskRun", request)
 
 
 def claim(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -88,8 +86,7 @@ def claim(connection: Connection, arguments: argparse.Namespace) -> CommandResul
         user_id=arguments.user,
         user_group=current.user_group if current.HasField("user_group") else None,
     )
-    connection.call("AssignUserTaskRun", request)
-    return _updated_task(connection, user_task_run_id)
+    return _change(connection, "AssignUserTaskRun", request)
 
 
 def save(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -140,8 +137,7 @@ def _too_late(run: UserTaskRun) -> str:
 def cancel(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls CancelUserTaskRun."""
     user_task_run_id = parse_user_task_run_id(arguments.id)
-    connection.call("CancelUserTaskRun", CancelUserTaskRunRequest(user_task_run_id=user_task_run_id))
-    return _updated_task(connection, user_task_run_id)
+    return _change(connection, "CancelUserTaskRun", CancelUserTaskRunRequest(user_task_run_id=user_task_run_id))
 
 
 def comment(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -174,9 +170,10 @@ def _results(
     return results
 
 
-def _updated_task(connection: Connection, user_task_run_id: UserTaskRunId) -> CommandResult:
-    """Returns the UserTaskRun as it is now, because the response of the RPC is empty."""
-    return _result(connection.call("GetUserTaskRun", user_task_run_id))
+def _change(connection: Connection, rpc: str, request: Any) -> CommandResult:
+    """Calls an RPC. Returns the UserTaskRun as it is then, because the response is empty."""
+    connection.call(rpc, request)
+    return _result(connection.call("GetUserTaskRun", request.user_task_run_id))
 
 
 def _result(run: UserTaskRun, note: str = "") -> CommandResult:

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 from littlehorse.cli.data_files.archive import backup_table
+from littlehorse.cli.data_files.copy_errors import explaining_copy_errors
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.errors import CliError
 from littlehorse.connection.admin.admin_pb2 import ListBackupsResponse, StoredBackup
@@ -34,7 +33,7 @@ def show(address: str) -> CommandResult:
     from littlehorse.server.errors import CopyError
 
     backups, problems = [], []
-    with _as_cli_errors():
+    with explaining_copy_errors():
         repository = Repository(Bucket(address))
         names, moments = repository.names(), describe_moments(address)
     for name in names:
@@ -57,16 +56,6 @@ def back_up(data_dir: Path, address: str, kept_until_ms: int) -> tuple[str, int]
     """Uploads a backup of a stopped server; returns its address and bytes."""
     from littlehorse.server.backup import bucket_copy
 
-    with _as_cli_errors():
+    with explaining_copy_errors():
         backup = bucket_copy.back_up(data_dir, address, time.time_ns() // 1_000_000, kept_until_ms)
     return backup.address, backup.size
-
-
-@contextmanager
-def _as_cli_errors() -> Iterator[None]:
-    from littlehorse.server.errors import CopyError
-
-    try:
-        yield
-    except CopyError as error:
-        raise CliError(str(error)) from error

@@ -6,9 +6,7 @@ import argparse
 from pathlib import Path
 from typing import Any
 
-from google.protobuf.struct_pb2 import Struct
-
-from littlehorse.cli.display.output import CommandResult, FieldList, Table
+from littlehorse.cli.display.output import CommandResult, FieldList, Table, struct_of
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.parser import whole_number
 from littlehorse.connection.admin.cluster_advice import size_text
@@ -67,8 +65,7 @@ def _plan(backup: str, until_ms: int | None, path: Path, servers: int, copies: i
         shards, size = [it.shard for it in share[:-1]], sum(it.size for it in share)
         table.rows.append([str(server), ", ".join(map(str, shards)), size_text(size)])
         rows.append({"server": server, "shards": shards, "bytes": size})
-    message = Struct()
-    message.update({"plan": str(path), "backup": plan.address, "servers": rows})
+    message = struct_of({"plan": str(path), "backup": plan.address, "servers": rows})
     note = (
         f"Copy {path} to each machine, and use each number once: "
         f"lh backups restore {plan.address} DATA_DIR --plan {path.name} --server NUMBER"
@@ -81,8 +78,7 @@ def _fill(backup: str, path: Path, server: int, data_dir: Path) -> CommandResult
 
     plan, size = restore_member(backup, path, server, data_dir)
     shards = [it.shard for it in plan.share(server)[:-1]]
-    message = Struct()
-    message.update({"directory": str(data_dir), "bytes": size, "server": server, "shards": shards})
+    message = struct_of({"directory": str(data_dir), "bytes": size, "server": server, "shards": shards})
     facts = [
         ("Directory", str(data_dir)),
         ("Server", f"{server} of {plan.servers}"),

@@ -7,10 +7,10 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from google.protobuf.struct_pb2 import Struct
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.cli.display.output import CommandResult, Sentences, short_text
+from littlehorse.cli.data_files.copy_errors import explaining_copy_errors
+from littlehorse.cli.display.output import CommandResult, Sentences, short_text, struct_of
 from littlehorse.cli.errors import CliError
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, HALTED, STARTING, VariableValue
 from littlehorse.runs.display.spelling import word
@@ -32,12 +32,11 @@ def compare_moments(archive: Path | str, first: Timestamp, last: Timestamp | Non
     # Imported here, because a machine with the command line only may lack the extension.
     from littlehorse.server.backup.archive_diff import RunChange, changes_between
     from littlehorse.server.backup.archive_moments import last_moment_ms
-    from littlehorse.server.errors import CopyError
 
     definitions: list[DefinitionChange] = []
     summary: Counter[tuple[str, str, str]] = Counter()
     runs: list[dict[str, Any]] = []
-    try:
+    with explaining_copy_errors():
         if last is None:
             last = from_milliseconds(max(last_moment_ms(archive), first.ToMilliseconds()))
         if first.ToMilliseconds() > last.ToMilliseconds():
@@ -52,8 +51,6 @@ def compare_moments(archive: Path | str, first: Timestamp, last: Timestamp | Non
             if len(runs) < RUNS_MAX:
                 words = [_fate(change), *_changed_variables(change)]
                 runs.append({"tenant": change.tenant, "id": run_name(state.wf_run.id), "changes": words})
-    except CopyError as error:
-        raise CliError(str(error)) from error
     return _result(f"From {time_text(first)} to {time_text(last)}:", definitions, summary, runs)
 
 
@@ -69,8 +66,6 @@ def _result(
         ],
         "runs": runs,
     }
-    message = Struct()
-    message.update(content)
     paragraphs = [
         [title, *([_sentence(it) for it in definitions] or ["No definition has changed."])],
         [f"{name}{_of(tenant)}: {count:,} {fate}" for (tenant, name, fate), count in counts] or ["No run has changed."],
@@ -78,7 +73,7 @@ def _result(
     ]
     unlisted = summary.total() - len(runs)
     note = f"{unlisted:,} more runs have changed" if unlisted else ""
-    return CommandResult(message, [Sentences(lines) for lines in paragraphs if lines], note)
+    return CommandResult(struct_of(content), [Sentences(lines) for lines in paragraphs if lines], note)
 
 
 def _sentence(change: DefinitionChange) -> str:

@@ -6,10 +6,8 @@ import argparse
 import sys
 from pathlib import Path
 
-from google.protobuf.struct_pb2 import Struct
-
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.display.output import CommandResult
+from littlehorse.cli.display.output import CommandResult, struct_of
 from littlehorse.cli.errors import CliError
 
 CONSEQUENCES = """{data_dir} holds the data of server {server}, up to these entries:
@@ -60,8 +58,7 @@ def recover(_connection: Connection, arguments: argparse.Namespace) -> CommandRe
         raise CliError(str(error)) from error
     except OSError as error:
         raise CliError(error.strerror or str(error)) from error
-    message = Struct()
-    message.update({"directory": str(data_dir), "server": survivor.server})
+    message = struct_of({"directory": str(data_dir), "server": survivor.server})
     return CommandResult(
         message, [], f"This is now a standalone server. Start it without --join: lh server start --data-dir {data_dir}"
     )

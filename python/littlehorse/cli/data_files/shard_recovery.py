@@ -7,12 +7,11 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from google.protobuf.struct_pb2 import Struct
-
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.data_files import buckets
+from littlehorse.cli.data_files.copy_errors import explaining_copy_errors
 from littlehorse.cli.data_files.recovery import is_confirmed
-from littlehorse.cli.display.output import CommandResult
+from littlehorse.cli.display.output import CommandResult, struct_of
 from littlehorse.cli.errors import CliError
 from littlehorse.values.readers.timestamps import from_milliseconds, time_text
 
@@ -49,34 +48,31 @@ def recover(_connection: Connection, arguments: argparse.Namespace) -> CommandRe
     from littlehorse.server import engine
     from littlehorse.server.backup.recovery.request import command_folder, open_requests
     from littlehorse.server.backup.recovery.restored import restore_shards
-    from littlehorse.server.errors import CopyError
     from littlehorse.server.storage.data_copy import as_copy_errors
 
     data_dir: Path = arguments.data_dir
     request: dict[str, Any] = {"with_restored": arguments.backup is not None}
+    no_shards = struct_of({"shards": []})
     # Refuses addresses of other kinds.
     buckets.is_address(arguments.backup)
-    try:
-        with as_copy_errors(), open_requests(data_dir) as ask:
-            if arguments.backup is not None and (lost := ask({})["lost"]):
-                identity = engine.stored_identity(str(data_dir))
-                assert identity is not None, "a server runs there"
-                restore_shards(arguments.backup, identity.cluster, lost, command_folder(data_dir))
-            preview = ask(request)
-            if not preview["lost"]:
-                return _result({"shards": []}, "Every shard has a majority of its servers: nothing was changed.")
-            print(describe(preview), file=sys.stderr)
-            if not arguments.unsafe:
-                raise CliError("Nothing was changed. To recover the shards like this, add --unsafe.")
-            if not arguments.yes and not is_confirmed():
-                raise CliError("Nothing was changed.")
-            done = ask(request | {"confirmed": preview["decision"]})
-    except CopyError as error:
-        raise CliError(str(error)) from error
+    with explaining_copy_errors(), as_copy_errors(), open_requests(data_dir) as ask:
+        if arguments.backup is not None and (lost := ask({})["lost"]):
+            identity = engine.stored_identity(str(data_dir))
+            assert identity is not None, "a server runs there"
+            restore_shards(arguments.backup, identity.cluster, lost, command_folder(data_dir))
+        preview = ask(request)
+        if not preview["lost"]:
+            return CommandResult(no_shards, [], "Every shard has a majority of its servers: nothing was changed.")
+        print(describe(preview), file=sys.stderr)
+        if not arguments.unsafe:
+            raise CliError("Nothing was changed. To recover the shards like this, add --unsafe.")
+        if not arguments.yes and not is_confirmed():
+            raise CliError("Nothing was changed.")
+        done = ask(request | {"confirmed": preview["decision"]})
     if not done["lost"]:
-        return _result({"shards": []}, "The shards have their majority again: nothing was changed.")
+        return CommandResult(no_shards, [], "The shards have their majority again: nothing was changed.")
     note = "The shards work again, each on one server until others have copied it: see `lh cluster status`."
-    return _result({"shards": done["shards"], "removedServers": done["removed"]}, note)
+    return CommandResult(struct_of({"shards": done["shards"], "removedServers": done["removed"]}), [], note)
 
 
 def describe(preview: dict[str, Any]) -> str:
@@ -98,9 +94,3 @@ def describe(preview: dict[str, Any]) -> str:
             f"  - These servers will be removed permanently, and must never be started with their old data: {removed}."
         )
     return "\n".join([*lines, ""])
-
-
-def _result(fields: dict[str, Any], note: str) -> CommandResult:
-    message = Struct()
-    message.update(fields)
-    return CommandResult(message, [], note)

@@ -6,9 +6,7 @@ import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from google.protobuf.struct_pb2 import Struct
-
-from littlehorse.cli.display.output import CommandResult, FieldList, Table
+from littlehorse.cli.display.output import CommandResult, FieldList, Table, struct_of
 from littlehorse.connection.admin.admin_pb2 import ListBackupsResponse
 from littlehorse.runs.display.spelling import word
 from littlehorse.values.readers.durations import second_text
@@ -46,8 +44,7 @@ def erasure_result(
 ) -> CommandResult:
     """Returns the report."""
     mentions = [[kind, id, place] for (kind, id), place in found.mentions.items()]
-    message = Struct()
-    message.update(
+    message = struct_of(
         {
             "wf_runs": list(found.runs),
             "correlated_events": sorted(map(_event_first, found.events)),

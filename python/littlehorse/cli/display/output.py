@@ -150,6 +150,13 @@ class CommandResult:
     details: Sequence[Message] | None = None
 
 
+def struct_of(content: Mapping[str, Any]) -> Struct:
+    """Returns JSON data as the message of a result that is not the response of an RPC."""
+    message = Struct()
+    message.update(content)
+    return message
+
+
 def print_result(result: CommandResult, form: str) -> None:
     """Prints the result as "table" or "json" on standard output."""
     screen = Screen.of(sys.stdout)

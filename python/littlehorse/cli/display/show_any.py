@@ -25,10 +25,8 @@ def message_blocks(message: Message) -> list[Table | FieldList]:
             tables.append(_table([{"name": str(key), **_row(value[key])} for key in sorted(value)]))
         elif field.is_repeated and field.message_type is not None:
             tables.append(_table([_row(item) for item in value]))
-        elif field.is_repeated:
-            facts.append((name, ", ".join(_text(field, item) for item in value)))
         else:
-            facts.append((name, _text(field, value)))
+            facts.append((name, _cell(field, value)))
     return [FieldList(facts), *tables]
 
 

@@ -11,6 +11,7 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.many_runs.repair import ENDED
 from littlehorse.cli.display.output import CommandResult, FieldList, Table
 from littlehorse.cli.lookup import find
+from littlehorse.cli.parser import add_command
 from littlehorse.connection.reads import all_results
 from littlehorse.model import (
     BULK_JOB_COMPLETED,
@@ -38,8 +39,8 @@ POLL_SECONDS = 0.2
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
     """Declares the subcommands."""
     actions = parser.add_subparsers(required=True, metavar="ACTION")
-    delete_parser = actions.add_parser(
-        "delete", parents=[output], help="delete all ended runs of a workflow that started in a given period"
+    delete_parser = add_command(
+        actions, "delete", delete, "delete all ended runs of a workflow that started in a given period", output
     )
     delete_parser.add_argument("wf_spec", metavar="WORKFLOW", help="name of the workflow")
     delete_parser.add_argument(
@@ -57,15 +58,13 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         "--id", help="id of the job; repeating the command with the same id does not start a second job"
     )
     delete_parser.add_argument("--wait", action="store_true", help="wait until the job is done")
-    delete_parser.set_defaults(carry_out=delete)
     for name, carry_out, text in (
         ("show", show, "show the progress of a job"),
         ("forget", forget, "remove a finished job from the list"),
     ):
-        subcommand = actions.add_parser(name, parents=[output], help=text)
+        subcommand = add_command(actions, name, carry_out, text, output)
         subcommand.add_argument("id", metavar="JOB", help="id of the job, as `lh bulk-jobs list` shows it")
-        subcommand.set_defaults(carry_out=carry_out)
-    actions.add_parser("list", parents=[output], help="list all jobs").set_defaults(carry_out=list_all)
+    add_command(actions, "list", list_all, "list all jobs", output)
 
 
 def delete(connection: Connection, arguments: argparse.Namespace) -> CommandResult:

@@ -12,7 +12,7 @@ from littlehorse.cli.commands.run import get_wf_spec, parse_assignment
 from littlehorse.cli.commands.runs.filters import search_request
 from littlehorse.cli.display.output import Block, CommandResult, FieldList, Table
 from littlehorse.cli.lookup import if_permitted
-from littlehorse.cli.parser import Assignments, whole_number
+from littlehorse.cli.parser import Assignments, add_command, whole_number
 from littlehorse.connection.admin.admin_pb2 import (
     ChangeRepairRequest,
     CreateRepairRequest,
@@ -89,10 +89,9 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         if name == "continue":
             order_parser.add_argument("--wait", action="store_true", help="wait for the end, and show all results")
         order_parser.set_defaults(carry_out=change_repair, state=state, rate=None, wait=False)
-    show_parser = actions.add_parser("show", parents=[output], help="show the progress of a repair, and the results")
+    show_parser = add_command(actions, "show", show, "show the progress of a repair, and the results", output)
     show_parser.add_argument("id", metavar="REPAIR", help="id of the repair, as `lh repairs list` shows it")
-    show_parser.set_defaults(carry_out=show)
-    actions.add_parser("list", parents=[output], help="list all repairs, newest first").set_defaults(carry_out=list_all)
+    add_command(actions, "list", list_all, "list all repairs, newest first", output)
 
 
 def _add_filters(parser: argparse.ArgumentParser, does: str) -> None:

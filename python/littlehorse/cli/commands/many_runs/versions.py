@@ -9,10 +9,9 @@ from functools import cache, partial
 from typing import Any
 
 import grpc
-from google.protobuf.struct_pb2 import Struct
 
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.display.output import CommandResult, Table
+from littlehorse.cli.display.output import CommandResult, Table, struct_of
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.connection.admin.admin_pb2 import ChangeRepairRequest, CreateRepairRequest, GetRepairRequest, Repair
@@ -63,9 +62,7 @@ def versions(connection: Connection, arguments: argparse.Namespace) -> CommandRe
             | {"schedules": version.schedules, "parents": parents}
             | {"tasks": [{"name": task, "workers": count} for task, count in needs.items()]}
         )
-    content = Struct()
-    content.update({"versions": rows})
-    return CommandResult(content, [table])
+    return CommandResult(struct_of({"versions": rows}), [table])
 
 
 def migrate_all(connection: Connection, workflows: Sequence[str]) -> tuple[Table, list[dict[str, Any]]]:

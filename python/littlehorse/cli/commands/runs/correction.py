@@ -12,7 +12,7 @@ from littlehorse.cli.display.wait_reasons import obstacle
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.values import parse_value, parse_wf_run_id
 from littlehorse.cli.lookup import if_permitted
-from littlehorse.cli.parser import Assignments, whole_number
+from littlehorse.cli.parser import Assignments, add_command, whole_number
 from littlehorse.connection.admin.admin_pb2 import RerunWfRunRequest, SetVariableRequest
 from littlehorse.model import (
     ERROR,
@@ -42,8 +42,8 @@ COPIES_MAX = 5
 def add_set_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
     """Declares the subcommands of `lh set`."""
     kinds = parser.add_subparsers(required=True, metavar="KIND")
-    variable = kinds.add_parser(
-        "variable", parents=[output], help="a variable of a run that has failed, was stopped or is running"
+    variable = add_command(
+        kinds, "variable", set_variable, "a variable of a run that has failed, was stopped or is running", output
     )
     variable.add_argument("wf_run", metavar="RUN", help="id of the run (PARENT_CHILD for a child run)")
     variable.add_argument("name", metavar="NAME", help="name of the variable")
@@ -53,7 +53,6 @@ def add_set_arguments(parser: argparse.ArgumentParser, output: argparse.Argument
     variable.add_argument(
         "--thread", type=whole_number, default=0, metavar="N", help="the thread that declares it (default: 0)"
     )
-    variable.set_defaults(carry_out=set_variable)
 
 
 def add_rerun_arguments(parser: argparse.ArgumentParser) -> None:

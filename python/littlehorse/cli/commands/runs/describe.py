@@ -13,6 +13,7 @@ from littlehorse.cli.display.show import end_text, wf_spec_id
 from littlehorse.cli.display.source_listing import Listing, listings
 from littlehorse.cli.display.wait_reasons import reasons
 from littlehorse.cli.input.values import parse_wf_run_id, time_text, value_text
+from littlehorse.cli.parser import add_command
 from littlehorse.connection.admin.admin_pb2 import RescuePlan, WfRunHistory
 from littlehorse.connection.admin.scheduled_time import origin_text
 from littlehorse.connection.reads import UNIMPLEMENTED, find
@@ -40,7 +41,7 @@ from littlehorse.values.readers.durations import duration_text
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh runs describe`."""
     kinds = parser.add_subparsers(required=True, metavar="KIND")
-    run = kinds.add_parser("wf-run", parents=[output], help="threads, steps, attempts and failures of a run")
+    run = add_command(kinds, "wf-run", describe_wf_run, "threads, steps, attempts and failures of a run", output)
     run.add_argument("wf_run", metavar="RUN", help="id of the run (PARENT_CHILD for a child run)")
     run.add_argument(
         "--all",
@@ -54,7 +55,6 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         metavar="N",
         help=f"how many archived threads to show, newest first (default: {ARCHIVED_THREADS})",
     )
-    run.set_defaults(carry_out=describe_wf_run)
 
 
 def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:

@@ -7,12 +7,11 @@ from pathlib import Path
 from typing import Any
 
 import grpc
-from google.protobuf.struct_pb2 import Struct
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.data_files.buckets import is_address
 from littlehorse.cli.data_files.moments import compare_moments
-from littlehorse.cli.display.output import CommandResult, Sentences, short_text
+from littlehorse.cli.display.output import CommandResult, Sentences, short_text, struct_of
 from littlehorse.cli.display.value_pairs import value_pair
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.values import parse_wf_run_id
@@ -98,8 +97,7 @@ def _of_runs(connection: Connection, one: str, other: str | None) -> CommandResu
             found = view(client, query)
     except RequestError as error:
         raise CliError(str(error)) from error
-    message = Struct()
-    message.update(found)
+    message = struct_of(found)
     if found["other"] is None:
         raise CliError(
             f"No other run of {found['one']['workflow']} has completed yet: name the run to compare it with."

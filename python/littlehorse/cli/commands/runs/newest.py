@@ -5,11 +5,9 @@ from __future__ import annotations
 import argparse
 from typing import Any
 
-from google.protobuf.struct_pb2 import Struct
-
 from littlehorse.cli.access.connection import Connection, credentials
 from littlehorse.cli.commands.runs.filters import add_filters, add_span, search_request
-from littlehorse.cli.display.output import CommandResult, Sentences, Table
+from littlehorse.cli.display.output import CommandResult, Sentences, Table, struct_of
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.parser import whole_number
 from littlehorse.model import SearchWfRunRequest
@@ -49,8 +47,7 @@ def newest_runs(connection: Connection, arguments: argparse.Namespace) -> Comman
             {name: row[name] for name in ("id", "status", "workflow", "version")}
             | {"started": started.ToJsonString(), "ended": ended, "title": title, "error": error, "wait": wait}
         )
-    message = Struct()
-    message.update({"runs": content, "before": place or None})
+    message = struct_of({"runs": content, "before": place or None})
     older = f"There may be older runs. To see them, add --before={place}" if place else ""
     ids = Sentences([row["id"] for row in rows])
     return CommandResult(message, [ids if arguments.ids else table], next_page=older)
