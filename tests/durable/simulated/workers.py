@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from types import SimpleNamespace
 from unittest import mock
 
@@ -61,7 +61,9 @@ class Fleet:
         worker = self._count % len(self.programs)
         state = self.latest = self._states[worker] = self._state(worker)
         request.state = state.id
-        result = activate(state, request)
+        is_older = self._mode is Mode.ALTERNATING and self._count % 3 == 0  # earlier releases store garbage
+        with mock.patch.object(heap, "SHORT_LIVED", ()) if is_older else nullcontext():
+            result = activate(state, request)
         if result.HasField("change"):
             self.changes = self.changes if result.change.base else []
             self.changes.append(result.change)

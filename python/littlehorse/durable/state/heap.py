@@ -11,6 +11,7 @@ import datetime as dt
 import enum
 import itertools
 import operator
+import sys
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from types import CellType, FunctionType, MethodType
@@ -42,6 +43,8 @@ _CONSTANT_PARTS = {id(()): ["tuple"]} | {key: ["@", name] for key, name in RUNTI
 """The parts for the empty tuple and the objects of the machine, by their ids."""
 _NAMELESS = frozenset((CellType, Loop, Task, Operation, Coroutine, Call))
 """Classes of which every run has instances, and a table has none."""
+SHORT_LIVED: tuple[type, ...] = (Call, Operation)
+"""Classes of which each `await` leaves an instance as garbage. One of the first refers to one of the second."""
 
 
 class Lost:
@@ -84,6 +87,14 @@ class Entry:
 
 
 LOST_SHAPE = Shape(LOST, lambda it: [it.description], Lost)
+
+
+def _references(entry: Entry) -> int:
+    return sys.getrefcount(entry.value)
+
+
+_OWN_REFERENCES = _references(_probe := Entry(0, object(), LOST_SHAPE))
+"""Number of references to an object that only its entry has. It depends on the interpreter."""
 
 
 def _is_inline(value: Any, depth: int = 3) -> bool:
@@ -141,15 +152,32 @@ class Heap:
         self.lost, rows = {}, Rows()
         # An object that gets its row below may have the id of a container that was edited and then freed.
         edited = {key: keys for key, keys in scope.edited.items() if key in self.by_id}
+        postponed: dict[type, list[Entry]] = {cls: [] for cls in SHORT_LIVED}
         for entry in list(self.by_number.values()) if len(self.by_number) <= CHECKED_ROWS_MAX else self._candidates():
             if edited:
                 edited.pop(id(entry.value), None)
-            if entry.shape.tag not in _UNCHANGING and (row := self._changed_row(entry)):
+            if (cls := type(entry.value)) in postponed:
+                postponed[cls].append(entry)
+            elif entry.shape.tag not in _UNCHANGING and (row := self._changed_row(entry)):
                 rows[entry.number] = row
         for entry in [self.by_id[key] for key in edited]:
             if row := self._edited_row(entry, edited[id(entry.value)]):
                 rows[entry.number] = row
+        for entry in itertools.chain(*postponed.values()):
+            if not self._forget_if_garbage(entry) and (row := self._changed_row(entry)):
+                rows[entry.number] = row
         return self._write_new(rows)
+
+    def _forget_if_garbage(self, entry: Entry) -> bool:
+        """Forgets an object that nothing refers to, not even the stored parts of another. No load reaches its row.
+
+        One with an exception stays, since freeing a traceback may execute `finally` blocks after the comparison.
+        """
+        if _references(entry) > _OWN_REFERENCES or getattr(entry.value, "error", None) is not None:
+            return False
+        del self.by_id[id(entry.value)], self.by_number[entry.number]
+        entry.parts = []
+        return True
 
     def _candidates(self) -> list[Entry]:
         """Returns what the workflow may have changed: all that it could reach from what it has touched."""
