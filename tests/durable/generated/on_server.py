@@ -11,8 +11,8 @@ import os
 import subprocess
 import sys
 import time
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager, nullcontext, suppress
 from functools import cache
 from pathlib import Path
 from types import ModuleType
@@ -48,6 +48,16 @@ def _deployment(workflow: Any) -> Deployment:
         return Deployment([workflow])
 
 
+@contextmanager
+def _without_shortcuts_of_worker() -> Iterator[None]:
+    """Has garbage stored, and models written by the converter."""
+    with (
+        mock.patch("littlehorse.durable.state.heap.SHORT_LIVED", ()),
+        mock.patch("littlehorse.values.passing.exactness._model_test", return_value=lambda _: False),
+    ):
+        yield
+
+
 async def compare(
     programs: Sequence[Program],
     config: LHConfig,
@@ -81,9 +91,10 @@ async def compare(
         async with Workers(served, config), AsyncClient(config) as client, asyncio.TaskGroup() as group:
             if disturbed is not None:
                 group.create_task(_disturb(disturbed, module, lambda: len(findings) / len(programs)))
-            for is_early in (True, False):
-                chosen = [at for at, it in enumerate(programs) if at not in findings and (it.seed % 4 < 2) == is_early]
-                with mock.patch("littlehorse.worker.USE_EARLY_ACTIVATIONS", is_early):
+            for kind in range(4):
+                chosen = [at for at, it in enumerate(programs) if at not in findings and it.seed % 4 == kind]
+                shortcuts_of_worker = _without_shortcuts_of_worker() if kind % 2 else nullcontext()
+                with mock.patch("littlehorse.worker.USE_EARLY_ACTIVATIONS", kind < 2), shortcuts_of_worker:
                     await asyncio.gather(*map(check, chosen))
     return [findings[index] for index in range(len(programs))]
 

@@ -8,10 +8,13 @@ from typing import Any
 from unittest import mock
 
 import pytest
+from pydantic import BaseModel
 
 from littlehorse.durable import task, workflow
 from littlehorse.durable.state.heap import Heap
-from tests.durable.simulated.runs import simulate
+from littlehorse.model import VariableValue
+from tests.durable.simulated.runs import SimulatedRun, simulate
+from tests.durable.simulated.workers import Mode
 
 
 @dataclass
@@ -129,3 +132,55 @@ def test_the_work_for_an_item_does_not_grow_with_their_number(definition: Any) -
             assert simulate(definition, count) == count
         per_item.append(total[0] / count)
     assert per_item[1] < 1.2 * per_item[0]
+
+
+@workflow
+async def discarding(count: int) -> int:
+    for key in range(count):
+        await fetch(key)
+    return count
+
+
+@pytest.mark.parametrize("mode", [Mode.CACHED, Mode.RELOADED, Mode.TRACKED])
+def test_a_result_that_nothing_keeps_is_not_stored(mode: Mode) -> None:
+    run = SimulatedRun(discarding, mode)
+    assert run.run({"count": VariableValue(int=4)}).int == 4
+    assert len(run.fleet.changes) == 4
+    assert not [each for each in run.fleet.changes if b'"new"' in each.rows]
+
+
+@workflow
+async def awaiting_again() -> str:
+    calls = [fetch(1)]
+    await calls[0]
+    await fetch(2)
+    try:
+        await calls[0]
+    except RuntimeError as error:
+        return str(error)
+    return "no error"
+
+
+@pytest.mark.parametrize("mode", Mode)
+def test_the_end_of_a_call_that_something_keeps_is_stored(mode: Mode) -> None:
+    assert simulate(awaiting_again, mode=mode) == "cannot reuse already awaited coroutine"
+
+
+class Note(BaseModel):
+    text: str
+
+
+@workflow
+async def changing_one(kept: Note, changed: Note) -> None:
+    changed.text += "!"
+    notes, others = [kept, changed], [Note.__new__(Note)]
+    await fetch(len(notes) + len(others))
+
+
+def test_a_model_is_sent_back_only_if_it_has_changed() -> None:
+    run = SimulatedRun(changing_one)
+    run.run(dict.fromkeys(("kept", "changed"), VariableValue(json_obj='{"text":"é"}')))
+    assert "kept" not in run.variables
+    assert run.variable("changed") == {"text": "é!"}
+    assert run.variable("notes") == [{"text": "é"}, {"text": "é!"}]
+    assert len(run.variable("others")) == 1

@@ -1,5 +1,7 @@
 """Only a value that certainly arrives unchanged is sent without a copy being read back."""
 
+import json
+import math
 from dataclasses import dataclass, field
 from decimal import Decimal
 from typing import Any
@@ -8,8 +10,10 @@ from unittest import mock
 import pytest
 from pydantic import BaseModel, ConfigDict, Field, PrivateAttr, field_validator
 
+from littlehorse.values.converter import json_text
 from littlehorse.values.passing import passage
 from littlehorse.values.passing.exactness import exactness_test
+from littlehorse.values.passing.losses import Unstorable
 
 
 class Line(BaseModel):
@@ -109,3 +113,35 @@ def test_plain_records_are_not_read_back() -> None:
 def test_code_options_and_other_classes_get_the_full_check(value: Any) -> None:
 
     assert not exactness_test(type(value))(value)
+
+
+class Anything(BaseModel):
+    text: str = ""
+    number: int = 0
+    share: float = 0.0
+    amount: Decimal = Decimal(0)
+
+
+def test_exact_models_are_written_by_pydantic_as_the_converter_would() -> None:
+    models = [
+        Anything(text='"\\\x00\x7f\n\u2028é😀 NaN \\ud800', number=-(2**63), share=-0.0, amount=Decimal("-0.00")),
+        *(Anything(share=it, amount=Decimal(f"{it:.2e}")) for it in (1.0, 0.1, 1e-7, 1e16, 1e22, 5e-324, 1.7e308)),
+    ]
+    expected = [repr(json.loads(json_text(each))) for each in models]
+    with mock.patch.object(Anything, "__pydantic_serializer__", wraps=Anything.__pydantic_serializer__) as serializer:
+        single = [passage.Passage(Anything, "it").send(each) for each in models]
+        items = passage.Passage(list[Anything], "it").send(models).array.items
+    serializer.to_python.assert_not_called()
+    for written in (single, items):
+        assert [repr(json.loads(each.json_obj)) for each in written] == expected
+
+
+@pytest.mark.parametrize(
+    "value",
+    [Anything(number=2**63), Anything(share=math.inf), Anything.model_construct(text="\ud800"), LINE],
+    ids=["large", "infinite", "surrogate", "other"],
+)
+def test_a_model_that_would_not_arrive_is_still_refused(value: Any) -> None:
+    for annotation, given in ((Anything, value), (list[Anything], [Anything(), value])):
+        with pytest.raises(Unstorable):
+            passage.Passage(annotation, "it").send(given)

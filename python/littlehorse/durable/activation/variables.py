@@ -29,6 +29,7 @@ from littlehorse.model import VariableValue
 from littlehorse.values.converter import UnsupportedAnnotation
 from littlehorse.values.converter.json_values import to_json_step
 from littlehorse.values.passing.annotations import annotation_of, type_of_value
+from littlehorse.values.passing.exactness import exact_model_texts
 from littlehorse.values.passing.passage import is_checked
 from littlehorse.worker.calling.exception_data import is_record, text_of
 
@@ -255,6 +256,8 @@ class Variables:
 
     def _render(self, name: str, value: Any) -> VariableValue:
         annotation = self.annotation_of(name)
+        if texts := exact_model_texts([value], annotation):  # in the server's form, so an input is not sent back
+            return VariableValue(json_obj=texts[0])
         # JSON would change these results of tasks.
         is_native = type(value) in (bytes, datetime) or (type(value) is dict and type(next(iter(value), "")) is int)
         if value is not None and (name in self._parameters or (is_native and name in self._facts["results"])):
@@ -262,6 +265,8 @@ class Variables:
                 return writer_of(annotation)(value)
         fault = scope.fault
         try:
+            if type(value) is list and value and (texts := exact_model_texts(value, type(value[0]))):
+                return VariableValue(json_arr=f"[{','.join(texts)}]")
             data = value if value is None or type(value) is str else _Rendering().data(value)
             if type(data) is dict:
                 return VariableValue(json_obj=_encode(data))

@@ -7,14 +7,15 @@ listed here gets the full check.
 from __future__ import annotations
 
 import dataclasses
+import functools
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal
 from types import MemberDescriptorType, NoneType
 from typing import Any, get_args, get_origin
 
 from littlehorse.lh_struct import is_lh_struct
-from littlehorse.values.converter.json_values import is_pydantic_model
+from littlehorse.values.converter.json_values import is_pydantic_model, require_supported
 from littlehorse.values.converter.reflection import field_annotations, is_union
 from littlehorse.values.passing.unions import has_validators
 
@@ -73,6 +74,23 @@ def exactness_test(annotation: Any, outer: tuple[type, ...] = ()) -> Test:
     if not (is_generated and all(it.init and not it.metadata for it in fields)):
         return _never
     return _record(annotation, {it.name: exactness_test(hints.get(it.name), (*outer, annotation)) for it in fields})
+
+
+@functools.lru_cache(maxsize=1024)
+def _model_test(cls: Any) -> Test:
+    return exactness_test(cls) if is_pydantic_model(cls) and cls.__pydantic_complete__ else _never
+
+
+def exact_model_texts(values: Sequence[Any], cls: Any) -> list[str]:
+    """Returns the JSON texts of exact instances of a model, from Pydantic's quick writer; none for any other values."""
+    try:
+        if not (values and type(values[0]) is cls and all(map(_model_test(cls), values))):  # type: ignore[arg-type]
+            return []
+        texts = [cls.__pydantic_serializer__.to_json(each).decode() for each in values]
+        require_supported(f"[{','.join(texts)}]")
+    except (AttributeError, ValueError):  # the converter explains an empty instance, or what JSON lacks
+        return []
+    return texts
 
 
 def _of_schema(schema: Any, known: Mapping[str, Any]) -> Test:

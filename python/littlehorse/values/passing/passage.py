@@ -8,21 +8,21 @@ import json
 from collections.abc import Callable, Iterator
 from inspect import Signature
 from types import NoneType
-from typing import Any, cast
+from typing import Any, cast, get_args, get_origin
 
 from littlehorse.exceptions import SerdeException
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 from littlehorse.values.converter import UnsupportedAnnotation, codec_for, json_text
 from littlehorse.values.converter.codec import item_from_json
-from littlehorse.values.converter.json_values import is_record, to_json_value
+from littlehorse.values.converter.json_values import is_pydantic_model, is_record, to_json_value
 from littlehorse.values.converter.records import ObjectCodec
 from littlehorse.values.converter.reflection import field_annotations, unwrapped
 from littlehorse.values.converter.type_hints import has_type, value_writer
 from littlehorse.values.passing.annotations import classes_in, known_fields, type_of
 from littlehorse.values.passing.arguments import Floats, received
 from littlehorse.values.passing.differences import differences
-from littlehorse.values.passing.exactness import exactness_test
+from littlehorse.values.passing.exactness import exact_model_texts, exactness_test
 from littlehorse.values.passing.losses import Unstorable, require_no_loss
 from littlehorse.values.passing.types import ANY, Type
 from littlehorse.values.passing.unions import has_validators
@@ -60,6 +60,9 @@ class Passage:
         self._definition = TypeDefinition() if self._is_any else self._codec.definition
         self._write = value_writer(annotation, self._definition)
         self._is_exact = exactness_test(annotation)
+        self._is_model = is_pydantic_model(annotation)
+        is_array = get_origin(annotation) is list and self._definition.HasField("inline_array_def")
+        self._item = get_args(annotation)[0] if is_array else None
 
     @functools.cached_property
     def _validated(self) -> set[Any]:
@@ -70,6 +73,11 @@ class Passage:
         if self._is_any:
             self.check_json(value)
             return self._write(value)
+        if type(value) is list:
+            if texts := exact_model_texts(value, self._item):
+                return VariableValue(array={"items": [{"json_obj": text} for text in texts]})
+        elif self._is_model and (texts := exact_model_texts([value], self._annotation)):
+            return VariableValue(json_obj=texts[0])
         try:
             written = self._write(value)
             if value is None or (type(value) is self._plain and self._plain in _SCALARS) or self._is_exact(value):
