@@ -487,10 +487,10 @@ class Membership:
         states = self.members.member_states()
         successor = server if server is not None else best_successor(group, states)
         if successor is None or successor not in group.voters or not is_eligible(group, successor, states):
-            who = "No other server can" if successor is None else f"Server {successor} cannot"
+            subject = "No other server can" if successor is None else f"Server {successor} cannot"
             raise RpcError(
                 Code.FAILED_PRECONDITION,
-                f"{who} lead shard {shard} now: the new leader must be a voter and up to date.",
+                f"{subject} lead shard {shard} now: the new leader must be a voter and up to date.",
             )
         self._engine.transfer_leadership(group.shard, successor)
         return successor
