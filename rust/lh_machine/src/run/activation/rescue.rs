@@ -218,7 +218,12 @@ pub fn too_late(run: &Run, later_nodes: &[String], failed_node: &str) -> String 
     };
     let start = match key::path(&run.id()).as_slice() {
         [root, _, ..] => format!("of {root} from the step that has led to its child run of {}", run.spec.id.name),
-        _ => format!("from {} or, if these have undone earlier steps, from the first of those", title_of(failed_node)),
+        // Only the user knows whether they are compensations, so 03/E-1743 takes them for such.
+        _ => format!(
+            "from the first step that these have undone. If they have undone none, start it from {}, with force if \
+             they have completed",
+            title_of(failed_node)
+        ),
     };
     format!("Since its failure, the workflow has {later}, which a rescue cannot undo. Start a rerun {start}.")
 }
