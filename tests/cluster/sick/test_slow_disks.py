@@ -116,6 +116,22 @@ def test_a_follower_whose_disk_hangs_delays_no_write(servers: Cluster) -> None:
     assert min(other["matched"] for other in shard["others"]) < shard["last"] - 20
 
 
+def test_a_client_leaves_a_follower_whose_disk_is_slow(servers: Cluster) -> None:
+    """03/E-1330: no sync hangs, but a search there may wait for several of them."""
+    leader = servers.leader()
+    delay(servers, slow := (leader + 1) % 3, 1)
+    with contextlib.ExitStack() as stack:
+        channels = [stack.enter_context(grpc.insecure_channel(server.address)) for server in servers.servers]
+
+        def health() -> list[bool]:
+            LittleHorseStub(channels[leader]).RunWf(RunWfRequest(wf_spec_name="nap"), timeout=DEADLINE_SECONDS)
+            return [probe_channel(channel, DEADLINE_SECONDS) is Health.SERVING for channel in channels]
+
+        eventually(lambda: health() == [at != slow for at in range(3)], "only that server fails the probe")
+        delay(servers, slow, 0)
+        eventually(lambda: all(health()), "it serves again")
+
+
 def test_a_search_turns_to_the_new_leader(tmp_path: Path) -> None:
     """03/E-1846: the server of the search lacks the shard, and the former leader never opens a view."""
     with cluster(tmp_path, 4, copies=3) as servers:

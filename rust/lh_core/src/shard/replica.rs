@@ -291,7 +291,7 @@ impl<C: Consensus> Replica<C> {
             let (shard, leader) = (self.core.parts.shard, self.core.parts.consensus.leader_id());
             let network = self.core.parts.network.as_ref();
             self.former_leaders.abandon_silent(shard, leader, network);
-            self.core.parts.leader.set_out_of_reach(self.disk_watch.is_hanging() || network.is_unreachable(leader));
+            self.core.parts.leader.set_out_of_reach(self.disk_watch.delays_callers() || network.is_unreachable(leader));
             match &mut self.role {
                 Role::Leader(leader) => {
                     leader.detect_clock_set_back(&self.core);

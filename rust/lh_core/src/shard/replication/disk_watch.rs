@@ -30,6 +30,10 @@ pub struct DiskWatch {
     lost_ticks: u32,
     /// Ticks since the latest of them.
     quiet_ticks: u32,
+    /// End of the log when the oldest sync became that.
+    first_index: u64,
+    /// Ticks for which this replica still counts as much slower than a majority.
+    outpaced_ticks: u32,
     /// Ticks for which the election timeout still pauses after a slow sync.
     election_pause_ticks: u32,
 }
@@ -41,6 +45,7 @@ impl DiskWatch {
         self.sync = sync;
         let status = sync.map(|_| status()).unwrap_or_default();
         self.time_others(&status);
+        self.count_entries();
         let successor = if self.waited_ticks >= limits::SLOW_SYNC_TICKS { successor(&status) } else { None };
         self.held_ticks = if successor.is_some() { self.held_ticks + 1 } else { 0 };
         if successor.is_some() && self.are_others_faster() {
@@ -72,6 +77,16 @@ impl DiskWatch {
         }
     }
 
+    /// Notes whether several entries have arrived during one slow sync. A leader commits each batch before the next.
+    fn count_entries(&mut self) {
+        if self.waited_ticks == 0 {
+            self.first_index = self.last_index;
+        }
+        let is_outpaced = self.waited_ticks >= limits::SLOW_SYNC_TICKS
+            && self.last_index >= self.first_index + u64::from(limits::SLOWER_DISK_FACTOR);
+        self.outpaced_ticks = if is_outpaced { limits::HANDOVER_TICKS } else { self.outpaced_ticks.saturating_sub(1) };
+    }
+
     /// Returns whether the oldest sync has taken too long for a disk like those of the others.
     fn are_others_faster(&self) -> bool {
         self.waited_ticks
@@ -97,9 +112,10 @@ impl DiskWatch {
         self.election_pause_ticks > 0
     }
 
-    /// Returns whether one sync has taken so long that callers should use another server.
-    pub fn is_hanging(&self) -> bool {
-        self.waited_ticks >= limits::HANDOVER_TICKS
+    /// Returns whether callers should use another server: a sync hangs, or the others are much faster. A search waits
+    /// for several syncs of a follower.
+    pub fn delays_callers(&self) -> bool {
+        self.waited_ticks >= limits::HANDOVER_TICKS || self.outpaced_ticks > 0
     }
 }
 

@@ -71,3 +71,19 @@ fn a_leader_whose_disk_hangs_hands_over_to_slow_disks() {
 fn disks_that_were_slow_before_delay_no_handover() {
     assert_eq!(handover(&[(60, &[30, 30]), (HANGS, &[0, 0])]), Some(60 + 34));
 }
+
+/// 03/E-1330: a follower with syncs of two seconds, during each of which the others commit so many entries.
+#[test]
+fn callers_leave_only_a_follower_that_the_others_outpace() {
+    for (entries, is_left) in [(1, false), (2, false), (3, false), (10, true)] {
+        let mut watch = DiskWatch::default();
+        let left = (0..100_u64).filter(|tick| {
+            let status = GroupStatus { last_index: tick * entries / 20, ..GroupStatus::default() };
+            watch.on_tick(Some(tick / 20), || status);
+            watch.delays_callers()
+        });
+        assert_eq!(left.count(), if is_left { 92 } else { 0 }, "{entries}");
+        (0..30).for_each(|_| assert_eq!(watch.on_tick(None, GroupStatus::default), None));
+        assert!(!watch.delays_callers());
+    }
+}
