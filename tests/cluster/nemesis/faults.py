@@ -18,7 +18,7 @@ import grpc
 
 from littlehorse.server.storage.damage import OLDER_COPY, SET_ASIDE, recorded
 from tests.cluster.growth.servers import status_at
-from tests.cluster.nemesis.scene import STATUS_PAUSE, Scene
+from tests.cluster.nemesis.scene import SIZE, STATUS_PAUSE, Scene
 from tests.cluster.servers import EXIT_CONFIG, JOIN_SECONDS, is_running
 from tests.cluster.sick.disks import delay
 from tests.faults.backups import lh
@@ -95,10 +95,12 @@ def flip_in_log(scene: Scene, at: int, rng: random.Random) -> AbstractContextMan
 
 
 def flip_in_table(scene: Scene, at: int, rng: random.Random) -> AbstractContextManager[IsNamed]:
-    """Fault 5. Backups read the table, because the daily pass would come too late."""
+    """Fault 5. Backups read the table, because the daily pass would come too late. With a fourth server they may take
+    a run shard from another replica, so the table is then one of the metadata."""
     server = scene.servers.servers[at]
     assert server.terminate() == 0, server.log()[-2000:]
-    table = max((server.data_dir / "shards").rglob("*.sst"), key=lambda file: file.stat().st_size)
+    stores = "meta" if max(len(scene.numbers), len(scene.servers.servers)) > SIZE else "shards"
+    table = max((server.data_dir / stores).rglob("*.sst"), key=lambda file: file.stat().st_size)
     flip(table, int(rng.uniform(0, 0.5) * table.stat().st_size))
 
     def has_moved_away() -> bool:
