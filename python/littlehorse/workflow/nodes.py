@@ -77,22 +77,7 @@ class NodeCase(Enum):
         return case
 
 
-_CASE_OF_MESSAGE: dict[type, NodeCase] = {
-    TaskNode: NodeCase.TASK,
-    EntrypointNode: NodeCase.ENTRYPOINT,
-    ExitNode: NodeCase.EXIT,
-    ExternalEventNode: NodeCase.EXTERNAL_EVENT,
-    SleepNode: NodeCase.SLEEP,
-    StartThreadNode: NodeCase.START_THREAD,
-    WaitForThreadsNode: NodeCase.WAIT_FOR_THREADS,
-    NopNode: NodeCase.NOP,
-    UserTaskNode: NodeCase.USER_TASK,
-    StartMultipleThreadsNode: NodeCase.START_MULTIPLE_THREADS,
-    ThrowEventNode: NodeCase.THROW_EVENT,
-    RunChildWfNode: NodeCase.RUN_CHILD_WF,
-    WaitForChildWfNode: NodeCase.WAIT_FOR_CHILD_WF,
-    WaitForConditionNode: NodeCase.WAIT_FOR_CONDITION,
-}
+_CASE_OF_MESSAGE = {type(getattr(Node(), case.value.lower())): case for case in NodeCase}
 
 
 def _place_in_program() -> tuple[str, int] | None:

@@ -34,13 +34,14 @@ def assignments_in(
         if is_skipped(part):
             return
         yield part
-    for inner in _parts_of(part):
+    for inner in (parts_of(part) or {}).values():
         yield from assignments_in(inner, is_skipped)
 
 
-def _parts_of(part: object) -> list[object]:
-    if isinstance(part, Message) and not isinstance(part, VariableValue):
-        return [value for _field, value in part.ListFields()]
-    if isinstance(part, Mapping):
-        return list(part.values())
-    return list(part) if isinstance(part, Sequence) and not isinstance(part, (str, bytes)) else []
+def parts_of(value: object) -> Mapping[str, object] | None:
+    """Returns the parts of a message, a map or a list by their names or indexes; None for a literal or a scalar."""
+    if isinstance(value, Message) and not isinstance(value, VariableValue):
+        return {field.name: part for field, part in value.ListFields()}
+    if isinstance(value, Sequence) and not isinstance(value, (str, bytes)):
+        return {str(index): item for index, item in enumerate(value)}
+    return dict(value) if isinstance(value, Mapping) else None

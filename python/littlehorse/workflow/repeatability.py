@@ -6,14 +6,13 @@ would be the same in all runs, and every deployment would create a new version.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator
 from typing import Any
-
-from google.protobuf.message import Message
 
 from littlehorse.model.service_pb2 import PutWfSpecRequest
 from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.utils import extract_value
+from littlehorse.workflow.references import parts_of
 
 _QUOTED_LENGTH_MAX = 60
 
@@ -42,29 +41,12 @@ def _differences(one: Any, other: Any, where: tuple[str, ...]) -> Iterator[tuple
     """Yields the innermost parts that differ, each with its position and both values; None means that it is missing."""
     if one == other:
         return
-    if isinstance(one, Message) and isinstance(other, Message) and not isinstance(one, VariableValue):
-        parts = dict(_fields(one)), dict(_fields(other))
-    elif isinstance(one, Mapping) and isinstance(other, Mapping):
-        parts = dict(one), dict(other)
-    elif _is_list(one) and _is_list(other):
-        parts = _indexed(one), _indexed(other)
-    else:
+    ours, theirs = parts_of(one), parts_of(other)
+    if ours is None or theirs is None:
         yield where, one, other
         return
-    for name in sorted(parts[0].keys() | parts[1].keys(), key=_position):
-        yield from _differences(parts[0].get(name), parts[1].get(name), (*where, name))
-
-
-def _fields(message: Message) -> Iterator[tuple[str, Any]]:
-    return ((field.name, value) for field, value in message.ListFields())
-
-
-def _indexed(items: Sequence[Any]) -> dict[str, Any]:
-    return {str(index): item for index, item in enumerate(items)}
-
-
-def _is_list(value: Any) -> bool:
-    return isinstance(value, Sequence) and not isinstance(value, (str, bytes))
+    for name in sorted(ours.keys() | theirs.keys(), key=_position):
+        yield from _differences(ours.get(name), theirs.get(name), (*where, name))
 
 
 def _position(name: str) -> tuple[int, str]:

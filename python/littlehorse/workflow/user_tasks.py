@@ -132,7 +132,7 @@ class UserTasks(ThreadGraph):
             user_id=None if user_id is None else to_variable_assignment(user_id),
             user_group=None if user_group is None else to_variable_assignment(user_group),
         )
-        node.actions.append(UTActionTrigger(reassign=reassign, delay_seconds=to_variable_assignment(deadline_seconds)))
+        node.actions.add(reassign=reassign, delay_seconds=to_variable_assignment(deadline_seconds))
 
     def release_to_group_on_deadline(self, user_task: UserTaskOutput, deadline_seconds: int | WfRunVariable) -> None:
         """Releases the task from its user to its group this long after it was assigned.
@@ -143,12 +143,10 @@ class UserTasks(ThreadGraph):
         node = self._current_user_task(user_task)
         if not node.HasField("user_group"):
             _log.warning("%s: it has no group that it could be released to", user_task.node_name)
-        node.actions.append(
-            UTActionTrigger(
-                reassign=UTActionTrigger.UTAReassign(user_group=node.user_group),
-                delay_seconds=to_variable_assignment(deadline_seconds),
-                hook=UTActionTrigger.UTHook.ON_TASK_ASSIGNED,
-            )
+        node.actions.add(
+            reassign=UTActionTrigger.UTAReassign(user_group=node.user_group),
+            delay_seconds=to_variable_assignment(deadline_seconds),
+            hook=UTActionTrigger.UTHook.ON_TASK_ASSIGNED,
         )
 
     def schedule_reminder_task(
@@ -176,12 +174,8 @@ class UserTasks(ThreadGraph):
         task = TaskNode(
             task_def_id=TaskDefId(name=call.name), variables=call.inputs, **task_options(task_def_name, {}, {})
         )
-        node.actions.append(
-            UTActionTrigger(
-                task=UTActionTrigger.UTATask(task=task),
-                delay_seconds=to_variable_assignment(delay_in_seconds),
-                hook=hook,
-            )
+        node.actions.add(
+            task=UTActionTrigger.UTATask(task=task), delay_seconds=to_variable_assignment(delay_in_seconds), hook=hook
         )
 
     def cancel_user_task_run_after(self, user_task: UserTaskOutput, delay_in_seconds: int | WfRunVariable) -> None:
@@ -199,8 +193,6 @@ class UserTasks(ThreadGraph):
     ) -> None:
         self.check_active()
         node = self._current_user_task(user_task)
-        node.actions.append(
-            UTActionTrigger(
-                cancel=UTActionTrigger.UTACancel(), delay_seconds=to_variable_assignment(delay_in_seconds), hook=hook
-            )
+        node.actions.add(
+            cancel=UTActionTrigger.UTACancel(), delay_seconds=to_variable_assignment(delay_in_seconds), hook=hook
         )

@@ -12,14 +12,12 @@ from typing import Any, cast
 
 import grpc
 from google.protobuf.json_format import MessageToDict
-from google.protobuf.message import Message
-from google.protobuf.struct_pb2 import Struct
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.data_files import recovery, shard_recovery
-from littlehorse.cli.display.output import Block, CommandResult, Table
+from littlehorse.cli.display.output import Block, CommandResult, Table, struct_of
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.parser import whole_number
+from littlehorse.cli.parser import add_command, whole_number
 from littlehorse.connection.admin.admin_pb2 import (
     ClusterStatusRequest,
     ClusterStatusResponse,
@@ -50,48 +48,44 @@ POLL_SECONDS = 0.2
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
     """Declares the subcommands."""
     actions = parser.add_subparsers(required=True, metavar="ACTION")
-    status_parser = actions.add_parser(
-        "status", parents=[output], help="show the servers, which of them lead and which lag behind"
-    )
-    status_parser.set_defaults(carry_out=status)
-    remove_parser = actions.add_parser("remove", parents=[output], help="remove a server from the cluster permanently")
+    add_command(actions, "status", status, "show the servers, which of them lead and which lag behind", output)
+    remove_parser = add_command(actions, "remove", remove, "remove a server from the cluster permanently", output)
     remove_parser.add_argument(
         "server", metavar="SERVER", type=whole_number, help="number of the server, as `lh cluster status` shows it"
     )
-    remove_parser.set_defaults(carry_out=remove)
-    drain_parser = actions.add_parser(
-        "drain", parents=[output], help="hand over the shards that a server leads, so that you can stop it"
+    drain_parser = add_command(
+        actions, "drain", drain, "hand over the shards that a server leads, so that you can stop it", output
     )
     drain_parser.add_argument("server", metavar="SERVER", type=whole_number, help="number of the server")
     drain_parser.add_argument("--end", action="store_true", help="let the server lead again; a restart does the same")
-    drain_parser.set_defaults(carry_out=drain)
-    transfer_parser = actions.add_parser("transfer", parents=[output], help="make another server the leader of a shard")
+    transfer_parser = add_command(actions, "transfer", transfer, "make another server the leader of a shard", output)
     transfer_parser.add_argument("shard", metavar="SHARD", help="name of the shard, as `lh cluster status` shows it")
     transfer_parser.add_argument(
         "--to", metavar="SERVER", type=whole_number, help="number of the new leader (default: the most suitable server)"
     )
-    transfer_parser.set_defaults(carry_out=transfer)
-    split_parser = actions.add_parser(
-        "split", parents=[output], help="add a shard, which gets half of the runs of another one"
+    split_parser = add_command(
+        actions, "split", split, "add a shard, which gets half of the runs of another one", output
     )
     split_parser.add_argument("shard", metavar="SHARD", help="name of the shard, as `lh cluster status` shows it")
-    split_parser.set_defaults(carry_out=split)
-    set_parser = actions.add_parser("set", parents=[output], help="change how many servers store each shard")
+    set_parser = add_command(actions, "set", set_copies, "change how many servers store each shard", output)
     set_parser.add_argument("name", choices=["copies"], help="what to change")
     set_parser.add_argument("value", metavar="N", type=whole_number, help="3 or 5")
-    set_parser.set_defaults(carry_out=set_copies)
-    recover_parser = actions.add_parser(
-        "recover", parents=[output], help="let one server continue alone after most servers are permanently lost"
+    recover_parser = add_command(
+        actions,
+        "recover",
+        recovery.recover,
+        "let one server continue alone after most servers are permanently lost",
+        output,
     )
     recovery.add_arguments(recover_parser)
-    recover_parser.set_defaults(carry_out=recovery.recover)
-    shards_parser = actions.add_parser(
+    shards_parser = add_command(
+        actions,
         "recover-shards",
-        parents=[output],
-        help="restart shards that have lost most of their servers, while the others keep working",
+        shard_recovery.recover,
+        "restart shards that have lost most of their servers, while the others keep working",
+        output,
     )
     shard_recovery.add_arguments(shards_parser)
-    shards_parser.set_defaults(carry_out=shard_recovery.recover)
 
 
 def _connect(connection: Connection, address: str) -> Connection:
@@ -170,13 +164,9 @@ def remove(connection: Connection, arguments: argparse.Namespace) -> CommandResu
             "first."
         )
     connection.call_admin("RemoveServer", RemoveServerRequest(server=server))
-
-    def has_no_replica(now: ClusterView) -> bool:
-        return not now.stored(server)
-
     cluster = _wait_until(
         connection,
-        has_no_replica,
+        lambda now: not now.stored(server),
         f"server {server} is still a member of some shards; the cluster continues to remove it",
     )
     return _result(cluster, f"Server {server} has left the cluster and is stopping. You can delete its data directory.")
@@ -208,8 +198,7 @@ def transfer(connection: Connection, arguments: argparse.Namespace) -> CommandRe
             if cluster.servers
             else "This server is not part of a cluster."
         )
-    settings = replace(connection.settings, address=cluster.servers[leader].addresses[0], listed=())
-    with Connection(settings) as at_leader:
+    with _connect(connection, cluster.servers[leader].addresses[0]) as at_leader:
         reply: TransferShardResponse = at_leader.call_admin(
             "TransferShard", TransferShardRequest(shard=shard, to=arguments.to)
         )
@@ -280,24 +269,18 @@ def _result(cluster: ClusterView, note: str = "") -> CommandResult:
         move = _describe_move(moves[shard]) if shard in moves else ""
         share = f"{group.slots / SLOTS:.0%}" if group.slots else ""
         shards.rows.append([shard, str(leader or "none"), voters, learners, share, str(group.last), move])
-        reply["shards"].append(_to_dict(group) | {"leader": leader})
+        reply["shards"].append(MessageToDict(to_struct(group)) | {"leader": leader})
     copies = cluster.copies
     reply["copies"] = copies or None
     reply["isPartial"] = bool(cluster.servers_without_health)
     reply["problems"] = [
         {"server": it, "text": text} for it in sorted(cluster.reports) for text in cluster.problems(it)
     ]
-    message = Struct()
-    message.update(reply)
     blocks: list[Block] = [servers, shards] if cluster.servers else [shards]
     sentences = [summary(cluster), *advice(cluster)]
     texts = [note, *(sentence.text for sentence in sentences), f"Copies of each shard: {copies}." if copies else ""]
     lines = [" ".join(filter(None, texts)), *(problem.text for problem in reported_problems(cluster))]
-    return CommandResult(message, blocks, "\n".join(lines))
-
-
-def _to_dict(message: Message) -> dict[str, Any]:
-    return MessageToDict(to_struct(message))
+    return CommandResult(struct_of(reply), blocks, "\n".join(lines))
 
 
 def _describe_move(move: ReplicaMove) -> str:

@@ -31,7 +31,6 @@ from littlehorse.model import (
 )
 from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.text.keys import KEY_PREFIX
-from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import record_schema
 from littlehorse.web.api import response_schemas as schemas
 from littlehorse.web.api.bodies import process
@@ -39,7 +38,7 @@ from littlehorse.web.api.connection import CallerConnection
 from littlehorse.web.api.interfaces import EventInterface, WorkflowInterface
 from littlehorse.web.api.operation import KEY_HEADER, Call, Operation
 from littlehorse.web.api.repetitions import differs, differs_by_schema
-from littlehorse.web.api.responses import Problem, json_response, refusals_at
+from littlehorse.web.api.responses import Problem, json_response, mismatches_in, refusals_at
 from littlehorse.web.api.starts import START_QUERY, options_in, start_with_options
 
 
@@ -125,10 +124,8 @@ async def _post_with_start(call: Call) -> Response:
     id = ExternalEventId(external_event_def_id=ExternalEventDefId(name=call.path["event"]), guid=new_id(call.key_id))
 
     async def start(workflow: WorkflowInterface) -> StartWfRunResponse:
-        try:
+        with mismatches_in("inputs"):
             inputs = await process(call.body, lambda: workflow.read_inputs(fields.get("inputs") or {}))
-        except ValueMismatch as mismatch:
-            raise mismatch.inside("inputs") from None
         run = RunWfRequest(wf_spec_name=workflow.id.name, id=id_of_key(fields["key"]), variables=inputs)
         request = with_options(run, {"if_ended": "start", **options_in(call, fields["key"])})
         request.event.external_event_def_id.name, request.event.guid = call.path["event"], id.guid

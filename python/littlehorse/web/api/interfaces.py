@@ -25,6 +25,7 @@ from littlehorse.values.readers.schema_values import is_wrapper as is_wrapper
 from littlehorse.values.readers.schema_values import unwrapped as unwrapped
 from littlehorse.web.api.connection import CallerConnection, Metadata
 from littlehorse.web.api.repetitions import differs, differs_by_schema
+from littlehorse.web.api.responses import mismatches_in
 
 CACHE_SECONDS = 1.0
 """How long a description is used. Its caller may lose the right to read it, and a deployment may make it stricter."""
@@ -170,15 +171,11 @@ class EventInterface:
         if isinstance(data, WrittenFloat) and not is_typed and str(data.exact) != str(Decimal(repr(data))):
             return VariableValue(json_obj=write_json(data))  # a Decimal needs these digits (03/E-1381)
         if data is None or not is_typed:
-            try:
+            with mismatches_in("content"):
                 return sent_value(data, {}, {})
-            except ValueMismatch as mismatch:
-                raise mismatch.inside("content") from None
         declared = self.definition.type_information.return_type
-        try:
+        with mismatches_in("content"):
             content = reader_of(schema_of(declared, self._struct_defs), drops_unknown)(data)
-        except ValueMismatch as mismatch:
-            raise mismatch.inside("content") from None
         return from_json(content, declared, "content", self._struct_defs)
 
 

@@ -76,6 +76,15 @@ def refusals_at(*place: str) -> Iterator[None]:
         raise ValueMismatch(mismatch.reason, (*place, *mismatch.path)) from error
 
 
+@contextmanager
+def mismatches_in(name: str) -> Iterator[None]:
+    """Raises a ValueMismatch inside this field of the body."""
+    try:
+        yield
+    except ValueMismatch as mismatch:
+        raise mismatch.inside(name) from None
+
+
 def problem_of(error: ClientError) -> Problem:
     """Converts an error of the server or of the client."""
     cause = error.__cause__

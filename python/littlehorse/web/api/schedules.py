@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
 from dataclasses import asdict
+from functools import partial
 from typing import Any
 
 from starlette.responses import Response
@@ -22,12 +22,11 @@ from littlehorse.connection.admin.schedules import (
 from littlehorse.durable.job_workflow import register_if_missing
 from littlehorse.model import DeleteScheduledWfRunRequest, ScheduledWfRunId, ScheduleWfRequest
 from littlehorse.runs.fallback.names import named_task
-from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import Schema, record_schema
 from littlehorse.web.api import response_schemas as schemas
 from littlehorse.web.api.interfaces import WorkflowInterface
 from littlehorse.web.api.operation import Call, Operation
-from littlehorse.web.api.responses import Problem, json_response, refusals_at
+from littlehorse.web.api.responses import Problem, json_response, mismatches_in, refusals_at
 
 _PATH = "/schedules/{schedule}"
 _TIMING: dict[str, Schema] = {
@@ -98,10 +97,8 @@ async def _put(call: Call) -> Response:
 
     async def put(workflow: WorkflowInterface) -> Response:
         request = await _request(call, fields)
-        try:
+        with mismatches_in("inputs"):
             inputs = workflow.read_inputs(fields.get("inputs", {}))
-        except ValueMismatch as mismatch:
-            raise mismatch.inside("inputs") from None
         request.target.CopyFrom(ScheduleWfRequest(wf_spec_name=name, variables=inputs))
         return await _change(call, request)
 
@@ -123,11 +120,8 @@ async def _list(call: Call) -> Response:
     return json_response({"schedules": [_schedule_json(each) for each in found.schedules]})
 
 
-def _pausing(is_paused: bool) -> Callable[[Call], Awaitable[Response]]:
-    async def pause(call: Call) -> Response:
-        return await _change(call, ChangeScheduleRequest(id=await _id(call), is_paused=is_paused))
-
-    return pause
+async def _set_paused(is_paused: bool, call: Call) -> Response:
+    return await _change(call, ChangeScheduleRequest(id=await _id(call), is_paused=is_paused))
 
 
 async def _run_now(call: Call) -> Response:
@@ -168,8 +162,8 @@ OPERATIONS = [
         "PATCH", _PATH, "update_schedule", "Change times or policies", _patch, _ONE, body=record_schema(_CHANGES)
     ),
     Operation("DELETE", _PATH, "delete_schedule", "Delete a schedule", _delete, {204: ("It was deleted", None)}),
-    Operation("POST", f"{_PATH}/pause", "pause_schedule", "Pause a schedule", _pausing(True), _ONE),
-    Operation("POST", f"{_PATH}/resume", "resume_schedule", "Resume a schedule", _pausing(False), _ONE),
+    Operation("POST", f"{_PATH}/pause", "pause_schedule", "Pause a schedule", partial(_set_paused, True), _ONE),
+    Operation("POST", f"{_PATH}/resume", "resume_schedule", "Resume a schedule", partial(_set_paused, False), _ONE),
     Operation(
         "POST",
         f"{_PATH}/runs",

@@ -15,12 +15,11 @@ from littlehorse.client.catalog.schemas import to_json
 from littlehorse.connection.admin.admin_pb2 import ChangeInboxTaskRequest, InboxTask, SearchInboxRequest
 from littlehorse.model import UserTaskRunId, VariableValue
 from littlehorse.text.run_ids import run_name
-from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import Schema, or_null, record_schema
 from littlehorse.web.api import response_schemas as schemas
 from littlehorse.web.api.bodies import process
 from littlehorse.web.api.operation import Call, Operation
-from littlehorse.web.api.responses import Problem, json_response, refusals_at
+from littlehorse.web.api.responses import Problem, json_response, mismatches_in, refusals_at
 
 _LISTS = {
     "open": SearchInboxRequest.OPEN,
@@ -70,10 +69,8 @@ async def _get(call: Call) -> Response:
 async def _read_answers(call: Call, form: Answers, answers: dict[str, Any]) -> dict[str, VariableValue]:
     """Converts answers to the types of their fields. The server checks that the required ones are present."""
     optional = record_schema({name: or_null(each) for name, each in form.schema["properties"].items()})
-    try:
+    with mismatches_in("answers"):
         return await process(call.body, lambda: form.read(answers if form.is_checked else reader_of(optional)(answers)))
-    except ValueMismatch as mismatch:
-        raise mismatch.inside("answers") from None
 
 
 async def _change(action: ChangeInboxTaskRequest.Action, call: Call) -> Response:

@@ -41,7 +41,7 @@ class Replay:
                 (path / ERASED_MARKER).touch()
                 stores[shard] = Store(path, memory)
                 stack.callback(stores[shard].close)
-                keep_slots(stores[shard], sources[shard].run_shards(), self.origin.run_shards)
+                keep_slots(stores[shard], sources[shard].run_shards, self.origin.run_shards)
             yield stores
 
     def apply(self, stores: Mapping[int, ports.Store], until_ms: int, target: Path | None = None) -> None:

@@ -48,8 +48,9 @@ class Source(Protocol):
     def log(self, scratch: Path) -> LogRange:
         """Returns the log. It may create `scratch` for that."""
 
+    @property
     def run_shards(self) -> int:
-        """Returns the number of run shards that the server had when the stores were copied."""
+        """The number of run shards that the server had when the stores were copied."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,6 +106,7 @@ class ArchivedCopy:
         first, manifest = self.copy.log_from, self.part.manifest
         return LogRange(self.part.local_log(first, scratch), first, manifest.last, manifest.end)
 
+    @property
     def run_shards(self) -> int:
         """See `Source`."""
         return self.copy.empty_shard or self.part.copied_run_shards(self.copy)
@@ -115,7 +117,7 @@ class BackupDirectory:
     """A backup in a directory, or one server's piece of it. See `Source`."""
 
     path: Path
-    shard_count: int
+    run_shards: int
     extent: tuple[int, int, int] | None = None
     """The log as it was written, if that is known."""
 
@@ -131,10 +133,6 @@ class BackupDirectory:
         """See `Source`."""
         return LogRange(self.path / "log", *(self.extent or log_extent(self.path / "log")))
 
-    def run_shards(self) -> int:
-        """See `Source`."""
-        return self.shard_count
-
 
 @dataclass(frozen=True, slots=True, eq=False)
 class BackupObjects:
@@ -142,7 +140,7 @@ class BackupObjects:
 
     repository: Repository
     manifest: BackupManifest
-    shard_count: int
+    run_shards: int
 
     def size(self, shard: int) -> int:
         """See `Source`."""
@@ -158,10 +156,6 @@ class BackupObjects:
         scratch.parent.mkdir(parents=True, exist_ok=True)
         self.repository.fetch(self.manifest.below("log"), scratch)
         return LogRange(scratch, *log_extent(scratch))
-
-    def run_shards(self) -> int:
-        """See `Source`."""
-        return self.shard_count
 
 
 def store_folder(shard: int) -> str:
