@@ -67,7 +67,7 @@ class ReplicaSource:
             shutil.rmtree(copy, ignore_errors=True)
             copy.parent.mkdir(parents=True, exist_ok=True)
             checkpoint_store(store, copy, self._engine.applied_erasures)
-        return PrepareReplicaResponse(files={path.name: path.stat().st_size for path in copy.iterdir()})
+            return PrepareReplicaResponse(files={path.name: path.stat().st_size for path in copy.iterdir()})
 
     def _group(self, shard: int) -> GroupStatus:
         return next(group for group in parse_groups(self._engine.group_statuses()) if group.shard == shard)
