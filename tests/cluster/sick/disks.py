@@ -22,3 +22,8 @@ def control_disks(servers: Cluster, folder: Path) -> None:
 def delay(servers: Cluster, at: int, seconds: float) -> None:
     """Makes each sync of a server take this long."""
     Path(f"{servers.servers[at].data_dir}.delay").write_bytes(b"." * round(seconds * 10))
+
+
+def hang_from_checkpoint(servers: Cluster, at: int) -> None:
+    """Makes all syncs of a server hang from its next checkpoint on, until `delay` is called."""
+    Path(f"{servers.servers[at].data_dir}.delay.next").write_bytes(b"." * 36_000)

@@ -8,6 +8,7 @@ import re
 import signal
 import subprocess
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import grpc
@@ -16,7 +17,8 @@ import pytest
 from littlehorse.model import LittleHorseStub, PutTaskDefRequest
 from tests.cluster.links import Links
 from tests.cluster.servers import Cluster, cluster, fetch_probe
-from tests.cluster.sick.disks import control_disks, delay
+from tests.cluster.sick.disks import control_disks, delay, hang_from_checkpoint
+from tests.faults.backups import lh
 from tests.support.driver import DEADLINE_SECONDS, LH, eventually
 from tests.support.ports import free_port
 
@@ -108,3 +110,16 @@ def test_the_status_names_the_cause(scene: Scene) -> None:
     for _ in range(40):  # they wait for a leader, and occupy all threads for definitions
         scene.write()
     scene.await_status(r"WORK HAS STOPPED(.|\n)*Server 1: it is not ready(.|\n)*problems of servers 2 and 3")
+
+
+def test_a_disk_that_stops_the_interpreter_is_named(scene: Scene, tmp_path: Path) -> None:
+    """03/E-1516: the checkpoint of a backup syncs with the GIL held, so the server cannot describe itself."""
+    sick = scene.servers.servers[2]
+    hang_from_checkpoint(scene.servers, 2)
+    with ThreadPoolExecutor(1) as thread:
+        backup = thread.submit(lh, "backup", tmp_path / "backup", address=sick.address)
+        try:
+            scene.await_status(r"Server 3: the disk has been busy with one write(.|\n)*lacks the problems of server 3")
+        finally:
+            delay(scene.servers, 2, 0)
+        assert backup.result().returncode == 0

@@ -255,6 +255,7 @@ def test_a_whole_server(start: Start) -> None:
     names = {name for name, _ in found}
     missing = {metric for metric in METRICS if not any(name.startswith(metric) for name in names)}
     alone = {"lh_clock_ahead_seconds", "lh_other_disk_space", "lh_other_responds", "lh_shard_missing_replicas"}
+    alone.add("lh_other_write_pending_seconds")
     unused = {"lh_in_memory_task_queue_size", "lh_backup_age_seconds", "lh_archive_lag_seconds"}
     assert missing == {*unused, "lh_certificate_valid_seconds", *alone}, "no task waits, and there is no other server"
 

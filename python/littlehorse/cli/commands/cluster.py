@@ -274,7 +274,9 @@ def _result(cluster: ClusterView, note: str = "") -> CommandResult:
     reply["copies"] = copies or None
     reply["isPartial"] = bool(cluster.servers_without_health)
     reply["problems"] = [
-        {"server": it, "text": text} for it in sorted(cluster.reports) for text in cluster.problems(it)
+        {"server": it, "text": text}
+        for it in sorted({*cluster.servers, *cluster.reports})
+        for text in cluster.problems(it)
     ]
     blocks: list[Block] = [servers, shards] if cluster.servers else [shards]
     sentences = [summary(cluster), *advice(cluster)]

@@ -92,7 +92,7 @@ def advice(cluster: ClusterView) -> list[Advice]:
 def reported_problems(cluster: ClusterView) -> list[Advice]:
     """Returns what the servers report about themselves, equal problems once, and whose report is missing."""
     servers: dict[str, list[int]] = {}
-    for server in sorted(cluster.reports):
+    for server in sorted({*cluster.servers, *cluster.reports}):
         for problem in cluster.problems(server):
             servers.setdefault(problem, []).append(server)
     found = [

@@ -188,8 +188,12 @@ class ClusterView:
         return {server: sorted(others) for server, others in links.items() if others}
 
     def problems(self, server: int) -> list[str]:
-        """Returns what a server reports about itself, each in a sentence without its full stop."""
+        """Returns what a server reports about itself, or else another one about its disk, without full stops."""
         report = self.reports.get(server, ClusterStatusResponse())
+        if not report.HasField("health"):
+            heard = (it.health.disk_problems.get(server) for it in self.reports.values())
+            if problem := next(filter(None, heard), None):
+                return [problem]
         obstacle = [f"it is not ready, because {report.health.obstacle}"] if report.health.obstacle else []
         # Older releases report only the problems of their replicas.
         return list(dict.fromkeys([*obstacle, *report.health.problems, *report.replica_problems]))

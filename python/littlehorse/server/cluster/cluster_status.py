@@ -16,6 +16,7 @@ from littlehorse.server.cluster.membership.group_plan import PlannedReplicas
 from littlehorse.server.cluster.membership.groups import GroupStatus, shard_name
 from littlehorse.server.cluster.placement.placement_registry import NONE
 from littlehorse.server.monitoring.metric_samples import Sample
+from littlehorse.server.monitoring.server_status import disk_problems_of_others
 
 
 def cluster_status(cluster: Membership, *, with_others: bool) -> ClusterStatusResponse:
@@ -54,6 +55,7 @@ def server_status(cluster: Membership, groups: Iterable[GroupStatus]) -> Cluster
             problems=cluster.all_problems(),
             obstacle=cluster.obstacle(),
             reached=sorted(cluster.responding_servers()),
+            disk_problems=disk_problems_of_others(samples),
         ),
     )
     if cluster.is_damaged():

@@ -84,7 +84,16 @@ def clock_problem(samples: MetricSamples) -> str | None:
 
 def pending_write_problem(samples: MetricSamples) -> str | None:
     """Returns for how long the present write of the log has been waiting for the disk; None if that is usual."""
-    seconds = samples.total("lh_log_write_pending_seconds")
+    return _write_problem(samples.total("lh_log_write_pending_seconds"))
+
+
+def disk_problems_of_others(samples: MetricSamples) -> dict[int, str]:
+    """Returns the same by other server. Its engine reports that even while a sync of its store holds the GIL."""
+    writes = samples.by_name("lh_other_write_pending_seconds")
+    return {int(labels["server"]): problem for labels, seconds in writes if (problem := _write_problem(seconds))}
+
+
+def _write_problem(seconds: float) -> str | None:
     is_slow = seconds >= SLOW_WRITE_SECONDS
     return f"the disk has been busy with one write of the log for {seconds:.0f} s" if is_slow else None
 

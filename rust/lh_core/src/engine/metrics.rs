@@ -121,8 +121,13 @@ pub fn peer_samples(peers: &Peers, samples: &mut Vec<Sample>) {
         samples.push(("lh_clock_ahead_seconds", Vec::new(), offset_us as f64 / 1e6));
     }
     for (server, _) in peers.responses() {
-        let Some(space) = statuses.disk_space_of(server) else { continue };
-        samples.push(("lh_other_disk_space", vec![("server", server.to_string())], f64::from(space as u8)));
+        let label = || vec![("server", server.to_string())];
+        if let Some(space) = statuses.disk_space_of(server) {
+            samples.push(("lh_other_disk_space", label(), f64::from(space as u8)));
+        }
+        if let Some(pending_ns) = statuses.pending_write_ns_of(server) {
+            samples.push(("lh_other_write_pending_seconds", label(), seconds(pending_ns)));
+        }
     }
 }
 

@@ -37,6 +37,7 @@ struct RemoteStatus {
     last_response_ns: u64,
     /// `None` if its release does not report it.
     disk_space: Option<DiskSpace>,
+    pending_write_ns: u64,
 }
 
 impl ServerStatuses {
@@ -77,7 +78,8 @@ impl ServerStatuses {
                 spaces: self.remote_disk_space().into_iter().map(|(server, space)| (server, space as u32)).collect(),
                 leaders: self.leaders.all(),
             });
-            let report = internal::StatusReport { wall_us, space, leaders: self.local_leaders(), summary };
+            let (leaders, pending_write_ns) = (self.local_leaders(), self.metrics.log_writes.current_write_ns());
+            let report = internal::StatusReport { wall_us, space, leaders, summary, pending_write_ns };
             internal::PeerReply { outcome: Some(Outcome::Status(report)) }.encode_to_vec()
         })
     }
@@ -86,11 +88,13 @@ impl ServerStatuses {
     /// reports no status.
     pub fn record_response(&self, server: u64, requested_ns: u64, response: &[u8]) {
         let response = internal::PeerReply::decode(response).ok().and_then(|response| response.outcome);
-        let mut status = RemoteStatus { last_response_ns: self.now_ns(), disk_space: None };
-        if let Some(Outcome::Status(internal::StatusReport { wall_us, space, leaders, summary })) = response {
+        let mut status = RemoteStatus { last_response_ns: self.now_ns(), ..RemoteStatus::default() };
+        if let Some(Outcome::Status(report)) = response {
+            let internal::StatusReport { wall_us, space, leaders, summary, pending_write_ns } = report;
             leaders.into_iter().for_each(|leader| self.leaders.record(leader));
             self.clock.record_sample(server, requested_ns, wall_us);
             status.disk_space = Some(to_disk_space(space));
+            status.pending_write_ns = pending_write_ns;
             summary.into_iter().for_each(|summary| self.record_summary(summary));
         }
         self.lock().insert(server, status);
@@ -144,6 +148,12 @@ impl ServerStatuses {
     /// Returns the free space that the other servers have last reported to this one.
     pub fn remote_disk_space(&self) -> Vec<(u64, DiskSpace)> {
         self.lock().iter().filter_map(|(server, status)| Some((*server, status.disk_space?))).collect()
+    }
+
+    /// Returns for how long a write of another server's log had been waiting; `None` without a recent response.
+    pub fn pending_write_ns_of(&self, server: u64) -> Option<u64> {
+        let pending_ns = self.lock().get(&server)?.pending_write_ns;
+        self.is_responsive(server).then_some(pending_ns)
     }
 
     /// Returns the latest known free space on the disk of another server, from its own status or from the summary.
