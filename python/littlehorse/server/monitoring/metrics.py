@@ -40,7 +40,7 @@ METRICS = {
         "Duration of each write of the log with its sync, which is the latency of the disk",
     ),
     "lh_log_write_pending_seconds": ("gauge", "Duration so far of the write in progress"),
-    "lh_other_disk_space": ("gauge", "lh_disk_space of another server of the cluster, as this server last heard"),
+    "lh_other_disk_space": ("gauge", "The value of lh_disk_space at another server, as this server last heard"),
     "lh_other_write_pending_seconds": ("gauge", "Duration so far of another server's write, as this server last heard"),
     "lh_other_responds": ("gauge", "1 while another server of the cluster responds to this one"),
     "lh_removed": ("gauge", "1 once the cluster has removed this server"),
