@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from collections import Counter
 from collections.abc import Mapping
+from dataclasses import replace
 
 import pytest
 
@@ -75,6 +76,11 @@ class SimulatedCluster:
     def store_voters(self, voters: Mapping[int, frozenset[int]]) -> None:
         """The part that changes it."""
         self.plan |= {shard: PlannedReplicas(servers) for shard, servers in voters.items()}
+
+    def store_learner(self, server: int, *, is_learner: bool) -> None:
+        """The part that gives a server all shards for a backup."""
+        for shard, it in self.plan.items():
+            self.plan[shard] = replace(it, learners=it.learners | {server} if is_learner else it.learners - {server})
 
     def transfer(self, leader: int, shard: int, server: int) -> None:
         """Changes the leader of a shard."""
@@ -333,3 +339,16 @@ def test_many_servers_come_to_rest_after_failures(servers: int, shards: int, see
     assert max(copies.values()) <= 1.3 * min(copies.values())
     for shard in range(shards):
         assert len(cluster.voters(shard)) == len({server % 10 for server in cluster.voters(shard)}) == 3
+
+
+def test_a_server_that_has_died_in_a_backup_can_be_removed() -> None:
+    """03/E-1960: it would give up the replicas of the backup itself, but it never returns."""
+    cluster = SimulatedCluster(5, 3)
+    cluster.run()
+    cluster.store_learner(5, is_learner=True)
+    cluster.silent.add(5)
+    cluster.run(1)
+    assert {it.learners for it in cluster.plan.values()} == {frozenset({5})}
+    cluster.entries[5].state = SERVER_LEAVING
+    cluster.run(1)
+    assert not any(it.learners for it in cluster.plan.values())

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import TypeVar
 
-from littlehorse.server.cluster.membership.group_plan import CAUGHT_UP_ENTRIES
+from littlehorse.server.cluster.membership.group_plan import CAUGHT_UP_ENTRIES, PlannedReplicas
 from littlehorse.server.cluster.placement.copies import CopiesRegistry, agreed_copies, provisional_copies
 from littlehorse.server.cluster.placement.leader_plan import plan_leaders
 from littlehorse.server.cluster.placement.placement_delays import SILENT_STATES, PlannedRound
@@ -89,9 +89,11 @@ class PlacementPlanner:
 
     def step(self) -> float:
         """Plans the next moves of replicas and leaders; returns the seconds to pause."""
-        plan = {shard: planned.voters for shard, planned in self._registry.current().items()}
+        stored = self._registry.current()
+        plan = {shard: planned.voters for shard, planned in stored.items()}
         entries = {number: entry for number, entry in self._servers().items() if entry.state != SERVER_REMOVED}
         reports = self._reports()
+        self._end_lost_backups(stored.values(), entries, reports)
         copies = self._number_of_copies(entries, reports, max(map(len, plan.values()), default=0))
         groups = {group.shard: (leader, group) for leader, it in reports.items() for group in it.groups}
         groups.pop(METADATA_SHARD, None)
@@ -111,6 +113,14 @@ class PlacementPlanner:
             self._balance_leaders(entries, groups, hot, _ends_of_broken_links(reports) | _with_slow_disks(reports))
         self._replace_leaving_leaders(entries, groups)
         return INTERVAL_SECONDS
+
+    def _end_lost_backups(
+        self, plan: Iterable[PlannedReplicas], entries: Mapping[int, ServerEntry], responding: Collection[int]
+    ) -> None:
+        """Takes the replicas of a backup from a server that will not return to give them up, and so could not leave."""
+        for server in {server for planned in plan for server in planned.learners if server not in responding}:
+            if server not in entries or entries[server].state == SERVER_LEAVING:
+                self._registry.store_learner(server, is_learner=False)
 
     def _plan_present_members(
         self,
