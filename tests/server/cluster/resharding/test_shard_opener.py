@@ -10,10 +10,14 @@ from typing import Any
 import pytest
 
 from littlehorse.server import engine
+from littlehorse.server.cluster.membership.group_plan import PlannedReplicas
+from littlehorse.server.cluster.placement.placement_delays import PlannedRound
+from littlehorse.server.cluster.placement.server_loads import ServerCapacity, ServerState, ShardLoad
 from littlehorse.server.cluster.resharding import shard_opener
 from littlehorse.server.cluster.resharding.cluster_shards import ClusterShards
 from littlehorse.server.cluster.resharding.shard_requests import split_shard
 from littlehorse.server.errors import Code, RpcError
+from littlehorse.server.internal.cluster_pb2 import SERVER_MEMBER, SERVER_REMOVED, ServerEntry
 from littlehorse.server.internal.server_calls_pb2 import AddShardsRequest
 from littlehorse.server.server import Server
 from littlehorse.server.settings.config import from_arguments
@@ -112,3 +116,20 @@ def test_a_server_that_refuses_or_is_silent_does_not_delay_the_others() -> None:
         "the cluster gets 2 shards when server 2 can open them: its disk is nearly full",
     ]
     assert asked == [2, 3]
+
+
+@pytest.mark.parametrize(("planned", "expected"), [((1, 4, 5), [1, 4, 5]), ((1, 2, 3), [])])
+def test_a_new_shard_gets_no_server_that_has_left(planned: tuple[int, ...], expected: list[int]) -> None:
+    """03/E-1961: a server that leads the metadata again still has the plan of its earlier term."""
+    entries = {
+        number: ServerEntry(state=SERVER_REMOVED if number in (2, 3) else SERVER_MEMBER) for number in range(1, 6)
+    }
+    capacities = dict.fromkeys(planned, ServerCapacity("", ServerState.OPEN, 100 << 30))
+    parts: Any = SimpleNamespace(
+        this=SimpleNamespace(number=1),
+        groups=list,
+        known_servers=lambda: entries,
+        plan=lambda: {0: PlannedReplicas(frozenset({1, 4, 5}))},
+        latest_plan=PlannedRound(capacities, {0: ShardLoad(frozenset(planned), 0, 0.0)}, 3, {}, {}),
+    )
+    assert ClusterShards(parts, parts, parts, parts).first_voters(1) == expected

@@ -93,14 +93,12 @@ class ClusterShards:
             if known_shards >= EARLIER_SHARDS_MAX and not (plan and known_shards - 1 in plan.shards):
                 # The same servers would get the next shards, too.
                 return []
-            return (first_servers(plan.servers, plan.shards, plan.copies) if plan else []) or self._planned_voters()
+            best = first_servers(plan.servers, plan.shards, plan.copies) if plan else []
+            voters = set(best or self._replicas.plan()[0].voters)
+            # The plan may be from an earlier term of this leader, and a shard of removed servers would never start.
+            return sorted(voters) if voters <= self._others() | {self._cluster.this.number} else []
         group = groups.get(known_shards, groups[METADATA_SHARD])
         return [] if group.is_changing else sorted(group.voters)
-
-    def _planned_voters(self) -> list[int]:
-        """Returns the servers of the first shard, if all of them stay."""
-        voters = self._replicas.plan()[0].voters
-        return sorted(voters) if voters <= self._others() | {self._cluster.this.number} else []
 
     def size(self) -> ClusterSize:
         """Returns what determines the number of run shards."""
