@@ -191,8 +191,8 @@ class ClusterView:
         """Returns what a server reports about itself, or else another one about its disk, without full stops."""
         report = self.reports.get(server, ClusterStatusResponse())
         if not report.HasField("health"):
-            heard = (it.health.disk_problems.get(server) for it in self.reports.values())
-            if problem := next(filter(None, heard), None):
+            reported = (it.health.disk_problems.get(server) for it in self.reports.values())
+            if problem := next(filter(None, reported), None):
                 return [problem]
         obstacle = [f"it is not ready, because {report.health.obstacle}"] if report.health.obstacle else []
         # Older releases report only the problems of their replicas.
