@@ -8,6 +8,7 @@ import pytest
 from google.protobuf.struct_pb2 import Struct
 
 from littlehorse.connection.admin import admin_pb2 as admin
+from littlehorse.connection.admin.admin_pb2 import ServerHealth
 from littlehorse.connection.admin.struct_form import InvalidStruct, from_struct, to_struct
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.cluster_pb2 import ServerEntry
@@ -71,3 +72,10 @@ def test_copies_of_stored_messages_have_all_fields(stored: Any, sent: Any) -> No
             assert [(it.number, it.name) for it in one.enum_type.values] == [
                 (it.number, it.name) for it in other.enum_type.values
             ]
+
+
+def test_a_number_as_the_key_of_a_map_becomes_text() -> None:
+    """A Struct has no other keys."""
+    health = ServerHealth(disk_problems={3: "it hangs"})
+    assert dict(to_struct(health)["diskProblems"]) == {"3": "it hangs"}
+    assert from_struct(to_struct(health), ServerHealth) == health

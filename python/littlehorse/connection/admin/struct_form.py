@@ -74,7 +74,7 @@ def _fields(message: Message, with_defaults: bool) -> dict[str, Any]:
 def _from_field(field: Field, value: Any, with_defaults: bool) -> Any:
     if _is_map(field):
         kind = field.message_type.fields_by_name["value"]
-        return {name: _from_value(field, kind, value[name], with_defaults) for name in value}
+        return {str(name): _from_value(field, kind, value[name], with_defaults) for name in value}
     if field.is_repeated:
         return [_from_value(field, field, one, with_defaults) for one in value]
     return _from_value(field, field, value, with_defaults)
@@ -121,7 +121,9 @@ def _set(message: Message, field: Field, value: Value, is_strict: bool) -> None:
     target = getattr(message, field.name)
     if _is_map(field):
         kind = field.message_type.fields_by_name["value"]
-        for name, one in value.struct_value.fields.items():
+        has_numbers = field.message_type.fields_by_name["key"].type != field.TYPE_STRING
+        for text, one in value.struct_value.fields.items():
+            name = int(text) if has_numbers else text
             if kind.message_type is None:
                 target[name] = _to_scalar(kind, one)
             else:
