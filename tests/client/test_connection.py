@@ -110,25 +110,27 @@ def test_several_servers_with_asyncio(lh_server: Server, monkeypatch: pytest.Mon
 def test_only_reads_are_repeated_after_they_were_sent(lh_server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     """A server that fails during a call may have executed it."""
 
-    class FailingOnce(grpc.GenericRpcHandler):
+    class Failing(grpc.GenericRpcHandler):
         def __init__(self) -> None:
             self.calls: list[str] = []
 
         def service(self, details: Any) -> Any:
-            self.calls.append(details.method.rpartition("/")[2])
-            is_first = self.calls.count(self.calls[-1]) == 1
-            code = grpc.StatusCode.UNAVAILABLE if is_first else grpc.StatusCode.NOT_FOUND
+            if (rpc := details.method.rpartition("/")[2]) == "Check":
+                return None
+            self.calls.append(rpc)
+            code = grpc.StatusCode.UNAVAILABLE
             return grpc.unary_unary_rpc_method_handler(lambda _, context: context.abort(code, "Connection reset"))
 
-    handler = FailingOnce()
+    handler = Failing()
     failing = grpc.server(ThreadPoolExecutor(1), [handler])
     monkeypatch.setenv("LHC_API_HOST", f"127.0.0.1:{failing.add_insecure_port('127.0.0.1:0')}, {lh_server.address}")
     failing.start()
     try:
         with Client() as client, pytest.raises(NotFound):
-            client.run("none").status()
+            client.run_by_id("none").status()
         with Client() as client, pytest.raises(Unreachable):
-            client.run("none").stop()
+            client.run_by_id("none").stop()
+        assert handler.calls == ["GetWfRun", "StopWfRun"]
     finally:
         failing.stop(None).wait()
 
