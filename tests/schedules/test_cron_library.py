@@ -51,14 +51,14 @@ WEEKDAYS = ("SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT")
 
 @contextmanager
 def admin_calls(server: ServerProcess) -> Iterator[Call]:
-    """Returns a function that calls administrative RPCs, also after a restart."""
+    """Returns a function that calls administrative RPCs, also after a restart or a refusal for overload."""
     with grpc.insecure_channel(server.address, CHANNEL_OPTIONS) as channel:
 
         def attempt(rpc: str, request: Any) -> list[Any]:
             try:
                 return [AdminClient(channel).call(rpc, request, DEADLINE_SECONDS)]
             except grpc.RpcError as error:
-                if error.code() is not grpc.StatusCode.UNAVAILABLE:
+                if error.code() not in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.RESOURCE_EXHAUSTED):
                     raise
                 return []
 
