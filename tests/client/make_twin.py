@@ -28,7 +28,7 @@ def twin_of(source: Path) -> str:
         text = re.sub(pattern, replacement, text)
     first_line, rest = text.split("\n", 1)
     text = first_line.removesuffix('"""') + "\n" + NOTE.format(name=source.name) + '"""\n' + rest
-    for command in (["check", "--select", "I,UP028", "--fix-only", "--unsafe-fixes", "--quiet"], ["format"]):
+    for command in (["check", "--select", "I,UP028,C416", "--fix-only", "--unsafe-fixes", "--quiet"], ["format"]):
         ruff = [sys.executable, "-m", "ruff", *command, "--stdin-filename", str(TWIN / source.name), "-"]
         text = subprocess.run(ruff, input=text, capture_output=True, text=True, check=True).stdout
     return text

@@ -101,4 +101,4 @@ class RunFollower:
         if ids is not None:
             return [self._connection.call(rpcs.GetNodeRun, id) for id in ids]
         request = ListNodeRunsRequest(wf_run_id=self._wf_run_id)
-        return [node for node in self._connection.results(rpcs.ListNodeRuns, request)]
+        return list(self._connection.results(rpcs.ListNodeRuns, request))
