@@ -1,5 +1,4 @@
-//! Tests leadership changes: the former leader proposes nothing more, executes no effects, and every caller gets a
-//! reply.
+//! Tests leadership changes: the former leader begins nothing more, and every caller gets a reply.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -171,8 +170,8 @@ impl Consensus for SwitchableRaft {
 }
 
 /// Every kind of request is pending when another peer takes over: each caller gets a reply, even for a command in
-/// flight. Acknowledged changes are there when this peer leads again, and in between it neither proposes nor executes
-/// anything.
+/// flight. Acknowledged changes are there when this peer leads again, and in between it neither proposes, claims,
+/// arms timers nor sends messages.
 #[tokio::test]
 async fn a_leader_steps_down_under_load() {
     const RUNS: usize = 200;

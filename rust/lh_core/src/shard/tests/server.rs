@@ -187,8 +187,8 @@ impl EffectExecutor for FakeExecutor {
         self.0.change(|state| state.timers.extend(timers));
     }
 
-    fn dispatch_tasks(&self, shard: u32, tasks: Vec<TaskDispatch>) {
-        self.0.control.needs_leader(shard, "a task");
+    /// Only a leader reserves polls, but it also delivers the claims that are committed after it has stepped down.
+    fn dispatch_tasks(&self, _shard: u32, tasks: Vec<TaskDispatch>) {
         self.0.change(|state| {
             for task in &tasks {
                 assert!(state.reserved.remove(&task.poll_id).is_some(), "a poll gets one task");
@@ -284,6 +284,7 @@ struct FakeClaimSource(Arc<FakeEffects>);
 
 impl ClaimSource for FakeClaimSource {
     fn take_polls(&self, demand: PollDemand<'_>) -> Vec<ClaimTask> {
+        self.0.control.needs_leader(demand.shard, "a claim");
         self.0.change(|state| {
             let waiting = state.waiting.iter().filter(|(_, name)| *name == demand.task_def);
             let polls: Vec<u64> =
