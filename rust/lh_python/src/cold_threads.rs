@@ -15,6 +15,7 @@ use std::{
 };
 
 use pyo3::{intern, prelude::*, types::PyBytes};
+use tokio::sync::watch;
 use tonic::Status;
 
 use lh_core::{
@@ -43,6 +44,8 @@ struct ColdQueues {
     statuses: SyncSender<ColdRequest>,
     others: SyncSender<ColdRequest>,
     server_calls: SyncSender<ServerCall>,
+    pings: SyncSender<()>,
+    pongs: watch::Receiver<()>,
 }
 
 /// Number of threads for calls of other servers.
@@ -71,7 +74,10 @@ impl ColdThreads {
             let builder = std::thread::Builder::new().name(format!("lh-server-{number}"));
             threads.push(builder.spawn(move || run_server_calls(&calls, &handler))?);
         }
-        let queues = ColdQueues { searches, statuses, others, server_calls };
+        let ((pings, requests), (responses, pongs)) = (sync_channel(1), watch::channel(()));
+        let answer = move || requests.iter().for_each(|()| Python::attach(|_| responses.send_replace(())));
+        threads.push(std::thread::Builder::new().name("lh-ping".to_owned()).spawn(answer)?);
+        let queues = ColdQueues { searches, statuses, others, server_calls, pings, pongs };
         Ok(Self { queues: Mutex::new(Some(queues)), threads: Mutex::new(threads) })
     }
 
@@ -103,6 +109,16 @@ impl ColdHandler for ColdThreads {
             }
             Err(TrySendError::Disconnected(_)) => Err(stopped()),
         }
+    }
+
+    fn ping(&self) -> Option<watch::Receiver<()>> {
+        let queues = self.queues.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+        let ColdQueues { pings, pongs, .. } = queues.as_ref()?;
+        let mut pong = pongs.clone();
+        pong.mark_unchanged();
+        // If the queue is full, the ping in it is answered later than this call, too.
+        let _ = pings.try_send(());
+        Some(pong)
     }
 }
 

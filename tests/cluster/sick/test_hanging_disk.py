@@ -4,17 +4,21 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 import grpc
 import pytest
 
+from littlehorse.client import Client
+from littlehorse.connection.server_choice import Health, probe_channel
 from littlehorse.model import LittleHorseStub, PutTaskDefRequest, RunWfRequest, StopWfRunRequest, WfRunId
 from littlehorse.workflow import Workflow
 from tests.cluster.growth.servers import status_at
 from tests.cluster.servers import Cluster, cluster, fetch_probe
-from tests.cluster.sick.disks import control_disks, delay
+from tests.cluster.sick.disks import control_disks, delay, hang_from_checkpoint
+from tests.faults.backups import lh
 from tests.support.driver import DEADLINE_SECONDS, eventually
 from tests.support.ports import free_port
 
@@ -90,3 +94,24 @@ def test_a_deployment_ends_although_the_disk_hangs(scene: Scene) -> None:
         stub.PutWfSpec(Workflow("other", lambda thread: thread.sleep(1)).compile(), timeout=DEADLINE_SECONDS)
     eventually(lambda: "the disk hangs" in servers.servers[0].log(), "it hands over")
     assert "shard metadata: the disk hangs" in servers.servers[0].log()
+
+
+def test_a_client_leaves_a_server_whose_interpreter_hangs(
+    scene: Scene, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """03/E-1962: rocksdict syncs a checkpoint with the GIL held. The threads without Python go on."""
+    servers, _, _ = scene
+    sick = servers.servers[0]
+    monkeypatch.setenv("LHC_API_HOST", servers.addresses)
+    with Client() as client, grpc.insecure_channel(sick.address) as channel, ThreadPoolExecutor(1) as thread:
+        assert len(list(client.runs("nap"))) == 1
+        hang_from_checkpoint(servers, 0)
+        backup = thread.submit(lh, "backup", tmp_path / "backup", address=sick.address)
+        try:
+            eventually(lambda: not Path(f"{sick.data_dir}.delay.next").exists(), "the checkpoint begins")
+            assert probe_channel(channel, 1) is Health.SILENT
+            assert len(list(client.runs("nap"))) == 1
+        finally:
+            delay(servers, 0, 0)
+        assert backup.result().returncode == 0
+        eventually(lambda: probe_channel(channel, 1) is Health.SERVING, "it serves again")

@@ -2,7 +2,7 @@
 
 use std::{pin::Pin, sync::Arc};
 
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tonic::Status;
 
 use crate::{frontend::call_memory::MemoryReservation, ports::ShardError};
@@ -33,6 +33,11 @@ pub trait ColdHandler: Send + Sync {
     /// Queues a call; never blocks. Errors: `Exhausted` if too many calls wait, `Unavailable` if the handlers have
     /// stopped.
     fn enqueue(&self, call: ColdRequest) -> Result<(), ShardError>;
+
+    /// Returns a channel that changes as soon as the interpreter can run a thread; `None` if there is no interpreter.
+    fn ping(&self) -> Option<watch::Receiver<()>> {
+        None
+    }
 }
 
 /// Owner of a token (08/N-5).

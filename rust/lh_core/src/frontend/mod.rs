@@ -25,6 +25,7 @@ pub mod caller;
 pub mod cold_handler;
 pub mod cold_rpc;
 pub mod connection;
+pub mod health;
 pub mod hot;
 pub mod ids;
 pub mod limits;

@@ -20,7 +20,6 @@ use tokio::{
 };
 use tonic::{Code, Status};
 use tonic_health::pb::health_server::HealthServer;
-use tonic_health::server::HealthService;
 use tower::Service;
 
 use crate::{
@@ -37,6 +36,7 @@ use crate::{
         cold_handler::AuthenticatedIdentity,
         cold_rpc,
         connection::{body::ResponseBody, frames::FrameReader, listener::ListenerContext},
+        health::ServerHealth,
         hot, limits,
         outgoing_responses::{OwedResponse, ResponseSender},
         routes::{self, Handler, HotRpc, ROUTES, Route, RouteClass},
@@ -52,7 +52,7 @@ const HEALTH_PATH: &str = "/grpc.health.v1.Health/";
 #[derive(Clone)]
 pub struct Pipeline {
     frontend: Arc<Frontend>,
-    health: HealthServer<HealthService>,
+    health: HealthServer<ServerHealth>,
     response_sender: ResponseSender,
     connection: Arc<ConnectionInfo>,
 }
@@ -61,7 +61,7 @@ impl Pipeline {
     /// Creates the service of a connection.
     pub fn new(
         frontend: Arc<Frontend>,
-        health: HealthServer<HealthService>,
+        health: HealthServer<ServerHealth>,
         response_sender: ResponseSender,
         connection: Arc<ConnectionInfo>,
     ) -> Self {
@@ -347,7 +347,7 @@ async fn discard_body(body: &mut Incoming) {
     }
 }
 
-async fn call_health(mut health: HealthServer<HealthService>, request: Request<Incoming>) -> Response<ResponseBody> {
+async fn call_health(mut health: HealthServer<ServerHealth>, request: Request<Incoming>) -> Response<ResponseBody> {
     match health.call(request.map(tonic::body::Body::new)).await {
         Ok(response) => response.map(ResponseBody::Health),
         Err(impossible) => match impossible {},

@@ -19,7 +19,7 @@ use tokio::{
     task::JoinSet,
     time::{Instant, sleep, timeout},
 };
-use tonic_health::{pb::health_server::HealthServer, server::HealthService};
+use tonic_health::pb::health_server::HealthServer;
 
 use crate::{
     environment,
@@ -37,6 +37,7 @@ use crate::{
             tls::{Certificates, is_client_certificate_error},
             yielding_stream::YieldingStream,
         },
+        health::ServerHealth,
         limits,
         outgoing_responses::ResponseSender,
         pipeline::Pipeline,
@@ -76,7 +77,7 @@ pub struct ServerContext {
     /// Handles the calls.
     pub frontend: Arc<Frontend>,
     /// The standard health service.
-    pub health: HealthServer<HealthService>,
+    pub health: HealthServer<ServerHealth>,
     /// One permit for each connection.
     connection_permits: Arc<Semaphore>,
     balancer: Arc<ConnectionBalancer>,
@@ -90,11 +91,7 @@ pub struct ServerContext {
 
 impl ServerContext {
     /// Creates the state of a server without connections. `balancer` has the threads that serve them.
-    pub fn new(
-        frontend: Arc<Frontend>,
-        health: HealthServer<HealthService>,
-        balancer: Arc<ConnectionBalancer>,
-    ) -> Self {
+    pub fn new(frontend: Arc<Frontend>, health: HealthServer<ServerHealth>, balancer: Arc<ConnectionBalancer>) -> Self {
         Self {
             connection_permits: Arc::new(Semaphore::new(frontend.parts.max_connections)),
             frontend,
