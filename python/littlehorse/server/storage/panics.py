@@ -21,7 +21,7 @@ HOPELESS = (
     "`lh backups restore`"
 )
 
-_PANIC = re.compile(r"shard \d{1,10}: the machine panicked at log entry \d{1,20} ")
+_PANIC = re.compile(r"shard \w{1,10}: the machine panicked at log entry \d{1,20} ")
 
 
 def cause_of(failure: str) -> str | None:

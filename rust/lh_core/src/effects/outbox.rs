@@ -19,7 +19,7 @@ use tokio::{sync::Notify, time::sleep};
 
 use crate::{
     effects::{leadership_epochs::LeadershipEpochs, shard_registry::ShardRegistry},
-    ports::ClusterMachineVersion,
+    ports::{ClusterMachineVersion, shard_name},
 };
 
 /// Delay before a message is sent again for the first time.
@@ -210,6 +210,7 @@ impl Outbox {
                 Ok(Ok(_)) => return true,
                 Ok(Err(error)) if error.is_retryable() => {}
                 Ok(Err(error)) => {
+                    let shard = shard_name(shard);
                     (self.on_undeliverable)(format!("shard {shard} refused a message from another shard: {error}"));
                     return false;
                 }

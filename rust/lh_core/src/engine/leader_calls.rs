@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::{Engine, EngineError};
-use crate::ports::ShardError;
+use crate::ports::{ShardError, shard_name};
 
 /// Time between two checks of the leader.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -37,7 +37,7 @@ impl Engine {
                 tokio::select! {
                     biased;
                     outcome = response => outcome.map_err(|_| format!("server {server} cannot be reached")),
-                    () = replaced => Err(format!("server {server} no longer leads shard {shard}")),
+                    () = replaced => Err(format!("server {server} no longer leads shard {}", shard_name(shard))),
                 }
             })
         })?;

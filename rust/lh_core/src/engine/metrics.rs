@@ -11,7 +11,7 @@ use crate::{
         routes::{Handler, ROUTES},
     },
     peers::Peers,
-    ports::{LOG_WRITE_BUCKETS_NS, ServerMetrics, ShardMetrics},
+    ports::{LOG_WRITE_BUCKETS_NS, ServerMetrics, ShardMetrics, shard_name},
 };
 
 /// The contract's service, as metrics name it.
@@ -49,7 +49,7 @@ pub fn disk_space_sample(metrics: &ServerMetrics) -> Sample {
 
 fn append_shard(shard: &ShardMetrics, samples: &mut Vec<Sample>) {
     let is_metadata = shard.shard == MachineConfig::META_SHARD;
-    let name = if is_metadata { "metadata".to_owned() } else { shard.shard.to_string() };
+    let name = shard_name(shard.shard);
     let applied = shard.applied_index.load(Relaxed);
     let shard_label = || vec![("shard", name.clone())];
     samples.push(("lh_shard_applied_index", shard_label(), applied as f64));

@@ -222,7 +222,7 @@ async fn a_paused_server_counts_as_dead() {
     assert!(matches!(one.next_returned().await, ShardMessage::Read { .. }), "it completes no handshake any more");
 }
 
-/// Clients that use the wrong port, send invalid data or send nothing do not disturb the servers.
+/// Fault 17: clients that use the wrong port, send invalid data or send nothing do not disturb the servers.
 #[tokio::test]
 async fn invalid_clients_do_not_disturb_servers() {
     let (one, mut two) = (Server::start(1).await, Server::start(2).await);

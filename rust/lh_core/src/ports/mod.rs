@@ -36,7 +36,7 @@ pub use polls::{ClaimSource, Delivery, ForwardedPoll, ForwardedPollResult, PollD
 pub use run_shards::RunShards;
 pub use shard::{
     CommitReplica, GroupRequest, MetaSnapshot, NewRunGate, QueueLength, ReplySender, ShardActivity, ShardError,
-    ShardHandle, ShardMessage, StoredReplica,
+    ShardHandle, ShardMessage, StoredReplica, shard_name,
 };
 pub use slots::SharedSlotTable;
 pub use watches::{RunChange, RunChangeKind, WatchReply, WatchedCommands};

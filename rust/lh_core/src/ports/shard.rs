@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use lh_machine::{Command, Read, Rejection, Reply, State, pb};
+use lh_machine::{Command, MachineConfig, Read, Rejection, Reply, State, pb};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{ForwardedPoll, GroupStatus, MemberChange, SharedLeader, Store, TaskBacklog};
@@ -322,10 +322,15 @@ pub type MetaSnapshot = lh_machine::state::MetaEntries;
 /// Length of a task queue: tenant, TaskDef, number of waiting tasks.
 pub type QueueLength = (String, String, usize);
 
+/// Returns the name of a shard in messages, metrics and `lh cluster status`.
+pub fn shard_name(shard: u32) -> String {
+    if shard == MachineConfig::META_SHARD { "metadata".to_owned() } else { shard.to_string() }
+}
+
 /// Handle of one shard. Cheap to clone; never blocks.
 #[derive(Clone, Debug)]
 pub struct ShardHandle {
-    /// Number of the shard; the metadata group has [`lh_machine::MachineConfig::META_SHARD`].
+    /// Number of the shard; the metadata group has [`MachineConfig::META_SHARD`].
     pub shard: u32,
     /// Its inbox.
     pub inbox: mpsc::UnboundedSender<ShardMessage>,

@@ -15,7 +15,7 @@ use super::{
     log::{ClusterId, LogError, RecoveredShard},
     replica_core::applied_entry,
 };
-use crate::ports::Store;
+use crate::ports::{Store, shard_name};
 use crate::shard::replication::{
     compatibility::{UnsupportedVersion, check_entries, check_version},
     consensus::{ConsensusError, EntryId},
@@ -29,7 +29,7 @@ pub enum OpenError {
     #[error(transparent)]
     Log(#[from] LogError),
     /// The store could not be read.
-    #[error("store of shard {shard}: {source}")]
+    #[error("store of shard {}: {source}", shard_name(*.shard))]
     Store {
         /// Number of the shard.
         shard: u32,
@@ -37,7 +37,10 @@ pub enum OpenError {
         source: io::Error,
     },
     /// A stored record could not be read.
-    #[error("store of shard {shard} is damaged: {detail}. Restore the data directory from a backup or another server")]
+    #[error(
+        "store of shard {} is damaged: {detail}. Restore the data directory from a backup or another server",
+        shard_name(*.shard)
+    )]
     Damaged {
         /// Number of the shard.
         shard: u32,
@@ -47,8 +50,8 @@ pub enum OpenError {
     /// The store has applied entries that the log lacks: acknowledged writes are lost, or the log belongs to another
     /// store.
     #[error(
-        "store of shard {shard} is at entry {store}, but the log ends at {log}: log files are missing or belong to \
-         another store. Restore the whole data directory"
+        "store of shard {} is at entry {store}, but the log ends at {log}: log files are missing or belong to \
+         another store. Restore the whole data directory", shard_name(*.shard)
     )]
     StoreAhead {
         /// Number of the shard.
@@ -60,8 +63,8 @@ pub enum OpenError {
     },
     /// The log was compacted beyond the entry that the store is at.
     #[error(
-        "store of shard {shard} is at entry {store}, but the log begins after {compacted_to}: the store is older than \
-         its log or was lost. Restore the whole data directory"
+        "store of shard {} is at entry {store}, but the log begins after {compacted_to}: the store is older than \
+         its log or was lost. Restore the whole data directory", shard_name(*.shard)
     )]
     StoreBehind {
         /// Number of the shard.
@@ -72,15 +75,15 @@ pub enum OpenError {
         compacted_to: u64,
     },
     /// The store of a new replica is older than the log of the former one.
-    #[error("the copy of shard {shard} lacks entries that this server has confirmed")]
+    #[error("the copy of shard {} lacks entries that this server has confirmed", shard_name(*.shard))]
     OutdatedCopy {
         /// Number of the shard.
         shard: u32,
     },
     /// Store and log have the same entry with different terms.
     #[error(
-        "store and log of shard {shard} have different entries {index}: they do not belong together. Restore the whole \
-         data directory"
+        "store and log of shard {} have different entries {index}: they do not belong together. Restore the whole \
+         data directory", shard_name(*.shard)
     )]
     TermMismatch {
         /// Number of the shard.
@@ -103,7 +106,7 @@ pub enum OpenError {
         run_shards: u32,
     },
     /// The stored membership of the group could not be read.
-    #[error("shard {shard}: {source}")]
+    #[error("shard {}: {source}", shard_name(*.shard))]
     Members {
         /// Number of the shard.
         shard: u32,

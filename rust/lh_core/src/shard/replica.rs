@@ -13,7 +13,6 @@
 use std::{collections::VecDeque, sync::atomic::Ordering::Relaxed};
 
 use lh_machine::{
-    MachineConfig,
     internal::command::Kind,
     mutants::{self, Mutant},
 };
@@ -42,7 +41,7 @@ use crate::shard::replication::{
 };
 use crate::{
     environment::warn,
-    ports::{DiskSpace, GroupRequest, ShardError, ShardMessage, TimerPrecision},
+    ports::{DiskSpace, GroupRequest, ShardError, ShardMessage, TimerPrecision, shard_name},
 };
 
 /// Error that callers get while the server stops.
@@ -317,7 +316,7 @@ impl<C: Consensus> Replica<C> {
         let sync = self.core.oldest_sync();
         let ReplicaParts { consensus, shard, .. } = &mut self.core.parts;
         if let Some(successor) = self.disk_watch.on_tick(sync, || consensus.status()) {
-            let shard = name_of(*shard);
+            let shard = shard_name(*shard);
             warn(format_args!("shard {shard}: the disk hangs or is very slow, so server {successor} takes over"));
             consensus.transfer_leader(successor);
         }
@@ -333,7 +332,7 @@ impl<C: Consensus> Replica<C> {
                 Ok(()) => {}
                 Err(error) if error.is_fatal() => self.core.fail(&error.0),
                 Err(error) => {
-                    let shard = name_of(self.core.parts.shard);
+                    let shard = shard_name(self.core.parts.shard);
                     warn(format_args!("shard {shard}: refused a message from another server: {error}"));
                 }
             },
@@ -571,9 +570,4 @@ impl<C: Consensus> Replica<C> {
 /// without it the task would wait for a timeout (04/TW-23).
 fn is_unclaim(message: &ShardMessage) -> bool {
     matches!(message, ShardMessage::Propose { command, .. } if matches!(command.kind, Some(Kind::UnclaimTask(_))))
-}
-
-/// Returns the name that `lh cluster status` shows for a shard.
-fn name_of(shard: u32) -> String {
-    if shard == MachineConfig::META_SHARD { "metadata".to_owned() } else { shard.to_string() }
 }

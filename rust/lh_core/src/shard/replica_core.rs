@@ -31,7 +31,7 @@ use super::{
 };
 use crate::ports::{
     ClaimSource, Clock, ClusterMachineVersion, EffectExecutor, Entropy, NewRunGate, PeerNetwork, RunMemoryShare,
-    ShardMessage, ShardMetrics, SharedDiskSpace, SharedLeader, TimerPrecision,
+    ShardMessage, ShardMetrics, SharedDiskSpace, SharedLeader, TimerPrecision, shard_name,
 };
 use crate::shard::{
     batching::chunks::ChunkAssembler,
@@ -163,7 +163,7 @@ impl<C> ReplicaCore<C> {
     /// Fails the shard: a bug, or a disk that cannot be trusted. Nothing is acknowledged after it.
     pub(super) fn fail(&mut self, message: &str) {
         if !std::mem::replace(&mut self.has_failed, true) {
-            (self.parts.failure)(format!("shard {}: {message}", self.parts.shard));
+            (self.parts.failure)(format!("shard {}: {message}", shard_name(self.parts.shard)));
         }
     }
 

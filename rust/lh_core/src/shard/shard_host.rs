@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     environment::warn,
-    ports::{ShardError, ShardHandle, ShardMessage},
+    ports::{ShardError, ShardHandle, ShardMessage, shard_name},
 };
 
 /// One shard of a server.
@@ -152,8 +152,9 @@ async fn open<C: Consensus>(
         }
         Err(error) => {
             // The channels are lost with the replica, so the shard cannot continue.
-            warn(format_args!("shard {}: {error}", handle.shard));
-            (opener.config.failure)(format!("shard {}: {error}", handle.shard));
+            let message = format!("shard {}: {error}", shard_name(handle.shard));
+            warn(format_args!("{message}"));
+            (opener.config.failure)(message);
             std::future::pending().await
         }
     }

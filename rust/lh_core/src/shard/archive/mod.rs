@@ -24,7 +24,7 @@ use lh_machine::MachineConfig;
 use shard_replay::ShardReplay;
 
 use crate::{
-    ports::Store,
+    ports::{Store, shard_name},
     shard::{log::LogError, open::OpenError},
 };
 
@@ -38,7 +38,7 @@ pub enum ArchiveError {
     #[error(transparent)]
     Store(#[from] OpenError),
     /// Entries between those of the store and those of the archive are missing.
-    #[error("the archive lacks entries {from} to {to} of shard {shard}")]
+    #[error("the archive lacks entries {from} to {to} of shard {}", shard_name(*.shard))]
     Gap {
         /// Number of the shard.
         shard: u32,
@@ -48,7 +48,7 @@ pub enum ArchiveError {
         to: u64,
     },
     /// An entry cannot be applied.
-    #[error("shard {shard}: {reason}")]
+    #[error("shard {}: {reason}", shard_name(*.shard))]
     Replay {
         /// Number of the shard.
         shard: u32,
@@ -56,7 +56,10 @@ pub enum ArchiveError {
         reason: String,
     },
     /// The archive ends before all servers had what others have received from them.
-    #[error("the archive ends before shard {shard} had everything that other shards knew: choose an earlier moment")]
+    #[error(
+        "the archive ends before shard {} had everything that other shards knew: choose an earlier moment",
+        shard_name(*.shard)
+    )]
     Ends {
         /// Number of the shard.
         shard: u32,

@@ -125,7 +125,7 @@ pub fn examine(input: &ExaminationInput) -> Vec<Finding> {
     findings
 }
 
-fn shard_name(shard: u32) -> String {
+fn part_name(shard: u32) -> String {
     if shard == MachineConfig::META_SHARD { "metadata".to_owned() } else { format!("shard {shard}") }
 }
 
@@ -160,7 +160,7 @@ fn examine_shard(
     writes: &mut Writes,
     findings: &mut Vec<Finding>,
 ) -> Option<ExaminedShard> {
-    let part = shard_name(shard);
+    let part = part_name(shard);
     let config = MachineConfig { shard, run_shards: input.run_shards };
     let mut state = match open::load(config, store) {
         Ok(state) => state,

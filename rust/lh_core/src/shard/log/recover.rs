@@ -17,7 +17,10 @@ use super::{
     ClusterId, LogEntry, LogError, LogRecord, RecordKind, RecoveredShards,
     format::{self, ALIGNMENT, DecodedRecord, RECORD_HEADER, SEGMENT_HEADER, SegmentHeader},
 };
-use crate::{allocator, ports::Disk};
+use crate::{
+    allocator,
+    ports::{Disk, shard_name},
+};
 
 /// A segment that contains records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -303,7 +306,8 @@ impl SegmentReader {
                 if let Some(last) = shard.entries.last()
                     && last.index + 1 != record.index
                 {
-                    let detail = format!("entry {} of shard {} follows {}", record.index, record.shard, last.index);
+                    let shard = shard_name(record.shard);
+                    let detail = format!("entry {} of shard {shard} follows {}", record.index, last.index);
                     return Err(damaged(name, offset, detail));
                 }
                 let is_membership = record.kind == RecordKind::Membership;
@@ -324,8 +328,8 @@ impl SegmentReader {
             let compacted_to = shard.compacted_to.0;
             shard.entries.retain(|entry| entry.index > compacted_to);
             if let Some(first) = shard.entries.first().filter(|first| first.index > compacted_to + 1) {
-                let detail =
-                    format!("shard {number} lacks entries {}..={} before it", compacted_to + 1, first.index - 1);
+                let name = shard_name(*number);
+                let detail = format!("shard {name} lacks entries {}..={} before it", compacted_to + 1, first.index - 1);
                 return Err(damaged(&format::segment_name(oldest), 0, detail));
             }
         }

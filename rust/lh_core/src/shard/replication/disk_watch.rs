@@ -30,7 +30,7 @@ pub struct DiskWatch {
     lost_ticks: u32,
     /// Ticks since the latest of them.
     quiet_ticks: u32,
-    /// End of the log when the oldest sync became that.
+    /// End of the log at the first tick of the oldest sync.
     first_index: u64,
     /// Ticks for which this replica still counts as much slower than a majority.
     outpaced_ticks: u32,
