@@ -48,7 +48,7 @@ DAMAGES: dict[str, tuple[Damage, str]] = {
     "identity damaged": (lambda late, _: flip(late / "IDENTITY", 4), r"IDENTITY is damaged"),
     "older store": (lambda late, early: replace(late, "shards/0", early), r"the store is older than its log"),
     "store lost": (lambda late, _: shutil.rmtree(late / "shards"), r"the store is older than its log or was lost"),
-    "metadata lost": (lambda late, _: shutil.rmtree(late / "meta"), r"the store is older than its log or was lost"),
+    "metadata lost": (lambda late, _: shutil.rmtree(late / "meta"), r"shard metadata .* older than its log"),
     "list of tables damaged": (lambda late, _: flip(table_list(late / "shards/0"), 20), r"store in .* is damaged"),
     "list of tables lost": (lambda late, _: table_list(late / "shards/0").unlink(), r"store in .* is damaged"),
     # RocksDB deletes tables that are not in its list, although they could be salvaged.
@@ -260,6 +260,7 @@ def read_all(script: Script) -> dict[str, object]:
 def test_damage_that_a_backup_meets_is_recorded(data_dirs: DataDirs, tmp_path: Path) -> None:
     """03/E-1780: otherwise all backups of a cluster fail until the daily pass finds it."""
     server = server_on(tmp_path / "data")
+    server.arguments += ("--scrub", "off")
     shutil.copytree(data_dirs["late"], server.data_dir)
     try:
         server.start()

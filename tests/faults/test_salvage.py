@@ -28,7 +28,7 @@ def test_a_running_server_detects_damage(data_dirs: DataDirs, tmp_path: Path, ca
     table = tables(data_dir)[-1]
     flip(table, table.stat().st_size // 2)
     stores = [Store(data_dir / part, StoreMemory.share(0, 2)) for part in ("shards/0", "meta")]
-    watch = StoreScrubber(stores, first_delay_seconds=0)
+    watch = StoreScrubber(stores)
     watch.start()
     try:
         damage = eventually(lambda: stores[0].damage, "the damage is found")

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import itertools
 import threading
-import time
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from littlehorse.shard import scrubber
-from littlehorse.shard.scrubber import PAUSE_SECONDS, SLICE_BYTES, StoreScrubber
+from littlehorse.shard.scrubber import INTERVAL_SECONDS, PAUSE_SECONDS, SLICE_BYTES, StoreScrubber
 from littlehorse.shard.store import Store, StoreMemory
 from littlehorse.shard.store_errors import StoreUnavailable
 from tests.support.driver import eventually
@@ -40,7 +40,7 @@ def test_errors_do_not_stop_the_scrubber(monkeypatch: pytest.MonkeyPatch, caplog
         FailingStore(StoreUnavailable("it is damaged")),
         FailingStore(None),
     ]
-    watch = StoreScrubber(disks, first_delay_seconds=0)
+    watch = StoreScrubber(disks)
     watch.start()
     eventually(lambda: all(disk.looks > 1 for disk in disks), "all of them are read on the second day")
     watch.stop()
@@ -56,24 +56,32 @@ class RecordingEvent(threading.Event):
         self.timeouts: list[float | None] = []
 
     def wait(self, timeout: float | None = None) -> bool:
-        """Returns at once that the event is not set."""
+        """Returns at once. The event is set after the first pass."""
         self.timeouts.append(timeout)
-        return False
+        if timeout == INTERVAL_SECONDS:
+            self.set()
+        return self.is_set()
 
 
-@pytest.mark.parametrize(("read_seconds", "pause_seconds"), [(0.0003, PAUSE_SECONDS), (0.009, 0.9)])
+@pytest.mark.parametrize(
+    ("uptime", "read_seconds", "pauses"),
+    [(11, 0.0003, [PAUSE_SECONDS] * 3), (11, 0.009, [PAUSE_SECONDS, 0.9, 0.9]), (9, 0.001, [0, 0.003, 0.003])],
+)
 def test_the_pause_grows_with_the_cost_of_a_read(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, read_seconds: float, pause_seconds: float
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, uptime: float, read_seconds: float, pauses: list[float]
 ) -> None:
-    """A read of large values costs many times as much as a usual one."""
+    """03/E-1491: a read of large values costs many times as much as a usual one. A new process pauses less."""
     store = Store(tmp_path / "store", StoreMemory.share(0, 1))
     batch = store.new_batch()
     for key in (b"a", b"b", b"c"):
         batch.put(key, bytes(SLICE_BYTES))
     store.write(batch)
-    scrubber, event = StoreScrubber([store]), RecordingEvent()
-    monkeypatch.setattr(scrubber, "_stopping", event)
-    monkeypatch.setattr(time, "thread_time", itertools.count(step=read_seconds).__next__)
-    scrubber._read(store)
+    watch, event = StoreScrubber([store]), RecordingEvent()
+    monotonic, thread_time = itertools.chain([0], itertools.repeat(uptime)), itertools.count(step=read_seconds)
+    monkeypatch.setattr(watch, "_stopping", event)
+    monkeypatch.setattr(scrubber, "time", Mock(monotonic=monotonic.__next__, thread_time=thread_time.__next__))
+    watch.start()
+    eventually(event.is_set, "the pass ends")
+    watch.stop()
     store.close()
-    assert event.timeouts == pytest.approx([PAUSE_SECONDS, pause_seconds, pause_seconds])
+    assert event.timeouts == pytest.approx([*pauses, INTERVAL_SECONDS])

@@ -7,21 +7,18 @@ import random
 import re
 import shutil
 import signal
-import tempfile
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager
 from functools import partial
-from pathlib import Path
 
 import grpc
 
 from littlehorse.server.storage.damage import OLDER_COPY, SET_ASIDE, recorded
 from tests.cluster.growth.servers import status_at
-from tests.cluster.nemesis.scene import SIZE, STATUS_PAUSE, Scene
+from tests.cluster.nemesis.scene import STATUS_PAUSE, Scene
 from tests.cluster.servers import EXIT_CONFIG, JOIN_SECONDS, is_running
 from tests.cluster.sick.disks import delay
-from tests.faults.backups import lh
 from tests.faults.data_dirs import flip, segments
 from tests.support.driver import ServerProcess, eventually
 
@@ -95,20 +92,13 @@ def flip_in_log(scene: Scene, at: int, rng: random.Random) -> AbstractContextMan
 
 
 def flip_in_table(scene: Scene, at: int, rng: random.Random) -> AbstractContextManager[IsNamed]:
-    """Fault 5. Backups read the table, because the daily pass would come too late. With a fourth server they may take
-    a run shard from another replica, so the table is then one of the metadata."""
+    """Fault 5, in the largest table. A replica may move to another server before its damage is found."""
     server = scene.servers.servers[at]
     assert server.terminate() == 0, server.log()[-2000:]
-    stores = "meta" if max(len(scene.numbers), len(scene.servers.servers)) > SIZE else "shards"
-    table = max((server.data_dir / stores).rglob("*.sst"), key=lambda file: file.stat().st_size)
+    tables = [*server.data_dir.glob("shards/*/*.sst"), *server.data_dir.glob("meta/*.sst")]
+    table = max(tables, key=lambda file: file.stat().st_size)
     flip(table, int(rng.uniform(0, 0.5) * table.stat().st_size))
-
-    def has_moved_away() -> bool:
-        with tempfile.TemporaryDirectory(dir=scene.folder) as scratch:
-            lh("backup", Path(scratch) / "backup", address=server.address)
-        return not table.exists()
-
-    return _healing(server, has_moved_away)
+    return _healing(server, lambda: not table.exists())
 
 
 def roll_back(scene: Scene, at: int, _rng: random.Random) -> AbstractContextManager[IsNamed]:

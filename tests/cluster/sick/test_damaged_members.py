@@ -62,9 +62,13 @@ def read_runs(prefix: str) -> None:
             assert client.run(f"{prefix}{number}").status()
 
 
-def flip_in_table(data_dir: Path) -> None:
-    table = max((data_dir / "shards").rglob("*.sst"), key=lambda file: file.stat().st_size)
+def flip_in_table(server: ServerProcess, *, scrub: str) -> None:
+    """Restarts a server with a damaged table."""
+    server.terminate()
+    table = max((server.data_dir / "shards").rglob("*.sst"), key=lambda file: file.stat().st_size)
     flip(table, table.stat().st_size // 2)
+    server.environment["LHS_SCRUB"] = scrub
+    server.start()
 
 
 def await_replacement(servers: Cluster, at: int, former: int) -> None:
@@ -87,9 +91,7 @@ def test_damage_is_not_copied_and_heals(servers: Cluster) -> None:
     """03/E-1490, E-1492, E-1493, faults 5, 22 and 25: the leader, which began the cluster and has no --join, finds its
     damage when another machine is replaced. It keeps its vote until that one has a sound copy."""
     first, second, third = servers.servers
-    first.terminate()
-    flip_in_table(first.data_dir)
-    first.start()
+    flip_in_table(first, scrub="off")
     servers.wait_for_voters()
     if servers.leader() != 0:
         servers.command(second, "transfer", 0, "--to", 1)
@@ -107,12 +109,19 @@ def test_damage_is_not_copied_and_heals(servers: Cluster) -> None:
         assert "backup" not in server.log().split("settings:")[-1].partition("\n")[2]
 
 
+def test_damage_that_no_call_reads_heals_after_a_start(servers: Cluster) -> None:
+    """03/E-1491, E-1492, fault 5."""
+    third = servers.servers[2]
+    flip_in_table(third, scrub="on")
+    await_replacement(servers, 2, former=3)
+    assert "store: reading failed" not in third.log()
+    read_runs("first")
+
+
 def test_a_failed_read_heals(servers: Cluster) -> None:
     """03/E-1492, fault 5: the engine fails, and the same process continues as a new member."""
     third = servers.servers[2]
-    third.terminate()
-    flip_in_table(third.data_dir)
-    third.start()
+    flip_in_table(third, scrub="off")
     servers.wait_for_voters()
     servers.command(servers.servers[0], "transfer", 0, "--to", 3)
     read_runs("first")

@@ -85,7 +85,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "scrub", "on/off", "on", parse_switch, "switch",
-        "Read all tables once a day to find damage early, at 1 MiB per second and at most 1% of a processor.",
+        "Read all tables after the start and once a day, to find damage early.",
     ),
     Setting(
         "threads", "N", None, partial(parse_count, THREADS_MAX), "count",
