@@ -72,7 +72,7 @@ def start_cluster(servers: Cluster) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(240)
 def test_a_data_copy_restores_a_majority(tmp_path: Path) -> None:
-    """I1: the third server is down, so work stops until the second has the data. It is killed during the copy, too."""
+    """Fault 26, I1: the third server is down, so work stops until the second has a copy, during which it is killed."""
     with cluster(tmp_path) as servers:
         start_cluster(servers)
         leader = servers.leader()
@@ -138,7 +138,7 @@ def recover(data_dir: Path, *flags: str, typed: str = "") -> subprocess.Complete
 @pytest.mark.slow
 @pytest.mark.timeout(240)
 def test_the_last_server_continues_alone_after_recover(tmp_path: Path) -> None:
-    """It keeps all its data, also unconfirmed writes. The old servers cannot rejoin it, but new ones can."""
+    """Fault 40: it keeps all its data, also unconfirmed writes. The old servers cannot rejoin it, but new ones can."""
     with cluster(tmp_path) as servers:
         start_cluster(servers)
         survivor = servers.servers[servers.leader()]
@@ -170,6 +170,9 @@ def test_the_last_server_continues_alone_after_recover(tmp_path: Path) -> None:
         survivor.arguments = tuple(word for word in survivor.arguments if ":" not in word and word != "--join")
         survivor.start()
         runs |= write(survivor.address, "after", 5)
+        former = next(server for server in servers.servers if server is not survivor)
+        former.start()
+        eventually(lambda: "knows no leader of shard 0" in former.log(), "a former server stays alone")
         status = servers.call_admin(survivor)
         assert (status["server"], status["servers"]) == (1, [])
         new = ServerProcess(tmp_path / "new", "--dashboard", "off", "--health", "off", "--join", survivor.address)

@@ -126,17 +126,17 @@ def lead(servers: Cluster, at: int) -> None:
             eventually(lambda shard=shard: servers.leader(shard) == at, f"server {number} leads shard {shard}")
 
 
-def upgrade(servers: Cluster, at: int) -> None:
-    """Starts a stopped server with the newer release; returns when every server knows its version."""
-    servers.servers[at].environment = NEW
+def upgrade(servers: Cluster, at: int, release: dict[str, str] = NEW) -> None:
+    """Starts a stopped server with another release; returns when every server knows its version."""
+    servers.servers[at].environment = release
     servers.servers[at].start()
     servers.wait_for_voters()
-    number, newer = servers.number(at), machine_version(NEW)
+    number, version = servers.number(at), machine_version(release)
 
     def is_known() -> bool:
         member_lists = [servers.call_admin(server)["servers"] for server in servers.servers]
         return all(
-            entry["rules"] == newer for entries in member_lists for entry in entries if int(entry["number"]) == number
+            entry["rules"] == version for entries in member_lists for entry in entries if int(entry["number"]) == number
         )
 
     eventually(is_known, f"server {number} is known to be newer")
@@ -145,7 +145,7 @@ def upgrade(servers: Cluster, at: int) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(240)
 def test_servers_are_upgraded_one_after_the_other(tmp_path: Path) -> None:
-    """Old and new servers lead in turn. The new version is used when all support it; then no downgrade is possible."""
+    """Fault 24: old and new servers lead in turn, and one goes back. Once all support the new version, it stays."""
     with cluster(tmp_path) as servers:
         servers.start_first()
         servers.grow()
@@ -161,6 +161,11 @@ def test_servers_are_upgraded_one_after_the_other(tmp_path: Path) -> None:
             upgrade(servers, 1)
             lead(servers, 1)
             notes.work("one-is-old")
+            for name, release in (("rolled-back", OLD), ("upgraded-again", NEW)):
+                assert first.terminate() == 0
+                upgrade(servers, 0, release)
+                lead(servers, 0)
+                notes.work(name)
             assert third.terminate() == 0
             assert "No problems found." in run_doctor(third, OLD)
             upgrade(servers, 2)

@@ -182,7 +182,7 @@ def test_closing_releases_the_directory(tmp_path: Path) -> None:
 
 
 def test_a_crash_keeps_persisted_writes_only(tmp_path: Path) -> None:
-    """RocksDB's own log is off: the shard's log restores the other writes."""
+    """Fault 35. RocksDB's own log is off: the shard's log restores the other writes."""
     run_and_crash(
         tmp_path,
         """
