@@ -46,7 +46,9 @@ def connect(addresses: str) -> LHConfig:
 class Customers:
     """One client for each server, which it prefers. All know all servers, as the worker does."""
 
-    def __init__(self, addresses: str, folder: Path, seed: int) -> None:
+    def __init__(self, addresses: str, folder: Path, seed: int, refused_seconds: float = 0) -> None:
+        """`refused_seconds` is the duration of an overload, during which calls may be refused."""
+        self._patience_seconds = JOIN_SECONDS + refused_seconds
         self.waits: list[Wait] = []
         self.acknowledged: list[str] = []
         self.violations: list[str] = []
@@ -136,7 +138,7 @@ class Customers:
                 result = call()
             except ClientError as error:
                 code = getattr(error.__cause__, "code", None)
-                if code is None or code() not in REPEATED or time.monotonic() - sent > JOIN_SECONDS:
+                if code is None or code() not in REPEATED or time.monotonic() - sent > self._patience_seconds:
                     raise
                 errors[str(error)] += 1
                 time.sleep(RETRY_SECONDS)

@@ -48,7 +48,7 @@ class Overload(Nemesis):
 
     def __init__(self, folder: Path, settings: Settings, seconds: float, in_flight: int, busy: int) -> None:
         super().__init__(folder, settings, has_proxies=False)
-        self._seconds, self._in_flight, self._busy = seconds, in_flight, busy
+        self._overload_seconds, self._in_flight, self._busy = seconds, in_flight, busy
 
     @property
     def needless_handovers(self) -> int:
@@ -86,7 +86,7 @@ class Overload(Nemesis):
     def _flood(self, stubs: list[LittleHorseStub]) -> None:
         request, calls = RunWfRequest(wf_spec_name="count-up"), deque[Any]()
         began = printed = time.monotonic()
-        while (is_on := time.monotonic() - began < self._seconds) or calls:
+        while (is_on := time.monotonic() - began < self._overload_seconds) or calls:
             while is_on and len(calls) < self._in_flight:
                 stubs.append(stubs.pop(0))
                 calls.append(stubs[0].RunWf.future(request, timeout=DEADLINE_SECONDS))

@@ -104,6 +104,8 @@ def schedule(settings: Settings) -> Iterator[Round]:
 class Nemesis(Trial):
     """Three servers with `--copies 3`. `run` raises AssertionError if the cluster does not recover from a round."""
 
+    _overload_seconds = 0.0
+
     def __init__(self, folder: Path, settings: Settings, *, has_proxies: bool = True) -> None:
         plan = Plan(settings.seed, 0, 0, load_processes=1, runs=settings.runs, workers=2 * SIZE, shards=SHARDS)
         super().__init__(folder, plan, list(OF_NETWORK) if has_proxies else [], size=SIZE, copies=COPIES)
@@ -116,7 +118,7 @@ class Nemesis(Trial):
         self._scene = Scene(servers, self._links, self._folder)
 
     def _break(self, servers: Cluster) -> None:
-        customers = Customers(servers.addresses, self._folder, self._settings.seed)
+        customers = Customers(servers.addresses, self._folder, self._settings.seed, self._overload_seconds)
         with customers.paying():
             self._disturb(customers)
         self.counts.update(customers.counts)
