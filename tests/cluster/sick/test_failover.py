@@ -179,3 +179,20 @@ def test_a_server_that_hears_its_leaders_but_cannot_reach_them(tmp_path: Path, l
             assert probe_channel(channel, SECONDS) is Health.NOT_SERVING
             links.heal()
             eventually(lambda: probe_channel(channel, SECONDS) is Health.SERVING, "it serves again")
+
+
+def test_a_client_leaves_a_server_that_lacks_only_the_metadata(tmp_path: Path, links: Links) -> None:
+    """03/E-1330, fault 15: server 1 leads the run shard and starts runs, but a search also reads the definitions."""
+    with cluster(tmp_path, links=links) as servers:
+        servers.start_first()
+        servers.grow()
+        with connect(servers.addresses) as config, Client(config) as client:
+            create_workflow_spec(Workflow("nothing", lambda _thread: None), config)
+            client.start("nothing", key="only")
+            for shard, at in (("0", 0), ("metadata", 1)):
+                if (leader := servers.leader(shard)) != at:
+                    servers.command(servers.servers[leader], "transfer", shard, "--to", at + 1)
+            eventually(lambda: (servers.leader(), servers.leader("metadata")) == (0, 1), "the leaders differ")
+            links.cut((1, 2), (2, 1))
+            assert [run.id for run in client.runs("nothing")] == ["only"]
+            assert config.bootstrap_server == servers.servers[2].address

@@ -297,6 +297,7 @@ fn frontend_parts(
     FrontendParts {
         slots,
         run_shards: shards.run.clone(),
+        metadata_leader: shards.meta.leader.clone(),
         clock: environment.clock.clone(),
         entropy: environment.entropy.clone(),
         polls: effects.dispatcher.clone(),

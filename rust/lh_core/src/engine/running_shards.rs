@@ -26,7 +26,7 @@ pub(super) struct RunningShards {
     pub segment_pins: SegmentPins,
     /// Whether no other server had a replica of any shard at the start.
     pub is_single_server: bool,
-    meta: ShardHandle,
+    pub meta: ShardHandle,
     adder: ShardAdder,
     peers: Arc<Peers>,
     task: JoinHandle<()>,

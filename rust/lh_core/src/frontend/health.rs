@@ -57,7 +57,9 @@ impl ServerHealth {
     }
 
     fn state(&self) -> HealthState {
-        (self.frontend.parts.disk_space.get(), self.frontend.shards_with_runs().all(|shard| shard.leader.is_usable()))
+        let parts = &self.frontend.parts;
+        let has_run_shards = self.frontend.shards_with_runs().all(|shard| shard.leader.is_usable());
+        (parts.disk_space.get(), has_run_shards && parts.metadata_leader.is_usable())
     }
 
     async fn report(&self, (space, has_shards): HealthState) {

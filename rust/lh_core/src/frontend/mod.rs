@@ -65,7 +65,7 @@ use crate::{
     },
     ports::{
         Clock, Entropy, EventWaitRegistry, PeerHosts, PollService, RunShards, ShardError, ShardHandle, ShardMessage,
-        SharedDiskSpace, SharedSlotTable,
+        SharedDiskSpace, SharedLeader, SharedSlotTable,
     },
     traces::Tracer,
 };
@@ -74,6 +74,8 @@ use crate::{
 pub struct FrontendParts {
     /// The run shards, by number.
     pub run_shards: RunShards,
+    /// Leader of the metadata, which searches and deployments need.
+    pub metadata_leader: SharedLeader,
     /// The run shard of each hash slot.
     pub slots: SharedSlotTable,
     /// Clock for generated ids, quotas and overload checks.

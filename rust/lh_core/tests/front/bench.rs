@@ -97,6 +97,7 @@ impl Bench {
         let frontend = Frontend::new(FrontendParts {
             slots: SharedSlotTable::modulo(run.len() as u32),
             run_shards: run.into(),
+            metadata_leader: Default::default(),
             clock: Arc::new(SystemClock::new()),
             entropy: Arc::new(SystemEntropy),
             polls: dispatcher.clone(),
