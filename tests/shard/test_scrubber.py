@@ -84,4 +84,4 @@ def test_the_pause_grows_with_the_cost_of_a_read(
     eventually(event.is_set, "the pass ends")
     watch.stop()
     store.close()
-    assert event.timeouts == pytest.approx([*pauses, INTERVAL_SECONDS])
+    assert event.timeouts == pytest.approx([0, *pauses, INTERVAL_SECONDS])

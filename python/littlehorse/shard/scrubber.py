@@ -33,9 +33,10 @@ INTERVAL_SECONDS = 24 * 3600.0
 class StoreScrubber:
     """Reads these stores on a thread of its own. Damage is recorded in `Store.damage` and logged once."""
 
-    def __init__(self, stores: Iterable[Store]) -> None:
+    def __init__(self, stores: Iterable[Store], first_delay_seconds: float = 0) -> None:
         """Reads nothing before `start`."""
         self._stores = stores
+        self._first_delay_seconds = first_delay_seconds
         self._quick_until = -math.inf
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._run, name="table-watch", daemon=True)
@@ -52,7 +53,8 @@ class StoreScrubber:
             self._thread.join()
 
     def _run(self) -> None:
-        while not self._stopping.is_set():
+        delay_seconds = self._first_delay_seconds
+        while not self._stopping.wait(delay_seconds):
             for store in self._stores:
                 try:
                     self._read(store)
@@ -61,7 +63,7 @@ class StoreScrubber:
                     logger.error("%s", error)
                 except OSError as error:
                     logger.warning("%s; its tables will be checked again tomorrow", error)
-            self._stopping.wait(INTERVAL_SECONDS)
+            delay_seconds = INTERVAL_SECONDS
 
     def _read(self, store: Store) -> None:
         start: bytes | None = b""
