@@ -48,7 +48,10 @@ DAMAGES: dict[str, tuple[Damage, str]] = {
     "identity damaged": (lambda late, _: flip(late / "IDENTITY", 4), r"IDENTITY is damaged"),
     "older store": (lambda late, early: replace(late, "shards/0", early), r"the store is older than its log"),
     "store lost": (lambda late, _: shutil.rmtree(late / "shards"), r"the store is older than its log or was lost"),
-    "metadata lost": (lambda late, _: shutil.rmtree(late / "meta"), r"shard metadata .* older than its log"),
+    "metadata lost": (
+        lambda late, _: shutil.rmtree(late / "meta"),
+        r"shard metadata .* the store is older than its log or was lost",
+    ),
     "list of tables damaged": (lambda late, _: flip(table_list(late / "shards/0"), 20), r"store in .* is damaged"),
     "list of tables lost": (lambda late, _: table_list(late / "shards/0").unlink(), r"store in .* is damaged"),
     # RocksDB deletes tables that are not in its list, although they could be salvaged.
