@@ -30,11 +30,16 @@ def test_clients_cannot_connect_as_servers(tmp_path: Path) -> None:
         context = ssl.create_default_context(cafile=str(authority.certificate))
         context.load_cert_chain(*authority.issue("client", "client", uses=(CLIENT,)))
         host, _, port = (first.data_dir / "PEERS").read_text().strip().rpartition(":")
-        # In TLS 1.3, the client learns of a refusal only when it reads.
-        with contextlib.suppress(OSError), socket_to(host, int(port), context) as stream:
-            stream.sendall(b"lhpeers\n")
-            assert stream.recv(1) == b""
-        eventually(lambda: "its certificate is that of a client" in first.log(), "the first server refuses it")
+
+        def is_refused() -> bool:
+            # In TLS 1.3, the client learns of a refusal only when it reads.
+            with contextlib.suppress(OSError), socket_to(host, int(port), context) as stream:
+                stream.sendall(b"lhpeers\n")
+                assert stream.recv(1) == b""
+            return "its certificate is that of a client" in first.log()
+
+        # It retries as a server would: a handshake ends after a second, and the log has one refusal in ten seconds.
+        eventually(is_refused, "the first server refuses it", pause=0.1)
     finally:
         first.kill()
         second.kill()
