@@ -1,7 +1,7 @@
 """Stub of the Rust extension; compared with the built module by stubtest in `make verify`."""
 
-from collections.abc import Sequence
-from typing import final
+from collections.abc import Callable, Sequence
+from typing import Any, final
 
 from littlehorse.server.ports import AuditRecord, ColdHandler, IdentityProvider, Store
 
@@ -499,3 +499,25 @@ class UnaryClient:
         """Returns a descriptor that is readable while `take` has something to return."""
     def take(self, /) -> list[tuple[int, bytes | tuple[int, str, bytes, bool]]]:
         """Returns the results that have arrived."""
+
+@final
+class RowScanner:
+    """The counterpart of `littlehorse.durable.state.scanning.Scanner`, which describes the methods."""
+
+    def __new__(
+        cls,
+        *,
+        instance_shape: object,
+        layout_of: Callable[[type], object],
+        unchanging_tags: frozenset[str],
+        is_same: Callable[[Any, Any], bool],
+        encode_json: Callable[[Any], str],
+        inline_text_max: int,
+    ) -> RowScanner: ...
+    def patches(
+        self, entries: list[Any], postponed: dict[type, list[Any]], /
+    ) -> list[tuple[Any, int, int, list[Any]]]: ...
+    def row(
+        self, start: list[Any], parts: list[Any], by_id: dict[int, Any], reference: Callable[[Any], Any], /
+    ) -> list[Any]: ...
+    def json(self, data: Any, /) -> bytes: ...

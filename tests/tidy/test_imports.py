@@ -10,6 +10,7 @@ from tests.tidy.source import ROOT, python_imports, relative, rust_code, rust_us
 USERS = {
     "littlehorse._core": (
         "littlehorse.server.engine", "littlehorse.worker.extension_transport", "littlehorse.client.direct",
+        "littlehorse.durable.state.scanning",
     ),
     "littlehorse.server": (
         "littlehorse.server", "littlehorse.cli.commands.server", "littlehorse.cli.commands.backup",

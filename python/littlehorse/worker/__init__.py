@@ -149,7 +149,7 @@ EARLY_WAIT_SECONDS: float = 0.25
 """How long its report waits for the activation."""
 
 USE_EXTENSION: bool = True
-"""Whether workers and clients use the extension, if it is installed and the connection needs no TLS."""
+"""Whether workers and clients use the extension, if it is installed: for their calls, and to encode rows."""
 
 from littlehorse.worker.calling.hooks import TaskInfo  # noqa: E402
 from littlehorse.worker.connection import LHConnection  # noqa: E402  # reads the constants above

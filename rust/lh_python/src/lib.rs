@@ -5,7 +5,8 @@
 //! `log_copy` = locks and log copies for backups · `keys` = the key layout as functions · `errors` = exceptions and
 //! statuses · `logging` = the format of log lines · `groups` = status and members of shard groups · `worker_client` = a
 //! worker's connection · `identity_provider` = finds the owners of tokens ·
-//! `certificates` = properties of certificate files · `tracer` = the spans that Python exports
+//! `certificates` = properties of certificate files · `tracer` = the spans that Python exports ·
+//! `row_scanner` = a worker's loops over the objects of a run
 #![allow(unsafe_code, reason = "the macros of pyo3 expand to unsafe code; no line here is unsafe itself")]
 
 mod certificates;
@@ -19,6 +20,7 @@ mod identity_provider;
 mod keys;
 mod log_copy;
 mod logging;
+mod row_scanner;
 mod store;
 mod tracer;
 mod worker_client;
@@ -44,6 +46,7 @@ mod _core {
             logged_shards, restore_until, salvage, stored_identity, stored_member, write_member_identity,
         },
         logging::{flush_log, init_logging},
+        row_scanner::RowScanner,
         tracer::Tracer,
         worker_client::{TaskWorkerClient, UnaryClient},
     };

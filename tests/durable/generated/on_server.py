@@ -24,6 +24,7 @@ from littlehorse.config import LHConfig
 from littlehorse.definitions.spec_extensions import class_name
 from littlehorse.durable.compiler import shortcuts
 from littlehorse.durable.deployment import Deployment
+from littlehorse.durable.state.scanning import Scanner
 from littlehorse.durable.task_schemas import put_with_schemas
 from littlehorse.worker import Workers
 from tests.durable.generated import comparison
@@ -50,9 +51,10 @@ def _deployment(workflow: Any) -> Deployment:
 
 @contextmanager
 def _without_shortcuts_of_worker() -> Iterator[None]:
-    """Has garbage stored, and models written by the converter."""
+    """Has garbage stored, rows written without the extension, and models written by the converter."""
     with (
         mock.patch("littlehorse.durable.state.heap.SHORT_LIVED", ()),
+        mock.patch("littlehorse.durable.state.heap.new_scanner", Scanner),
         mock.patch("littlehorse.values.passing.exactness._model_test", return_value=lambda _: False),
     ):
         yield

@@ -110,17 +110,17 @@ WORKFLOWS = (
 @contextmanager
 def counted_parts() -> Iterator[list[int]]:
     """Yields a list with the number of the parts that were compared or encoded."""
-    total, compare, encode = [0], Heap._changed_row, Heap._row
+    total, compare, encode = [0], Heap._write_patches, Heap._row
 
-    def comparing(heap: Heap, entry: Any) -> Any:
-        total[0] += len(entry.parts)
-        return compare(heap, entry)
+    def comparing(heap: Heap, entries: list[Any], *others: Any) -> None:
+        total[0] += sum(len(entry.parts) for entry in entries)
+        compare(heap, entries, *others)
 
     def encoding(heap: Heap, start: Any, parts: list[Any]) -> Any:
         total[0] += len(parts)
         return encode(heap, start, parts)
 
-    with mock.patch.object(Heap, "_changed_row", comparing), mock.patch.object(Heap, "_row", encoding):
+    with mock.patch.object(Heap, "_write_patches", comparing), mock.patch.object(Heap, "_row", encoding):
         yield total
 
 

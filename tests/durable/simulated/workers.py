@@ -14,7 +14,7 @@ from littlehorse.durable.activation.program import OwnCode, Program
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.machine import clock, tracking
 from littlehorse.durable.machine.scope import scope
-from littlehorse.durable.state import heap
+from littlehorse.durable.state import heap, scanning
 
 
 class Mode(enum.Enum):
@@ -23,7 +23,7 @@ class Mode(enum.Enum):
     RELOADED = "reloaded"
     """The run is built from its rows before every activation, with frozen copies of all classes."""
     ALTERNATING = "alternating"
-    """Two workers take turns, and each applies the changes of the other to its objects."""
+    """Two workers take turns, and each applies the changes of the other to its objects. One lacks the extension."""
     TRACKED = "tracked"
     """A small run is treated like a large one, and a full comparison checks the tracking after each activation."""
 
@@ -61,6 +61,8 @@ class Fleet:
         worker = self._count % len(self.programs)
         state = self.latest = self._states[worker] = self._state(worker)
         request.state = state.id
+        if worker:
+            state.heap.scanner = scanning.Scanner()
         is_older = self._mode is Mode.ALTERNATING and self._count % 3 == 0  # earlier releases store garbage
         with mock.patch.object(heap, "SHORT_LIVED", ()) if is_older else nullcontext():
             result = activate(state, request)
@@ -85,12 +87,12 @@ class Fleet:
 
 def _require_stored(state: RunState) -> None:
     for entry in state.heap.reached([id(state.loop)], lambda entry: entry.parts):
-        old, new = entry.parts, [] if entry.shape.tag == heap.LOST else entry.shape.parts(entry.value)
+        old, new = entry.parts, [] if entry.shape.tag == scanning.LOST else entry.shape.parts(entry.value)
         if isinstance(entry.value, set):  # its order depends on its history
             is_stored = entry.value == set(old)
         elif entry.shape.tag == "iterator":  # an exhausted one has several forms
             is_stored = list(entry.shape.make(*old)) == list(entry.shape.make(*new))
         else:
-            is_stored = heap._is_same(tuple(old), tuple(new))
+            is_stored = scanning.is_same(tuple(old), tuple(new))
         if not is_stored:
             raise MissedChange(f"the {type(entry.value).__name__} {old} has become {new}")

@@ -46,8 +46,6 @@ if hasattr(os, "register_at_fork"):
 
 _log = logging.getLogger("littlehorse.workflow")
 
-_encode = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
-
 
 def _stored(text: bytes) -> bytes:
     """Returns the stored form of rows. With its default sizes, zlib would clear 256 KiB for each small state."""
@@ -149,7 +147,7 @@ class RunState:
 
     def _text(self, rows: Rows) -> bytes:
         version = 2 if any(len(event) > 3 for event in self.loop.unread) else 1
-        return _encode([{"machine": version, "count": self.heap.count, "notes": self.notes}, rows]).encode()
+        return self.heap.scanner.json([{"machine": version, "count": self.heap.count, "notes": self.notes}, rows])
 
     def _is_whole_due(self, change_bytes: int) -> bool:
         """Returns whether the changes outweigh the state twice, or may have taken it well beyond its limit."""

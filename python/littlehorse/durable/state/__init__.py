@@ -6,6 +6,7 @@
 | `instances.py` | the stored form of exceptions and of instances of other classes |
 | `table.py` | the classes and functions that rows may name |
 | `heap.py` | writes rows |
+| `scanning.py` | the loops of that, which the extension has too |
 | `loading.py` | reads rows |
 | `tracebacks.py` | rebuilds tracebacks |
 

@@ -10,7 +10,6 @@ from __future__ import annotations
 import datetime as dt
 import enum
 import itertools
-import operator
 import sys
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
@@ -23,21 +22,19 @@ from littlehorse.durable.machine.loop import Loop
 from littlehorse.durable.machine.operations import Call, Operation
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import Tracked, reports_receiver
+from littlehorse.durable.state.scanning import INLINE_TEXT_MAX, LOST, SCALARS, new_scanner
 from littlehorse.durable.state.shapes import LEAVES, NotStorable, Shape
 from littlehorse.durable.state.table import RUNTIME_NAMES, Table
 
 Rows = dict[int, list[Any]]
 
-LOST, PATCH = "lost", "~"
-_UNCHANGING = frozenset((LOST, "tuple"))
+PATCH = "~"
 
 CHECKED_ROWS_MAX = 200
 """Number of rows up to which all are compared after an activation, whatever it has touched."""
 
-_INLINE_TEXT_MAX = 256
 _INLINE_ITEMS_MAX = 16
-_SCALARS = frozenset((type(None), bool, float))
-_ATOMS = _SCALARS | {int, str}
+_ATOMS = SCALARS | {int, str}
 
 _CONSTANT_PARTS = {id(()): ["tuple"]} | {key: ["@", name] for key, name in RUNTIME_NAMES.items()}
 """The parts for the empty tuple and the objects of the machine, by their ids."""
@@ -102,7 +99,7 @@ def _is_inline(value: Any, depth: int = 3) -> bool:
     if cls in _NAMELESS:
         return False
     if cls is str or cls is bytes:
-        return len(value) <= _INLINE_TEXT_MAX
+        return len(value) <= INLINE_TEXT_MAX
     if cls is tuple:
         return (
             len(value) <= _INLINE_ITEMS_MAX and depth > 0 and all(map(_is_inline, value, itertools.repeat(depth - 1)))
@@ -112,21 +109,11 @@ def _is_inline(value: Any, depth: int = 3) -> bool:
     return cls in _ATOMS or cls in LEAVES or isinstance(value, enum.Enum)
 
 
-def _is_same(old: Any, new: Any) -> bool:
-    """Returns whether two parts have the same stored form. Some are computed again each time."""
-    cls = type(old)
-    if old is new or cls is not type(new):
-        return old is new
-    if cls is tuple:
-        return len(old) == len(new) and all(map(_is_same, old, new))
-    return bool(old == new) if cls in (int, str, bytes) else cls in (float, range) and repr(old) == repr(new)
-
-
 class Heap:
     """The stored objects of one run."""
 
     def __init__(self, table: Table) -> None:
-        self.table = table
+        self.table, self.scanner = table, new_scanner()
         self.by_id: dict[int, Entry] = {}
         self.by_number: dict[int, Entry] = {}
         self.count = 0
@@ -153,20 +140,21 @@ class Heap:
         # An object that gets its row below may have the id of a container that was edited and then freed.
         edited = {key: keys for key, keys in scope.edited.items() if key in self.by_id}
         postponed: dict[type, list[Entry]] = {cls: [] for cls in SHORT_LIVED}
-        for entry in list(self.by_number.values()) if len(self.by_number) <= CHECKED_ROWS_MAX else self._candidates():
-            if edited:
-                edited.pop(id(entry.value), None)
-            if (cls := type(entry.value)) in postponed:
-                postponed[cls].append(entry)
-            elif entry.shape.tag not in _UNCHANGING and (row := self._changed_row(entry)):
-                rows[entry.number] = row
+        entries = list(self.by_number.values()) if len(self.by_number) <= CHECKED_ROWS_MAX else self._candidates()
+        for entry in entries if edited else ():
+            edited.pop(id(entry.value), None)
+        self._write_patches(entries, postponed, rows)
         for entry in [self.by_id[key] for key in edited]:
             if row := self._edited_row(entry, edited[id(entry.value)]):
                 rows[entry.number] = row
         for entry in itertools.chain(*postponed.values()):
-            if not self._forget_if_garbage(entry) and (row := self._changed_row(entry)):
-                rows[entry.number] = row
+            if not self._forget_if_garbage(entry):
+                self._write_patches([entry], {}, rows)
         return self._write_new(rows)
+
+    def _write_patches(self, entries: list[Entry], postponed: dict[type, list[Entry]], rows: Rows) -> None:
+        for entry, start, stop, parts in self.scanner.patches(entries, postponed):
+            rows[entry.number] = self._row([PATCH, start, stop], parts)
 
     def _forget_if_garbage(self, entry: Entry) -> bool:
         """Forgets an object that nothing refers to, not even the stored parts of another. No load reaches its row.
@@ -202,27 +190,10 @@ class Heap:
         pending = list(seen)
         while pending:
             yield (entry := by_id[pending.pop()])
-            for key in map(id, parts_of(entry)):
-                if key in by_id and key not in seen:
+            for key in filter(by_id.__contains__, map(id, parts_of(entry))):
+                if key not in seen:
                     seen.add(key)
                     pending.append(key)
-
-    def _changed_row(self, entry: Entry) -> list[Any] | None:
-        old, new = entry.parts, entry.shape.parts(entry.value)
-        if (is_as_long := len(old) == len(new)) and all(map(operator.is_, old, new)):
-            return None
-        differs = bytes(map(operator.is_not, old, new))
-        start = differs.find(1)
-        if not is_as_long:
-            start = len(differs) if start < 0 else start
-            end = bytes(map(operator.is_not, reversed(old[start:]), reversed(new[start:]))).find(1)
-            end = len(differs) - start if end < 0 else end
-        elif all(map(_is_same, old[start:], new[start:])):
-            return None
-        else:
-            end = len(differs) - 1 - differs.rfind(1)
-        entry.parts = new
-        return self._row([PATCH, start, len(old) - end], new[start : len(new) - end])
 
     def _edited_row(self, entry: Entry, keys: list[Any]) -> list[Any] | None:
         """Returns the change of a container that has only grown, or got other values under some keys."""
@@ -248,13 +219,7 @@ class Heap:
         return self._row([PATCH, start, min(stop, length)], parts[start:stop]) if is_changed else None
 
     def _row(self, start: list[Any], parts: list[Any]) -> list[Any]:
-        for it in parts:
-            cls = type(it)
-            if len(it) <= _INLINE_TEXT_MAX if cls is str else it.bit_length() < 64 if cls is int else cls in _SCALARS:
-                start.append(it)
-            else:
-                start.append(self._reference(it))
-        return start
+        return self.scanner.row(start, parts, self.by_id, self._reference)
 
     def _write_new(self, rows: Rows) -> Rows:
         while self._new:
@@ -292,16 +257,11 @@ class Heap:
 
     def encode(self, value: Any) -> Any:
         """Returns the part that stands for a value."""
-        cls = type(value)
-        if len(value) <= _INLINE_TEXT_MAX if cls is str else value.bit_length() < 64 if cls is int else cls in _SCALARS:
-            return value
-        return self._reference(value)
+        return self._row([], [value])[0]
 
     def _reference(self, value: Any) -> Any:
-        """Does the same for a value that is no JSON scalar."""
+        """Does the same for a value that is no JSON scalar and has no row."""
         cls, key = type(value), id(value)
-        if key in self.by_id:
-            return [self.by_id[key].number]
         if key in _CONSTANT_PARTS:
             return _CONSTANT_PARTS[key]
         if cls in _NAMELESS:

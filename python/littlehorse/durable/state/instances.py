@@ -74,35 +74,37 @@ def _slots(cls: type) -> dict[str, Any]:
     }
 
 
-def _attributes(value: Any) -> list[Any]:
-    return _attribute_reader(type(value))(value)[1:]
-
-
 @_by_class
-def _attribute_reader(cls: type) -> Callable[[Any], list[Any]]:
-    """Returns a function for the class of an instance, followed by the names and values of its attributes."""
-    has_dict, slots = bool(cls.__dictoffset__), [(name, slot.__get__) for name, slot in _slots(cls).items()]
+def layout_of(cls: type) -> tuple[Callable[[Any, str], Any] | None, tuple[tuple[str, Callable[[Any], Any]], ...]]:
+    """Returns a function that reads the `__dict__` of instances, if they have one, and the getters of their slots."""
+    getters = tuple((name, slot.__get__) for name, slot in _slots(cls).items())
+    return object.__getattribute__ if cls.__dictoffset__ else None, getters
 
-    def read(value: Any) -> list[Any]:
-        parts: list[Any] = [type(value)]
-        for item in object.__getattribute__(value, "__dict__").items() if has_dict else ():
-            parts += item
-        for name, get in slots:
-            try:
-                parts += name, get(value)
-            except AttributeError:  # it has no value
-                continue
-        return parts
 
-    return read
+def _attributes(value: Any) -> list[Any]:
+    return _class_and_attributes(value)[1:]
+
+
+def _class_and_attributes(value: Any) -> list[Any]:
+    """Returns the class of an instance, followed by the names and values of its attributes."""
+    parts: list[Any] = [cls := type(value)]
+    read_dict, slots = layout_of(cls)
+    for item in read_dict(value, "__dict__").items() if read_dict else ():
+        parts += item
+    for name, get in slots:
+        try:
+            parts += name, get(value)
+        except AttributeError:  # it has no value
+            continue
+    return parts
 
 
 @_by_class
 def _instance_reader(cls: type) -> Callable[[Any], list[Any]]:
     """Returns the function for the parts of instances. The machine's own have a quick one."""
-    names, read_any = list(_slots(cls)), _attribute_reader(cls)
+    names = list(_slots(cls))
     if not issubclass(cls, Tracked) or cls.__dictoffset__ or len(names) < 2:
-        return read_any
+        return _class_and_attributes
     template, values = [cls, *flat(dict.fromkeys(names))], operator.attrgetter(*names)
 
     def read(value: Any) -> list[Any]:
@@ -110,7 +112,7 @@ def _instance_reader(cls: type) -> Callable[[Any], list[Any]]:
         try:
             parts[2::2] = values(value)
         except AttributeError:  # a slot has no value
-            return read_any(value)
+            return _class_and_attributes(value)
         return parts
 
     return read

@@ -6,7 +6,8 @@ import contextlib
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from littlehorse.durable.state.heap import LOST, LOST_SHAPE, PATCH, Absent, Entry, Heap, Rows
+from littlehorse.durable.state.heap import LOST_SHAPE, PATCH, Absent, Entry, Heap, Rows
+from littlehorse.durable.state.scanning import LOST
 
 _ITERATORS = ("dict-iterator", "iterator")
 
