@@ -62,6 +62,7 @@ class Plan:
     seed: int
     faults: int
     kill_margin: float | None = None
+    without_extension: bool = False
 
 
 @dataclass
@@ -171,6 +172,8 @@ class WorkerSoak:
         environment |= {"LHC_API_HOST": host, "LHC_API_PORT": port, "SOAK_FOLDER": str(self._folder)}
         if has_pool and self._plan.kill_margin is not None:
             environment["SOAK_LEASE_MARGIN_SECONDS"] = str(self._plan.kill_margin)
+        if self._plan.without_extension:
+            environment["SOAK_WITHOUT_EXTENSION"] = "1"
         log = self._folder / f"worker-{len(self._all_workers)}.log"
         self._all_workers.append(WorkerProcess(has_pool, log, environment))
         return self._all_workers[-1]

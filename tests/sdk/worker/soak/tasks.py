@@ -21,6 +21,8 @@ OVERRUN_SECONDS = 8.0
 
 if margin := os.environ.get("SOAK_LEASE_MARGIN_SECONDS"):
     littlehorse.worker.LEASE_MARGIN_SECONDS = littlehorse.worker.SESSION_MARGIN_SECONDS = float(margin)
+if os.environ.get("SOAK_WITHOUT_EXTENSION"):
+    littlehorse.worker.USE_EXTENSION = False
 
 
 def steps(order: str) -> Iterator[None]:
