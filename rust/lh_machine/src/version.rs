@@ -18,7 +18,7 @@ impl MachineVersion {
     pub const FIRST: Self = Self(0);
 
     /// Version that this machine stamps its batches with.
-    pub const CURRENT: Self = Self(15);
+    pub const CURRENT: Self = Self(16);
 
     /// Returns the version that a batch was written with.
     pub fn from_stamp(stamp: &Stamp) -> Self {
@@ -550,6 +550,12 @@ impl MachineVersion {
     /// it began again only after that retry (03/E-1822).
     pub fn limits_retries_with_rivals(self) -> bool {
         self.0 >= 15
+    }
+
+    /// Returns whether the nodes since a failure are kept apart from those since an earlier one. Before version 16, a
+    /// refused rescue could name steps that had preceded the failure, or none (03/E-1963).
+    pub fn separates_later_nodes(self) -> bool {
+        self.0 >= 16
     }
 
     /// Returns whether a worker can decline a task. Before version 12, it could only fail the attempt (04/E-1300).

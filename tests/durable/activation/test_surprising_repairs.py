@@ -1,6 +1,7 @@
 """Repairs stay exact where the failed step, its arguments or its child are not where they usually are."""
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from datetime import timedelta
@@ -107,6 +108,9 @@ async def member(way: str) -> str:
     elif way == "group":
         await asyncio.gather(do("held"), member("event"), asyncio.sleep(60))
     elif way == "tidy":
+        with contextlib.suppress(ZeroDivisionError):
+            await share(1, 0)
+        await do("caught")
         try:
             await receive("go")
         finally:
@@ -192,10 +196,45 @@ async def raising_later() -> None:
         raise result
 
 
+@task
+async def undo(fails: bool = False) -> None:
+    if fails:
+        raise ConnectionError("cannot undo")
+
+
+@workflow
+async def failing_twice(way: str) -> None:
+    if way == "handler":
+        try:
+            await do("x")
+        finally:
+            await undo()
+            with contextlib.suppress(ConnectionError):
+                await do("x")
+            await share(1, 1)
+    if way == "branch":
+        beside = asyncio.create_task(do("x", "late"))
+        try:
+            await do("x")
+        finally:
+            await do("late")
+            await asyncio.wait([beside])
+            await undo()
+    with contextlib.suppress(ZeroDivisionError):
+        await share(1, 0)
+    await share(await share(await share(await share(1, 1), 1), 1), 1)
+    for what in "abx" if way == "loop" else "x":
+        try:
+            await do(what)
+        finally:
+            with contextlib.suppress(ConnectionError):
+                await undo(way == "failed undo")
+
+
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     workflows = [enclosing, siblings, reserving_first, fleeting, raising_later, reassigning, racing]
-    workflows += [approving, member, above_tidy, single, team, throttled, paired]
+    workflows += [approving, member, above_tidy, single, team, throttled, paired, failing_twice]
     with site_with(workflows, tmp_path_factory.mktemp("surprises"), "--movable-clock") as found:
         yield found
 
@@ -297,6 +336,14 @@ def test_a_refusal_names_the_cleanup_of_a_cancelled_child(site: Site, way: str, 
     """03/E-1821"""
     with pytest.raises(Conflict, match=f"has begun or cancelled {steps}, which"):
         _failed_team(site, way, lambda _: _waiting_members(site)).rescue()
+
+
+@pytest.mark.parametrize("way", ["later", "loop", "failed undo", "handler", "branch"])
+def test_a_refusal_names_the_steps_since_the_failure_that_has_ended_the_run(site: Site, way: str) -> None:
+    """03/E-1963"""
+    steps = {"handler": "undo, do, share", "branch": "do, undo"}.get(way, "undo")
+    with pytest.raises(Conflict, match=f"has begun or cancelled {steps}, which"):
+        failed(site, failing_twice, way).rescue()
 
 
 @pytest.mark.parametrize("has_sleep", [False, True])

@@ -17,7 +17,10 @@ use crate::{
     pb::{self, LhStatus, node::Node, node_run::NodeType, variable_value::Value},
     run::{
         NodeRunRef, Run, VariableRef,
-        activation::rescue::{self, LATER_NODES_MAX},
+        activation::{
+            later_nodes::{self, LATER_NODES_MAX},
+            rescue,
+        },
         encoding::record,
         history,
         related_runs::RelatedRuns,
@@ -224,7 +227,7 @@ impl PlanReader<'_> {
     /// Returns the refusal for one thread.
     fn refusal(&self, run: &Run, number: i32) -> Result<Option<RescuePlan>, ReadInterrupt> {
         if rescue::applies(run) {
-            let later_steps = run.history.activations.iter().flat_map(|it| it.later_nodes.clone()).collect();
+            let later_steps = later_nodes::since_failure(run);
             let refusal = rescue::check(run).err();
             return Ok(refusal.map(|refusal| RescuePlan { later_steps, ..refused(Reason::LaterSteps, refusal) }));
         }

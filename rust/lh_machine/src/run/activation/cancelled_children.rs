@@ -3,7 +3,7 @@
 //! The savepoint of the parent lists them. Each gets a savepoint of its own when its cancellation begins, and gives that
 //! up as any run does, when its cleanup starts an operation. The parent then gives up its savepoint too.
 
-use super::{activations_mut, is_awaited, is_parked, node_ref_of, node_type, outcomes, rescue, retries};
+use super::{activations_mut, is_awaited, is_parked, later_nodes, node_ref_of, node_type, outcomes, rescue, retries};
 use crate::{
     admin::{ActivationFailure, operation_outcome::Kind},
     effects::PendingMessage,
@@ -72,6 +72,9 @@ pub fn prepare(run: &mut Run, needs_cleanup: bool, context: &Context<'_>) {
         || !is_listed_by_parent(run, &context.related_runs)
     {
         return;
+    }
+    if context.machine_version.separates_later_nodes() {
+        later_nodes::begin(activations_mut(run), std::iter::empty(), context.machine_version);
     }
     rescue::savepoint_now(run).precedes_cancellation = true;
     let open = run.children.values().filter(|it| !it.is_deleted && it.status() == LhStatus::Running);

@@ -183,7 +183,7 @@ fn apply(
         write_variables(run, node_ref, result.variables, context);
         return false;
     }
-    rescue::consume(run, activation.outcomes as usize, variables, &result);
+    rescue::consume(run, activation.outcomes as usize, variables, &result, context);
     unfinished_events::on_committed(run, &result);
     store(run, node_ref, activation, &result);
     write_variables(run, node_ref, result.variables, context);

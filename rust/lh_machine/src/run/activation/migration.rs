@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, mem::discriminant};
 
-use super::{activations_mut, branch, branch_mut, commit, node_type, operation_mut, outcomes};
+use super::{activations_mut, branch, branch_mut, commit, later_nodes, node_type, operation_mut, outcomes};
 use crate::{
     admin::{
         ActivationRequest, ActivationResult, BranchStep, MigrationRequest, MigrationResult, OperationOutcome,
@@ -173,7 +173,7 @@ fn adopt(run: &mut Run, answer: &MigrationResult, context: &mut Context<'_>) {
     let spec = run.spec.clone();
     let activations = activations_mut(run);
     activations.savepoint = None;
-    activations.later_nodes.clear();
+    later_nodes::clear(activations);
     activations.written.retain(|name, _| spec.declared(&spec.wf_spec.entrypoint_thread_name, name).is_some());
     for pending in activations.inbox.iter_mut().chain(&mut activations.postponed) {
         let Some(outcome) = &mut pending.outcome else { continue };

@@ -11,13 +11,14 @@
 //! `renewal` continues a run as new · `node_request` executes what a run requests of another one ·
 //! `early` takes an activation together with the report that causes it · `prediction` names the tasks that follow one ·
 //! `shortcuts` continues without a worker · `order` lets retries precede other outcomes ·
-//! `cancelled_children` lets a rescue continue child runs.
+//! `cancelled_children` lets a rescue continue child runs · `later_nodes` records what a refused rescue names.
 
 pub mod arguments;
 pub mod cancelled_children;
 pub mod commit;
 pub mod control;
 pub mod early;
+pub(crate) mod later_nodes;
 pub mod migration;
 pub(crate) mod node_request;
 pub(super) mod order;

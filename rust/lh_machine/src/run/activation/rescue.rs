@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use super::{
-    activations_mut, branch, branch_mut, cancelled_children, has_mark, node_type, order, outcomes, rerun, retries,
-    steps,
+    activations_mut, branch, branch_mut, cancelled_children, has_mark, later_nodes, node_type, order, outcomes, rerun,
+    retries, steps,
 };
 use crate::{
     admin::{ActivationResult, ActivationVariable, BranchStep, OperationOutcome, operation_outcome::Kind},
@@ -26,9 +26,6 @@ use crate::{
     state::Context,
 };
 
-/// Maximum number of nodes that a refusal names.
-pub const LATER_NODES_MAX: usize = 5;
-
 /// Maximum number of outcomes in a savepoint. A handler may receive events for years after a failure was caught.
 const OUTCOMES_MAX: usize = 2_048;
 
@@ -45,7 +42,13 @@ pub(super) fn savepoint_now(run: &mut Run) -> &mut Savepoint {
 
 /// Removes the outcomes that an activation has committed from the inbox, before its state is stored. Failures that it
 /// no longer postpones return to the inbox (03/E-1151).
-pub(super) fn consume(run: &mut Run, outcomes: usize, variables: Vec<ActivationVariable>, result: &ActivationResult) {
+pub(super) fn consume(
+    run: &mut Run,
+    outcomes: usize,
+    variables: Vec<ActivationVariable>,
+    result: &ActivationResult,
+    context: &Context<'_>,
+) {
     let activations = activations_mut(run);
     let is_postponed = |it: &PendingOutcome| failure_of(it).is_some_and(|it| result.postponed.contains(&it.operation));
     let (postponed, delivered): (Vec<_>, Vec<_>) =
@@ -55,10 +58,7 @@ pub(super) fn consume(run: &mut Run, outcomes: usize, variables: Vec<ActivationV
     activations.postponed.extend(postponed);
     let mut failed = delivered.iter().filter_map(failure_of).map(|outcome| &outcome.node_name).peekable();
     if result.has_timed_out || failed.peek().is_some() {
-        // The steps that handle an earlier failure may fail themselves.
-        if !failed.any(|name| activations.later_nodes.contains(name)) {
-            activations.later_nodes.clear();
-        }
+        later_nodes::begin(activations, failed, context.machine_version);
         savepoint_now(run);
     }
     let activations = activations_mut(run);
@@ -81,13 +81,13 @@ pub(super) fn keep_variables(run: &mut Run, variables: Vec<ActivationVariable>) 
 
 /// Gives the savepoint up, because a node has done something that cannot be undone.
 pub(super) fn record_effect(run: &mut Run, node_name: &str) {
-    let Activations { savepoint, later_nodes, cancelled_user_tasks, .. } = activations_mut(run);
-    if let Some(savepoint) = savepoint {
-        cancelled_user_tasks.retain(|operation, _| !savepoint.cancelled.contains(operation));
+    let activations = activations_mut(run);
+    let savepoint = activations.savepoint.take();
+    if let Some(savepoint) = &savepoint {
+        activations.cancelled_user_tasks.retain(|operation, _| !savepoint.cancelled.contains(operation));
     }
-    let follows_failure = savepoint.take().is_some() || !later_nodes.is_empty();
-    if follows_failure && later_nodes.len() < LATER_NODES_MAX && !later_nodes.iter().any(|name| name == node_name) {
-        later_nodes.push(node_name.to_owned());
+    if savepoint.is_some() || !activations.later_nodes.is_empty() {
+        later_nodes::add(&mut activations.later_nodes, node_name);
     }
 }
 
@@ -196,7 +196,6 @@ pub fn of_child(run: &Run, waiting: NodeRunRef) -> ChildRescue {
 /// # Errors
 /// Why it would not.
 pub fn check(run: &Run) -> Result<(), String> {
-    let Some(activations) = run.history.activations.as_deref() else { return Ok(()) };
     if let Some(step) = cancelled_children::deleted(run).map(title_of) {
         return Err(format!("The cancelled child WfRun of {step} has been deleted. Start a rerun instead."));
     }
@@ -205,7 +204,7 @@ pub fn check(run: &Run) -> Result<(), String> {
     }
     let origin = run.threads.get(&0).and_then(|main| main.origin.as_deref());
     let failed = origin.map_or("the step that failed", |origin| &origin.node_name);
-    Err(too_late(run, &activations.later_nodes, failed))
+    Err(too_late(run, &later_nodes::since_failure(run), failed))
 }
 
 /// Returns why a run cannot be rescued after these nodes have followed the failure of another one.
@@ -274,7 +273,7 @@ pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
     let mut undone = savepoint.map(|savepoint| return_to(run, savepoint, &skipped, context)).unwrap_or_default();
     let activations = activations_mut(run);
     undone.append(&mut activations.inbox);
-    activations.later_nodes.clear();
+    later_nodes::clear(activations);
     if is_from_worker {
         (activations.is_rescued, activations.allows_shortcuts, activations.needs_cleanup) = (true, false, true);
     }
