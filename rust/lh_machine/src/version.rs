@@ -558,6 +558,12 @@ impl MachineVersion {
         self.0 >= 16
     }
 
+    /// Returns whether a parent never gets the failure of a child that was rescued since. Before version 16, it did if
+    /// the child had failed again (03/E-1964).
+    pub fn voids_failures_for_good(self) -> bool {
+        self.0 >= 16
+    }
+
     /// Returns whether a worker can decline a task. Before version 12, it could only fail the attempt (04/E-1300).
     pub fn knows_misfits(self) -> bool {
         self.0 >= 12

@@ -11,7 +11,8 @@ import pytest
 
 from littlehorse.client import Conflict, Run, RunFailed
 from littlehorse.durable import Limit, ask, each, receive, task, workflow
-from littlehorse.model import RUNNING, TASK_FAILED, SearchWfRunRequest
+from littlehorse.exceptions import LHTaskException
+from littlehorse.model import EXCEPTION, RUNNING, TASK_FAILED, RescueThreadRunRequest, SearchWfRunRequest
 from littlehorse.testing import clock
 from littlehorse.testing import until as eventually
 from littlehorse.text.run_ids import run_name
@@ -231,10 +232,30 @@ async def failing_twice(way: str) -> None:
                 await undo(way == "failed undo")
 
 
+@workflow
+async def relapsing() -> None:
+    await do("y")
+    raise LHTaskException("sold-out", "nothing is left")
+
+
+@workflow
+async def above_relapse() -> None:
+    async def guarded() -> None:
+        try:
+            await relapsing()
+        except ConnectionError:
+            return
+
+    child = asyncio.create_task(guarded())
+    await do("x")
+    await child
+
+
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     workflows = [enclosing, siblings, reserving_first, fleeting, raising_later, reassigning, racing]
     workflows += [approving, member, above_tidy, single, team, throttled, paired, failing_twice]
+    workflows += [relapsing, above_relapse]
     with site_with(workflows, tmp_path_factory.mktemp("surprises"), "--movable-clock") as found:
         yield found
 
@@ -344,6 +365,23 @@ def test_a_refusal_names_the_steps_since_the_failure_that_has_ended_the_run(site
     steps = {"handler": "undo, do, share", "branch": "do, undo"}.get(way, "undo")
     with pytest.raises(Conflict, match=f"has begun or cancelled {steps}, which"):
         failed(site, failing_twice, way).rescue()
+
+
+def test_a_parent_gets_the_latest_failure_of_a_rescued_child(site: Site) -> None:
+    """03/E-1964"""
+    HELD.add("x")
+    DOWN.update("xy")
+    run, stub = site.client.start(above_relapse), site.config.stub()
+    search = SearchWfRunRequest(wf_spec_name=relapsing.name, parent_wf_run_id=run.wf_run_id, status="ERROR")
+    [child] = eventually(lambda: stub.SearchWfRun(search).results)
+    HELD.clear()
+    assert run.wait(SECONDS) == "ERROR"
+    DOWN.clear()
+    stub.RescueThreadRun(RescueThreadRunRequest(wf_run_id=child))
+    eventually(lambda: stub.GetWfRun(child).status == EXCEPTION)
+    run.rescue()
+    with pytest.raises(RunFailed, match="nothing is left"):
+        run.result(timeout=SECONDS)
 
 
 @pytest.mark.parametrize("has_sleep", [False, True])

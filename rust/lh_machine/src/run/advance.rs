@@ -87,7 +87,7 @@ fn advance_one(run: &mut Run, guard: &mut LoopGuard, context: &mut Context<'_>) 
     super::deadline::update_timer(run, context);
     inherited_variables::notify_children(run, context);
     activation::cancelled_children::report(run, &mut context.related_runs);
-    related_runs::notify_parent(run, &mut context.related_runs);
+    related_runs::notify_parent(run, &mut context.related_runs, context.machine_version);
 }
 
 /// Executes one pass (03/E-301): starts queued threads while the limit allows, then interrupt handlers and failure

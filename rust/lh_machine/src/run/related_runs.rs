@@ -7,11 +7,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Run, inherited_variables, is_terminal};
+use super::{NodeRunRef, Run, inherited_variables, is_terminal};
 use crate::{
     internal, key,
     mutants::{self, Mutant},
     pb,
+    version::MachineVersion,
 };
 
 /// The related runs of a command.
@@ -144,7 +145,7 @@ impl RelatedRuns {
 }
 
 /// Reports the state of a run to its parent if it has changed. A parent whose child has ended is advanced (03/E-484).
-pub fn notify_parent(run: &Run, related_runs: &mut RelatedRuns) {
+pub fn notify_parent(run: &Run, related_runs: &mut RelatedRuns, version: MachineVersion) {
     let Some(id) = run.wf_run.id.as_ref().filter(|id| id.parent_wf_run_id.is_some()) else { return };
     let parent = related_runs.parent(&run.tenant, id);
     let known = parent.and_then(|parent| child(&parent.children, &id.id));
@@ -170,7 +171,10 @@ pub fn notify_parent(run: &Run, related_runs: &mut RelatedRuns) {
         return;
     }
     let Some(parent) = related_runs.parent_mut(&run.tenant, id) else { return };
+    let is_rescued = !is_terminal(status) && parent.spec.is_resumable && version.voids_failures_for_good();
+    let void_wait = ended_wait(parent, &id.id).filter(|_| is_rescued);
     let child = parent.children.entry(id.id.clone()).or_default();
+    child.void_wait = void_wait.or(child.void_wait);
     child.id.clone_from(&id.id);
     child.set_status(status);
     child.output = output;
@@ -180,6 +184,13 @@ pub fn notify_parent(run: &Run, related_runs: &mut RelatedRuns) {
     let outcome = run.threads.get(&0).and_then(|thread| thread.outcome.as_deref()).filter(|_| child.failure.is_some());
     child.original = outcome.and_then(|outcome| outcome.original.clone()).map(Box::new);
     child.awaits_inherited_variable = watches;
+}
+
+/// Returns the NodeRun that was the last to wait for a child, unless it still does.
+fn ended_wait(parent: &Run, child: &str) -> Option<internal::NodeRunPosition> {
+    let waiting = parent.children.get(child)?.waiting?;
+    let node_run = parent.node_run(NodeRunRef::new(waiting.thread_run_number, waiting.position));
+    node_run.is_none_or(|it| is_terminal(it.status())).then_some(waiting)
 }
 
 /// State of the direct children of a run, by id.

@@ -7,7 +7,7 @@ use prost::Message;
 use super::{activations_mut, arguments, rerun, steps};
 use crate::{
     admin::{ActivationFailure, BranchStep, OperationOutcome, branch_step::Action, operation_outcome::Kind},
-    internal::PendingOutcome,
+    internal::{NodeRunPosition, PendingOutcome},
     node::{task_rescue, user_task},
     pb::{self, LhStatus, TaskStatus, node::Node, variable_assignment::Source, variable_value::Value},
     run::{NodeRunRef, Run, failure, history, scope::RunScope},
@@ -27,12 +27,15 @@ pub(super) fn awaited_child(pending: &PendingOutcome) -> Option<pb::WfRunId> {
     }
 }
 
-/// Returns whether a rescue has made an outcome *void*: it is the failure of a child run that continues, or the end of
+/// Returns whether a rescue has made an outcome *void*: it is the failure of a child run that has continued, or the end of
 /// an operation that the workflow no longer has cancelled.
 pub(super) fn is_void(run: &Run, pending: &PendingOutcome) -> bool {
     let Some(outcome) = pending.outcome.as_ref().filter(|_| pending.retry.is_some()) else { return false };
+    let wait = NodeRunPosition { thread_run_number: outcome.thread_run_number, position: outcome.position };
     let has_recovered = |id: pb::WfRunId| {
-        history::child_result(run, &id).is_some_and(|it| !matches!(it.status(), LhStatus::Error | LhStatus::Exception))
+        history::child_result(run, &id).is_some_and(|it| {
+            it.void_wait == Some(wait) || !matches!(it.status(), LhStatus::Error | LhStatus::Exception)
+        })
     };
     match outcome.kind() {
         Kind::Failed => !run.children.is_empty() && awaited_child(pending).is_some_and(has_recovered),
