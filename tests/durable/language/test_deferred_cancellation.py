@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import sys
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
@@ -22,6 +22,13 @@ async def held(log: list[int]) -> AsyncIterator[None]:
     log.append(await echo(2))
 
 
+def in_a_handler() -> Iterator[None]:
+    try:
+        raise KeyError
+    except KeyError:
+        yield
+
+
 async def pay(shape: str, log: list[int]) -> None:
     if shape == "finally":
         try:
@@ -37,6 +44,16 @@ async def pay(shape: str, log: list[int]) -> None:
             log.append(await echo(1))
             raise KeyError
         except KeyError:
+            log.append(await echo(2))
+    elif shape == "suspended generator":
+        log.append(await echo(1))
+        next(generator := in_a_handler())
+    elif shape == "finished generator":
+        next(generator := in_a_handler())
+        try:
+            log.append(await echo(1))
+        finally:
+            next(generator, None)
             log.append(await echo(2))
     elif shape == "group":
         async with asyncio.TaskGroup() as group:
@@ -62,6 +79,7 @@ async def cancels(shape: str) -> list[int]:
 
 
 EXPECTED = {"finally": [1, 2, 3], "with": [1, 2], "except": [1, 2], "group": [1], "in an earlier finally": [1]}
+EXPECTED |= {"suspended generator": [1], "finished generator": [1, 2]}
 
 
 @pytest.mark.parametrize("shape", EXPECTED)

@@ -77,11 +77,16 @@ class Frame(Tracked):
         stack = [self._entered()]
         while isinstance(stack[-1].inner, _Delegate) and not isinstance(error, GeneratorExit):
             stack.append(stack[-1].inner._entered())
+        if stack[-1].inner is None or isinstance(error, GeneratorExit):
+            _count_open_handlers(stack, 1)
         try:
-            return _run(stack, value, error)
+            suspension = _run(stack, value, error)
         finally:
             for frame in stack:
                 frame.is_running = False
+        if stack[-1].inner is None:
+            _count_open_handlers(stack, -1)
+        return suspension
 
     def _entered(self) -> Frame:
         self.is_running = True
@@ -141,6 +146,12 @@ def _count_handlers(change: int) -> None:
     """Records in `Task.deferral` that the current task enters or leaves a handler."""
     if (task := scope.task) is not None and task.deferral is not None:
         task.deferral = max(0, task.deferral + change)
+
+
+def _count_open_handlers(stack: list[Frame], sign: int) -> None:
+    """Does the same for the handlers around a `yield`, which the task leaves until it resumes the generator."""
+    if scope.task is not None and scope.task.deferral is not None:
+        _count_handlers(sign * sum(kind == "interrupted" for frame in stack for kind, _ in frame.blocks))
 
 
 def _without_machine(error: BaseException) -> Any:
