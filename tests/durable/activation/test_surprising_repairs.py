@@ -213,6 +213,11 @@ async def failing_twice(way: str) -> None:
             with contextlib.suppress(ConnectionError):
                 await do("x")
             await share(1, 1)
+    if way == "rescued":
+        try:
+            await do("x")
+        finally:
+            await do("y")
     if way == "branch":
         beside = asyncio.create_task(do("x", "late"))
         try:
@@ -365,6 +370,15 @@ def test_a_refusal_names_the_steps_since_the_failure_that_has_ended_the_run(site
     steps = {"handler": "undo, do, share", "branch": "do, undo"}.get(way, "undo")
     with pytest.raises(Conflict, match=f"has begun or cancelled {steps}, which"):
         failed(site, failing_twice, way).rescue()
+
+
+def test_a_refusal_names_a_cleanup_that_was_rescued(site: Site) -> None:
+    """03/E-1963"""
+    run = failed(site, failing_twice, "rescued", down="xy")
+    run.rescue()
+    assert (run.wait(SECONDS), DONE) == ("ERROR", ["y"])
+    with pytest.raises(Conflict, match="has begun or cancelled do, which"):
+        run.rescue()
 
 
 def test_a_parent_gets_the_latest_failure_of_a_rescued_child(site: Site) -> None:

@@ -51,6 +51,12 @@ pub(super) fn begin<'a>(
     failed.for_each(|name| add(failed_nodes, name));
 }
 
+/// Forgets the failures that a rescue undoes. An earlier one ends the run again if its cleanup was rescued.
+pub(super) fn on_rescue(activations: &mut Activations, version: MachineVersion) {
+    begin(activations, std::iter::empty(), version);
+    activations.failed_nodes.clear();
+}
+
 /// Returns the nodes since the failure that has ended a run; if that is unknown, since the last one that any followed.
 pub fn since_failure(run: &Run) -> Vec<String> {
     let Some(activations) = run.history.activations.as_deref() else { return Vec::new() };

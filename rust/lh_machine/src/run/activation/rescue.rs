@@ -273,7 +273,7 @@ pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
     let mut undone = savepoint.map(|savepoint| return_to(run, savepoint, &skipped, context)).unwrap_or_default();
     let activations = activations_mut(run);
     undone.append(&mut activations.inbox);
-    later_nodes::clear(activations);
+    later_nodes::on_rescue(activations, context.machine_version);
     if is_from_worker {
         (activations.is_rescued, activations.allows_shortcuts, activations.needs_cleanup) = (true, false, true);
     }
