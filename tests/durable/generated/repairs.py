@@ -167,19 +167,26 @@ class Operator:
         """Returns whether a refusal names a step that began after an outage, in reaction to it.
 
         The branch of the outage reacts with any further call. Other branches react only in their cleanup, or when
-        the failure releases the only slot of a semaphore.
+        the failure releases a slot of a semaphore: the only one, or one for which a branch waits to begin.
         """
         first = min(it.end_time.ToNanoseconds() for it in filter(_has_outage, nodes))
+        has_released = any(map(self._has_slot, filter(_has_outage, nodes)))
         later = [it for it in nodes if it.node_name in plan.later_steps and it.arrival_time.ToNanoseconds() >= first]
+        if has_released and any(it.id.position == 1 and self._has_slot(it) for it in later):
+            return True
         return any(any("call" in it for it in failure.events) or self._is_cleanup(node) for node in later)
+
+    def _has_slot(self, node: NodeRun) -> bool:
+        program = fetch_program(self._call, node.wf_spec_id)
+        assert program is not None
+        return any("async with slots:" in program.blocks_around(it) for it in program.frames_of_step(node))
 
     def _is_cleanup(self, node: NodeRun) -> bool:
         program = fetch_program(self._call, node.wf_spec_id)
         assert program is not None
         lines, frames = [line.strip() for it in program.functions for line in it.lines], program.frames_of_step(node)
         may_swallow = "except:" in lines  # a cancellation, after which all further steps follow from it
-        has_one_slot = any(it.endswith("Semaphore(1)") for it in lines)
-        was_released = has_one_slot and any("async with slots:" in program.blocks_around(it) for it in frames)
+        was_released = any(it.endswith("Semaphore(1)") for it in lines) and self._has_slot(node)
         return (
             may_swallow
             or was_released
