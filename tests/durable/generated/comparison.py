@@ -18,6 +18,7 @@ from functools import partial
 from pathlib import Path
 from types import ModuleType
 from typing import Any
+from unittest import mock
 
 from littlehorse.definitions.spec_extensions import class_name
 from littlehorse.durable import CompileError
@@ -123,6 +124,17 @@ def _compare(program: Program) -> Finding:
     return finding
 
 
+async def _wait_for(awaitable: Any, timeout: float) -> Any:
+    async with asyncio.timeout(timeout):
+        return await awaitable
+
+
+def _in_recent_cpython(*arguments: Any, **options: Any) -> Any:
+    """Before 3.12, `wait_for` starts a task, so its work begins later, and a cancellation finds it elsewhere."""
+    with mock.patch("asyncio.wait_for", _wait_for if sys.version_info < (3, 12) else asyncio.wait_for):
+        return in_cpython(*arguments, **options)
+
+
 def _compare_once(program: Program) -> Finding:
     with imported(str(program.tree).replace(NUMBER, "0")) as module, warnings.catch_warnings(action="ignore"):
         try:
@@ -130,7 +142,7 @@ def _compare_once(program: Program) -> Finding:
             for index, (inputs, mode) in enumerate(zip(program.inputs, itertools.cycle(_MODES[program.seed % 3]))):
                 lane, seed, left = f":{program.seed}.{index}", 2 * program.seed + index, list[Any]()
                 arguments = partial(eval, f"[{lane!r}, {inputs}]", vars(module))
-                expected = _observe(partial(in_cpython, module.main_0, *arguments(), seed=seed, left=left))
+                expected = _observe(partial(_in_recent_cpython, module.main_0, *arguments(), seed=seed, left=left))
                 found = _observe(partial(simulate, module.main_0, *arguments(), seed=seed, mode=mode))
                 if left:  # the run lets these asyncio tasks clean up
                     del found[1][len(expected[1]) :]
