@@ -65,7 +65,7 @@ class Both:
 
 
 def _are_same(first: list[Any], second: list[Any]) -> bool:
-    """Compares parts, of which a shape may have built some anew."""
+    """Compares parts, of which a shape may have rebuilt some."""
     return len(first) == len(second) and all(
         scanning.is_same(one, other) or one == other for one, other in zip(first, second, strict=True)
     )
