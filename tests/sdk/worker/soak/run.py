@@ -274,11 +274,12 @@ class WorkerSoak:
     # ---- result
 
     def _find_failures(self) -> None:
-        """Only a run without retries may fail: by a timeout, or on a very busy machine by the limit of hand-backs."""
+        """Only a run without retries may fail: by a timeout, by a lost server, or by the limit of hand-backs."""
         for run in [run for run, status in self._statuses.items() if status == LHStatus.ERROR]:
             [task] = self._call("ListTaskRuns", ListTaskRunsRequest(wf_run_id=WfRunId(id=run))).results
             error = task.attempts[-1].error.message
-            if run in self._with_retries or not (task.status == TaskStatus.TASK_TIMEOUT or "too often" in error):
+            is_given_up = "too often" in error or "cancelled, because no server responds" in error
+            if run in self._with_retries or not (task.status == TaskStatus.TASK_TIMEOUT or is_given_up):
                 self._outcome.violations.append(f"{run}: it has failed with {TaskStatus.Name(task.status)} {error}")
 
     def _check(self) -> Outcome:
