@@ -12,7 +12,10 @@ import pytest
 from google.protobuf.empty_pb2 import Empty
 
 from littlehorse.config import LHConfig
+from littlehorse.connection.admin.run_start_pb2 import RunAndAwaitWfRequest
 from littlehorse.model import (
+    COMPLETED,
+    RUNNING,
     DeletePrincipalRequest,
     PollTaskRequest,
     Principal,
@@ -81,6 +84,18 @@ def test_permissions_for_certain_names(callers: Callers) -> None:
     assert not may("PollTask", PollTaskRequest(task_def_id=TaskDefId(name="other"), client_id="w"))
     callers.put(ADMIN, "runner", acls(("ACL_WORKFLOW", "RUN"), prefix="pay-"))
     assert callers.code("runner", "StopWfRun", request=StopWfRunRequest(wf_run_id=WfRunId(id="x"))) == REFUSED
+
+
+def test_a_start_waits_only_with_the_right_to_read(callers: Callers) -> None:
+    """03/E-1970: the end of the run would show its result."""
+    for name in ("pay-late", "other"):
+        callers.call(ADMIN, "PutWfSpec", Workflow(name, lambda thread: thread.sleep(1)).compile())
+    callers.put(ADMIN, "starter", acls(("ACL_WORKFLOW", "RUN"), ("ACL_WORKFLOW", "READ"), prefix="pay-"))
+    request = RunAndAwaitWfRequest(run={"wf_spec_name": "pay-late"}, wait_ms=25_000)
+    assert callers.call("starter", "RunAndAwaitWf", request).status == RUNNING
+    assert callers.call(ADMIN, "RunAndAwaitWf", request).status == COMPLETED
+    request.run.wf_spec_name = "other"
+    assert callers.code("starter", "lhadmin.Admin/RunAndAwaitWf", request=request) == REFUSED
 
 
 def test_a_plan_is_replaced_only_with_the_right_to_its_workflow(callers: Callers) -> None:

@@ -46,7 +46,7 @@ async def start_runs(arguments: argparse.Namespace) -> None:
     async with AsyncClient() as client:
 
         async def run(value: object) -> object:
-            return await (await client.start(definition, value)).result(timeout=RESULT_SECONDS_MAX)
+            return await client.workflow(definition).prepare(value).result(timeout=RESULT_SECONDS_MAX)
 
         await measure_runs(run, arguments)
 

@@ -31,6 +31,7 @@ PATHS = {
     "RunWf": "/littlehorse.LittleHorse/RunWf",
     "GetWfRun": "/littlehorse.LittleHorse/GetWfRun",
     "AwaitWfRun": "/lhadmin.Admin/AwaitWfRun",
+    "RunAndAwaitWf": "/lhadmin.Admin/RunAndAwaitWf",
 }
 """The RPCs that take this path. Each returns a WfRun."""
 

@@ -16,7 +16,7 @@ from google.protobuf.unknown_fields import UnknownFieldSet
 from littlehorse.model.service_pb2 import ScheduledTask
 
 _API = "opentelemetry.trace"
-_STARTS = ("RunWf", "StartWfRun", "RerunWfRun")
+_STARTS = ("RunWf", "RunAndAwaitWf", "StartWfRun", "RerunWfRun")
 # Fields that the server adds to a ScheduledTask, with the headers that they contain (rust/lh_proto/build.rs).
 _TASK_FIELDS = {1000: "traceparent", 1001: "tracestate"}
 

@@ -562,11 +562,11 @@ class AsyncRun(Generic[R]):
         run = run or await self._fetch()
         return describe_run(await self._connection.fetch_with(partial(fetch_failed_steps, run=run)))
 
-    async def _wait_for_end(self, timeout: float | None) -> WfRun:
-        """Returns the run after it has ended; see `wait`."""
+    async def _wait_for_end(self, timeout: float | None, end: float | None = None) -> WfRun:
+        """Returns the run after it has ended; see `wait`. `end` is the deadline, if the timeout has begun earlier."""
         if (completed := self._completed) is not None:
             return completed
-        end = deadline(timeout)
+        end = deadline(timeout) if end is None else end
         began = last_response = time.monotonic()
         while True:
             next_check = min(time.monotonic() + poll_delay(began), end)

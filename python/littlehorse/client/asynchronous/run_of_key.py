@@ -4,19 +4,23 @@ from __future__ import annotations
 
 import time
 from collections.abc import AsyncIterator, Callable
+from contextlib import suppress
 from functools import wraps
 from typing import Any, TypeVar, cast
+
+import grpc
 
 from littlehorse.client.asynchronous.run import AsyncRun, R
 from littlehorse.client.asynchronous.sending import follow_event, history_of, post_to_run, warn_if_lost
 from littlehorse.client.connection import AsyncConnection
-from littlehorse.client.errors import Conflict, Unreachable
+from littlehorse.client.errors import ClientError, Conflict, Unreachable
 from littlehorse.client.events import SentEvent
 from littlehorse.client.keys import Key, new_id
 from littlehorse.client.other_versions import record_type
 from littlehorse.client.waiting import ENDS, OUTAGE_SECONDS_MAX, Status, poll_delay
+from littlehorse.connection.server_choice import had_no_effect
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
-from littlehorse.model import WfRunId
+from littlehorse.model import RunWfRequest, WfRun, WfRunId
 
 Method = TypeVar("Method", bound=Callable[..., Any])
 
@@ -25,6 +29,25 @@ async def latest_of_key(connection: AsyncConnection, first: WfRunId) -> WfRunId:
     """Returns the id of the latest run of the key whose first run has this id."""
     later = (await history_of(connection, first)).runs_of_key
     return WfRunId(id=later[-1].id) if later else first
+
+
+async def find_after_outage(
+    connection: AsyncConnection, request: RunWfRequest, broken: ClientError, end: float
+) -> WfRun | None:
+    """Returns the run of a start whose call has broken off, once a server answers; None if there is none before `end`.
+
+    It is not sent again: its run may have ended, and retention may have deleted it.
+    """
+    began = time.monotonic()
+    if had_no_effect(cast(grpc.RpcError, broken.__cause__)):
+        return None
+    while True:
+        with suppress(Unreachable):
+            latest = await latest_of_key(connection, WfRunId(id=request.id))
+            return await connection.read(connection.rpcs.GetWfRun, latest)
+        if time.monotonic() >= min(began + OUTAGE_SECONDS_MAX, end):
+            return None
+        await connection.sleep(poll_delay(began))
 
 
 def _of_latest(method: Method) -> Method:

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Any, Generic, TypeVar
 
 from littlehorse.client.connection import Connection
-from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotFound
+from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotFound, TimedOut, Unreachable
 from littlehorse.client.events import SentEvent
 from littlehorse.client.job_call import JobCall
 from littlehorse.client.job_registry import JobRegistry
@@ -18,10 +19,11 @@ from littlehorse.client.keys import Key, new_id
 from littlehorse.client.other_versions import Receiver, has_records, record_type
 from littlehorse.client.start_options import StartOptions, run_with_key, with_options
 from littlehorse.client.synchronous.run import R, Run
-from littlehorse.client.synchronous.run_of_key import latest_of_key
+from littlehorse.client.synchronous.run_end import start_and_read_at_end
+from littlehorse.client.synchronous.run_of_key import find_after_outage, latest_of_key
 from littlehorse.client.synchronous.sending import follow_event, receiver_in, warn_if_lost
 from littlehorse.client.values import inputs_as_declared, to_request_value, to_request_values
-from littlehorse.client.waiting import ENDS
+from littlehorse.client.waiting import ENDS, deadline
 from littlehorse.client.workflow_call import inputs_of_call
 from littlehorse.connection.admin.run_start_pb2 import StartWfRunRequest, StartWfRunResponse
 from littlehorse.durable.definitions import WorkflowDefinition
@@ -69,6 +71,21 @@ class PreparedStart(ABC, Generic[R]):
     def _with(self, options: StartOptions) -> PreparedStart[R]:
         self._options = options
         return self
+
+    def result(self, *, timeout: float | None = None) -> R:
+        """Starts the run, or finds the one with its key, and returns its result. A short run takes a single call.
+
+            receipt = client.workflow(checkout, key=order.number).prepare(order).result(timeout=30)
+
+        Raises as `start` and `Run.result`.
+
+        Args:
+            timeout: Maximum time to wait, in seconds; None waits as long as the run takes. The run continues after it.
+        """
+        end = deadline(timeout)
+        run = self._attempt(partial(self._send_and_wait, end))
+        run._completed = run._wait_for_end(timeout, end)
+        return run.result()
 
     def start_with_event(
         self, name: str, content: Any = None, *, event_id: Key | None = None, wait: float = 0
@@ -149,21 +166,36 @@ class PreparedStart(ABC, Generic[R]):
     def _send(self, request: RunWfRequest) -> Run[R]:
         if self._options:
             return self._run_of(self._send_with_options(with_options(request, self._options)))
-        connection = self._connection
         try:
-            started = connection.call(connection.rpcs.RunWf, request)
+            return self._new_run(request, self._connection.call(self._connection.rpcs.RunWf, request))
         except Conflict as refused:
-            existing = connection.read(connection.rpcs.GetWfRun, run_with_key(request, refused))
-            return self._existing_run(request, refused, existing)
-        return self._new_run(request, started)
+            return self._run_with_key(request, refused)
+
+    def _send_and_wait(self, end: float, request: RunWfRequest) -> Run[R]:
+        """Does the same, but waits in that call for a short time, or until `end` of the monotonic clock (09/E-1971)."""
+        try:
+            found = None if self._options else start_and_read_at_end(self._connection, request, end)
+        except Conflict as refused:
+            return self._run_with_key(request, refused)
+        except (TimedOut, Unreachable) as broken:
+            return self._existing_run(request, broken, find_after_outage(self._connection, request, broken, end))
+        if found is None:
+            return self._send(request)
+        run = self._new_run(request, found)
+        run._completed = found if found.status in ENDS else None
+        return run
+
+    def _run_with_key(self, request: RunWfRequest, refused: Conflict) -> Run[R]:
+        existing = self._connection.read(self._connection.rpcs.GetWfRun, run_with_key(request, refused))
+        return self._existing_run(request, refused, existing)
 
     def _new_run(self, request: RunWfRequest, started: WfRun) -> Run[R]:
         # Not the id of the response, which would keep the whole response in memory.
         return Run(self._connection, WfRunId(id=request.id), True, self._result_type)._existing(started)
 
-    def _existing_run(self, request: RunWfRequest, refused: Conflict, run: WfRun | None) -> Run[R]:
-        """Returns the run with the key of a refused request. Raises Conflict for none, or one of another workflow."""
-        if run is None:  # a limit has refused the run
+    def _existing_run(self, request: RunWfRequest, refused: ClientError, run: WfRun | None) -> Run[R]:
+        """Returns the run with the key of a failed request. Raises for none, and for one of another workflow."""
+        if run is None:  # a limit has refused the run, or the request has not arrived
             raise refused
         if not self._is_own_workflow(run.wf_spec_id.name, request):
             raise Conflict(

@@ -558,11 +558,11 @@ class Run(Generic[R]):
         run = run or self._fetch()
         return describe_run(self._connection.fetch_with(partial(fetch_failed_steps, run=run)))
 
-    def _wait_for_end(self, timeout: float | None) -> WfRun:
-        """Returns the run after it has ended; see `wait`."""
+    def _wait_for_end(self, timeout: float | None, end: float | None = None) -> WfRun:
+        """Returns the run after it has ended; see `wait`. `end` is the deadline, if the timeout has begun earlier."""
         if (completed := self._completed) is not None:
             return completed
-        end = deadline(timeout)
+        end = deadline(timeout) if end is None else end
         began = last_response = time.monotonic()
         while True:
             next_check = min(time.monotonic() + poll_delay(began), end)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import copy
 import json
+import time
 from contextlib import suppress
 from typing import Any
 
@@ -16,9 +17,10 @@ from littlehorse.client.other_versions import may_have_other_names, rename_resul
 from littlehorse.client.values import read
 from littlehorse.client.waiting import POLL_SECONDS_MAX
 from littlehorse.connection.admin.admin_pb2 import AwaitWfRunRequest
+from littlehorse.connection.admin.run_start_pb2 import RunAndAwaitWfRequest
 from littlehorse.connection.reads import UNIMPLEMENTED
 from littlehorse.definitions.spec_schemas import schemas_of
-from littlehorse.model import TaskDefId, VariableValue, WfRun, WfRunId
+from littlehorse.model import RunWfRequest, TaskDefId, VariableValue, WfRun, WfRunId
 
 RESPONSE_SECONDS_MIN = 1.0
 """Time for a response when little or nothing of the caller's timeout is left."""
@@ -42,6 +44,22 @@ def read_at_end(connection: Connection, id: WfRunId, seconds_left: float) -> WfR
             except ClientError:  # the read below succeeds, or raises the same error
                 connection.waits.pause()
     return connection.call(connection.rpcs.GetWfRun, id, response_seconds)
+
+
+def start_and_read_at_end(connection: Connection, run: RunWfRequest, end: float) -> WfRun | None:
+    """Starts a run and does the same, in one call. Returns None, without a start, if the server cannot wait.
+
+    Raises ClientError.
+    """
+    rpcs: Any = connection.rpcs
+    with connection.waits.permit() as is_permitted:
+        if is_permitted and (wait := min(end - time.monotonic(), POLL_SECONDS_MAX)) > 0:
+            request = RunAndAwaitWfRequest(run=run, wait_ms=int(wait * 1000))
+            with suppress(NotAllowed), ignoring_status(UNIMPLEMENTED):  # a proxy may pass the contract alone
+                started: WfRun = connection.call(rpcs.RunAndAwaitWf, request)
+                return started
+            connection.waits.pause()
+    return None
 
 
 def _task_schemas(connection: Connection, task: TaskDefId) -> dict[str, Any]:

@@ -7,19 +7,23 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from functools import wraps
 from typing import Any, TypeVar, cast
 
+import grpc
+
 from littlehorse.client.connection import Connection
-from littlehorse.client.errors import Conflict, Unreachable
+from littlehorse.client.errors import ClientError, Conflict, Unreachable
 from littlehorse.client.events import SentEvent
 from littlehorse.client.keys import Key, new_id
 from littlehorse.client.other_versions import record_type
 from littlehorse.client.synchronous.run import R, Run
 from littlehorse.client.synchronous.sending import follow_event, history_of, post_to_run, warn_if_lost
 from littlehorse.client.waiting import ENDS, OUTAGE_SECONDS_MAX, Status, poll_delay
+from littlehorse.connection.server_choice import had_no_effect
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
-from littlehorse.model import WfRunId
+from littlehorse.model import RunWfRequest, WfRun, WfRunId
 
 Method = TypeVar("Method", bound=Callable[..., Any])
 
@@ -28,6 +32,23 @@ def latest_of_key(connection: Connection, first: WfRunId) -> WfRunId:
     """Returns the id of the latest run of the key whose first run has this id."""
     later = (history_of(connection, first)).runs_of_key
     return WfRunId(id=later[-1].id) if later else first
+
+
+def find_after_outage(connection: Connection, request: RunWfRequest, broken: ClientError, end: float) -> WfRun | None:
+    """Returns the run of a start whose call has broken off, once a server answers; None if there is none before `end`.
+
+    It is not sent again: its run may have ended, and retention may have deleted it.
+    """
+    began = time.monotonic()
+    if had_no_effect(cast(grpc.RpcError, broken.__cause__)):
+        return None
+    while True:
+        with suppress(Unreachable):
+            latest = latest_of_key(connection, WfRunId(id=request.id))
+            return connection.read(connection.rpcs.GetWfRun, latest)
+        if time.monotonic() >= min(began + OUTAGE_SECONDS_MAX, end):
+            return None
+        connection.sleep(poll_delay(began))
 
 
 def _of_latest(method: Method) -> Method:

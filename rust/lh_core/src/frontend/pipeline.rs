@@ -373,7 +373,7 @@ impl Frontend {
             self.quota_reporter.charge(&caller, kind)?;
         }
         let reservation = self.call_memory.reserve_call().map_err(|error| status::from_shard_error(&error))?;
-        if matches!(route.handler, Handler::Hot(HotRpc::RunWf | HotRpc::StartWfRun)) && self.rejects_new_runs() {
+        if route.starts_run() && self.rejects_new_runs() {
             return Err(status::from_shard_error(&ShardError::Exhausted(NewRunGate::CLOSED_MESSAGE.to_owned())));
         }
         Ok(AuthorizedCall { route, caller, reservation, name_filter })
@@ -414,7 +414,7 @@ impl Frontend {
             caller.worker_hosts = frontend.worker_hosts(&connection.listener, head.uri.authority());
         }
         if let Some(tracer) = &frontend.tracer
-            && matches!(route.handler, Handler::Hot(HotRpc::RunWf | HotRpc::StartWfRun | HotRpc::RerunWfRun))
+            && (route.starts_run() || route.handler == Handler::Hot(HotRpc::RerunWfRun))
         {
             (caller.trace, caller.unsampled_trace) = tracer.sampler.sample(&head.headers);
         }

@@ -64,6 +64,7 @@ pub enum HotRpc {
     RerunWfRun,
     RescueThreadRun,
     ResumeWfRun,
+    RunAndAwaitWf,
     RunWf,
     SaveUserTaskRunProgress,
     ScheduleWf,
@@ -171,6 +172,11 @@ impl Route {
     /// Returns whether quotas count the RPC (08/Q-4).
     pub fn is_quota_limited(&self) -> bool {
         self.is_write() && !matches!(self.handler, Poll | Session | ColdLongRunning)
+    }
+
+    /// Returns whether the RPC starts a run from its beginning.
+    pub fn starts_run(&self) -> bool {
+        matches!(self.handler, Hot(RunAndAwaitWf | RunWf | StartWfRun))
     }
 }
 
@@ -310,7 +316,7 @@ pub const ROUTES: [Route; 108] = [
 
 /// The RPCs at [`ADMIN_PATH`]. Long-running ones access files of the server, or decide which servers get them, so they
 /// need all rights.
-pub const ADMIN_ROUTES: [Route; 72] = [
+pub const ADMIN_ROUTES: [Route; 73] = [
     row("AcknowledgeCause", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("AwaitWfRun", READ, Hot(AwaitWfRun), grant(AclWorkflow, Read)),
     row("Backup", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
@@ -373,6 +379,7 @@ pub const ADMIN_ROUTES: [Route; 72] = [
     // Progress is not stored, so it is no write.
     row("ReportProgress", READ, Hot(ReportProgress), grant(AclTask, Run)),
     row("RerunWfRun", ADMIN_WRITE, Hot(RerunWfRun), grant(AclWorkflow, Run)),
+    row("RunAndAwaitWf", DATA_WRITE, Hot(RunAndAwaitWf), grant(AclWorkflow, Run)),
     row("SearchInbox", READ, Cold, grant(AclUserTask, Read)),
     row("SetArchive", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("SetCopies", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
@@ -537,6 +544,7 @@ mod tests {
             "PutWfSpecSource",
             "PutWfSpecWithCode",
             "RerunWfRun",
+            "RunAndAwaitWf",
             "SetVariable",
             "StageRows",
             "StartWfRun",

@@ -115,6 +115,10 @@ fn search_extractor(rpc: &str) -> Option<NameExtractor> {
             let request: pb::SearchTaskRunRequest = nesting::decode(request)?;
             Ok(RequestedName::Exact(request.task_def_name))
         },
+        "RunAndAwaitWf" => |request| {
+            let request: lh_machine::admin::RunAndAwaitWfRequest = nesting::decode(request)?;
+            Ok(RequestedName::Exact(request.run.unwrap_or_default().wf_spec_name))
+        },
         "StartWfRun" => |request| {
             let request: lh_machine::admin::StartWfRunRequest = nesting::decode(request)?;
             Ok(RequestedName::Exact(request.run.unwrap_or_default().wf_spec_name))

@@ -74,6 +74,7 @@ pub async fn handle(
         HotRpc::DeleteScheduledWfRun => scheduled_wf_run::delete(frontend, caller, request).await,
         // Boxed, because the future of every hot RPC has the size of the largest one.
         HotRpc::AwaitWfRun => Box::pin(run_watches::await_wf_run(frontend, caller, request)).await,
+        HotRpc::RunAndAwaitWf => Box::pin(run_wf::run_and_await(frontend, caller, request)).await,
         HotRpc::FollowWfRun => Box::pin(run_watches::follow_wf_run(frontend, caller, request)).await,
         HotRpc::GetWfRunHistory => Box::pin(correction::get_wf_run_history(frontend, caller, request)).await,
         HotRpc::GetWfRunMoment => Box::pin(correction::moment::handle(frontend, caller, request)).await,

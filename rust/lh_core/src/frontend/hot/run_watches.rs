@@ -152,6 +152,16 @@ pub async fn follow_wf_run(frontend: &Frontend, caller: &Caller, request: Bytes)
 pub async fn await_wf_run(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
     let AwaitWfRunRequest { wf_run_id, wait_ms } = decode("AwaitWfRun", request)?;
     let id = required_wf_run_id(wf_run_id.as_ref(), "wf_run_id")?;
+    await_end(frontend, caller, id, wait_ms).await
+}
+
+/// Returns a run when it has ended or the time to wait is over.
+pub(super) async fn await_end(
+    frontend: &Frontend,
+    caller: &Caller,
+    id: &pb::WfRunId,
+    wait_ms: i64,
+) -> Result<EncodedFrames, Status> {
     let read = || async {
         let shard = frontend.shard_of_tree(&caller.tenant, placement::root_id(id)).clone();
         frontend.read(&shard, caller, Read::WfRun(id.clone())).await

@@ -1,14 +1,14 @@
-//! Handles `RunWf` and `StartWfRun`, which start a run. The frontend generates missing ids, so that the command can be
-//! replayed (03 section 2).
+//! Handles `RunWf`, `RunAndAwaitWf` and `StartWfRun`, which start a run. The frontend generates missing ids, so that the
+//! command can be replayed (03 section 2).
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use lh_machine::{
     Read, Reply,
-    admin::{StartWfRunRequest, StartWfRunResponse},
+    admin::{RunAndAwaitWfRequest, StartWfRunRequest, StartWfRunResponse},
     internal::{RequestPermit, RunWf, StartWfRun, WaitingWork, command, limit_read::Kind},
-    pb,
+    pb::{self, AclAction, AclResource},
 };
 use prost::Message;
 use tokio::time::{Instant, sleep};
@@ -19,7 +19,7 @@ use crate::{
         Caller, Frontend,
         caller::authorization,
         connection::frames::EncodedFrames,
-        hot::{decode, limit_use::limit_read},
+        hot::{decode, limit_use::limit_read, run_watches},
         ids::{generate_wf_run_id, id_in_slot_of, is_wf_run_id, require_id_length, required_wf_run_id},
         limits, placement, routes, status,
     },
@@ -41,6 +41,31 @@ const REQUEST_ID_BYTES_MAX: usize = 255;
 pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
     let mut request: pb::RunWfRequest = decode("RunWf", request)?;
     let id_is_generated = validate_and_assign_id(frontend, &mut request)?;
+    start(frontend, caller, request, id_is_generated).await
+}
+
+/// Handles `RunAndAwaitWf` (03/E-1970). Errors: those of `RunWf`.
+pub async fn run_and_await(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
+    let RunAndAwaitWfRequest { run, wait_ms } = decode("RunAndAwaitWf", request)?;
+    let mut run = run.unwrap_or_default();
+    let id_is_generated = validate_and_assign_id(frontend, &mut run)?;
+    let id = pb::WfRunId { id: run.id().to_owned(), parent_wf_run_id: run.parent_wf_run_id.clone().map(Box::new) };
+    let started = start(frontend, caller, run, id_is_generated).await?;
+    let reading = (AclResource::AclWorkflow, AclAction::Read);
+    if !authorization::has_grant_for_all_names(&caller.principal, &caller.tenant, reading) {
+        return Ok(started);
+    }
+    // An error would hide that the run has started. The caller meets it again when it continues to wait.
+    Ok(run_watches::await_end(frontend, caller, &id, wait_ms).await.unwrap_or(started))
+}
+
+/// Starts a run whose request is valid and has an id.
+async fn start(
+    frontend: &Frontend,
+    caller: &Caller,
+    request: pb::RunWfRequest,
+    id_is_generated: bool,
+) -> Result<EncodedFrames, Status> {
     let root = match &request.parent_wf_run_id {
         Some(parent) => placement::root_id(parent),
         None => request.id.as_deref().unwrap_or_default(),
