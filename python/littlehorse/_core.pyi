@@ -512,12 +512,19 @@ class RowScanner:
         unchanging_tags: frozenset[str],
         is_same: Callable[[Any, Any], bool],
         encode_json: Callable[[Any], str],
-        inline_text_max: int,
+        inline_limits: tuple[int, int, int],
     ) -> RowScanner: ...
     def patches(
         self, entries: list[Any], postponed: dict[type, list[Any]], /
     ) -> list[tuple[Any, int, int, list[Any]]]: ...
+    def parts(self, shape: tuple[Any, ...], value: Any, /) -> list[Any]: ...
     def row(
-        self, start: list[Any], parts: list[Any], by_id: dict[int, Any], reference: Callable[[Any], Any], /
+        self,
+        start: list[Any],
+        parts: list[Any],
+        by_id: dict[int, Any],
+        named: dict[int, Any],
+        reference: Callable[[Any], Any],
+        /,
     ) -> list[Any]: ...
     def json(self, data: Any, /) -> bytes: ...

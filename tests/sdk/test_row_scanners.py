@@ -18,7 +18,7 @@ from littlehorse.durable.state import heap, scanning
 from littlehorse.durable.state.heap import Entry, Heap
 from littlehorse.durable.state.instances import INSTANCE
 from littlehorse.durable.state.scanning import Scanner, new_scanner
-from littlehorse.durable.state.shapes import BY_CLASS
+from littlehorse.durable.state.shapes import BY_CLASS, Shape
 from littlehorse.durable.state.table import Table
 from tests.durable.generated.comparison import compare
 from tests.durable.generated.programs import generate
@@ -31,6 +31,8 @@ _INTEGERS = st.integers() | st.builds(int.__add__, st.sampled_from([-(2**63), 2*
 _SCALARS = st.none() | st.booleans() | _INTEGERS | st.floats() | _TEXTS | _LONG_TEXTS
 _KEYS = _TEXTS | _INTEGERS | st.booleans()
 _DATA = st.recursive(_SCALARS, lambda it: st.lists(it) | st.tuples(it, it) | st.dictionaries(_KEYS, it), max_leaves=8)
+_NEAR_LIMITS = st.sampled_from([(), ((((),),),), ((((1,),),),), (((1,),),), (0,) * 16, (0,) * 17, []])
+_TUPLES = st.recursive(_SCALARS | _NEAR_LIMITS, lambda it: st.lists(it, max_size=3).map(tuple), max_leaves=6)
 _PARTS = st.lists(
     st.sampled_from([0, 1, True, 1.0, -0.0, 0.0, "a", 1000, (1000, "a"), [], []]).map(copy.copy), max_size=6
 )
@@ -53,10 +55,15 @@ class Both:
         self.patch_count += len(found)
         return found
 
-    def row(self, start: list[Any], parts: list[Any], by_id: dict[int, Entry], reference: Any) -> list[Any]:
-        row = self._native.row(start, parts, by_id, reference)
-        assert repr(self._native.row([], parts, by_id, id)) == repr(self._python.row([], parts, by_id, id))
-        return row
+    def parts(self, shape: Shape, value: Any) -> list[Any]:
+        parts = self._native.parts(shape, value)
+        assert _are_same(parts, self._python.parts(shape, value))
+        return parts
+
+    def row(self, start: list[Any], *arguments: Any) -> list[Any]:
+        expected = self._python.row(start.copy(), *arguments)
+        assert repr(self._native.row(start, *arguments)) == repr(expected)
+        return start
 
     def json(self, data: Any) -> bytes:
         text = self._native.json(data)
@@ -101,10 +108,13 @@ def test_data_without_a_json_form_is_refused() -> None:
 
 
 @seeded
-@given(st.lists(_SCALARS | st.lists(st.none(), max_size=1), max_size=5))
-def test_the_same_parts_are_scalars(parts: list[Any]) -> None:
-    by_id = {id(it): _entry(it, INSTANCE, []) for it in parts[:2]}
-    assert len(Both().row(["tag"], parts, by_id, id)) == 1 + len(parts)
+@given(st.lists(_TUPLES, max_size=4))
+def test_the_same_parts_get_rows(parts: list[Any]) -> None:
+    rows = []
+    for scanner in (new_scanner(), Scanner()):
+        with mock.patch.object(heap, "new_scanner", return_value=scanner):
+            rows.append(repr(Heap(Table()).write_all([*parts, *((it,) for it in parts)])))
+    assert rows[0] == rows[1]
 
 
 @seeded

@@ -1,7 +1,7 @@
 //! Executes the loops over the objects of a Python workflow's run, which are a quarter of a worker's time in Python.
 //!
 //! `Scanner` in `littlehorse/durable/state/scanning.py` defines the results, and serves where this extension is missing.
-//! The stored forms of objects are not known here.
+//! Of the stored forms, only those of instances, dicts, sets and small tuples are repeated here.
 
 use std::io::Write;
 
@@ -9,13 +9,16 @@ use pyo3::{
     exceptions::{PyAttributeError, PyRecursionError},
     intern,
     prelude::*,
-    types::{PyBool, PyBytes, PyDict, PyFloat, PyInt, PyList, PyString, PyTuple},
+    types::{PyBool, PyBytes, PyDict, PyFloat, PyInt, PyList, PySet, PyString, PyTuple},
 };
 
 type Object<'py> = Bound<'py, PyAny>;
 
 /// An entry, the start and the stop of its parts that were replaced, and the new ones.
 type Patch<'py> = (Object<'py>, usize, usize, Bound<'py, PyList>);
+
+/// `Layout` of `instances.py`.
+type Layout<'py> = (Option<Object<'py>>, Bound<'py, PyTuple>, Bound<'py, PyTuple>, Option<Object<'py>>);
 
 /// Nesting of JSON data, which bounds the stack. That of rows is less than ten.
 const DEPTH_MAX: usize = 100;
@@ -32,21 +35,33 @@ pub struct RowScanner {
     is_same: Py<PyAny>,
     encode_json: Py<PyAny>,
     inline_text_max: usize,
+    inline_items_max: usize,
+    inline_depth_max: usize,
 }
 
 #[pymethods]
 impl RowScanner {
     #[new]
-    #[pyo3(signature = (*, instance_shape, layout_of, unchanging_tags, is_same, encode_json, inline_text_max))]
+    #[pyo3(signature = (*, instance_shape, layout_of, unchanging_tags, is_same, encode_json, inline_limits))]
     fn new(
         instance_shape: Py<PyAny>,
         layout_of: Py<PyAny>,
         unchanging_tags: Py<PyAny>,
         is_same: Py<PyAny>,
         encode_json: Py<PyAny>,
-        inline_text_max: usize,
+        inline_limits: (usize, usize, usize),
     ) -> Self {
-        Self { instance_shape, layout_of, unchanging_tags, is_same, encode_json, inline_text_max }
+        let (inline_text_max, inline_items_max, inline_depth_max) = inline_limits;
+        Self {
+            instance_shape,
+            layout_of,
+            unchanging_tags,
+            is_same,
+            encode_json,
+            inline_text_max,
+            inline_items_max,
+            inline_depth_max,
+        }
     }
 
     #[pyo3(signature = (entries, postponed, /))]
@@ -59,27 +74,52 @@ impl RowScanner {
                 continue;
             }
             let shape = entry.getattr(intern!(py, "shape"))?.cast_into::<PyTuple>()?;
-            if !self.unchanging_tags.bind(py).contains(shape.get_item(0)?)? {
-                patches.extend(self.patch(entry, self.parts(&shape, &value)?)?);
+            if self.unchanging_tags.bind(py).contains(shape.get_item(0)?)? {
+                continue;
             }
+            let old = entry.getattr(intern!(py, "parts"))?.cast_into::<PyList>()?;
+            let new = match self.plain_parts(&shape, &value)? {
+                // Most objects are unchanged, and need no list.
+                Some(new) if old.len() == new.len() && old.iter().zip(&new).all(|(old, new)| old.is(new)) => continue,
+                Some(new) => PyList::new(py, new)?,
+                None => shape.get_item(1)?.call1((value,))?.cast_into()?,
+            };
+            patches.extend(self.patch(entry, &old, new)?);
         }
         Ok(patches)
     }
 
-    #[pyo3(signature = (start, parts, by_id, reference, /))]
+    /// A shape is a tuple of its tag, the function for its parts, and more.
+    #[pyo3(signature = (shape, value, /))]
+    fn parts<'py>(&self, shape: &Bound<'py, PyTuple>, value: &Object<'py>) -> PyResult<Bound<'py, PyList>> {
+        match self.plain_parts(shape, value)? {
+            Some(parts) => PyList::new(value.py(), parts),
+            None => Ok(shape.get_item(1)?.call1((value,))?.cast_into()?),
+        }
+    }
+
+    #[pyo3(signature = (start, parts, by_id, named, reference, /))]
     fn row<'py>(
         &self,
         start: Bound<'py, PyList>,
         parts: &Bound<'py, PyList>,
         by_id: &Bound<'py, PyDict>,
+        named: &Bound<'py, PyDict>,
         reference: &Object<'py>,
     ) -> PyResult<Bound<'py, PyList>> {
         let py = start.py();
         for part in parts {
             if self.is_scalar(&part)? {
                 start.append(part)?;
-            } else if let Some(entry) = by_id.get_item(part.as_ptr() as usize)? {
+                continue;
+            }
+            let id = PyInt::new(py, part.as_ptr() as usize);
+            if let Some(entry) = by_id.get_item(&id)? {
                 start.append(PyList::new(py, [entry.getattr(intern!(py, "number"))?])?)?;
+            } else if let Some(name) = named.get_item(&id)? {
+                start.append(name)?;
+            } else if let Some(items) = self.inline_tuple(&part, by_id, self.inline_depth_max)? {
+                start.append(items)?;
             } else {
                 start.append(reference.call1((part,))?)?;
             }
@@ -96,20 +136,22 @@ impl RowScanner {
 }
 
 impl RowScanner {
-    /// Returns `shape.parts(value)`. A shape is a tuple of its tag, that function and more.
-    fn parts<'py>(&self, shape: &Bound<'py, PyTuple>, value: &Object<'py>) -> PyResult<Bound<'py, PyList>> {
-        if shape.is(&self.instance_shape)
-            && let Some(parts) = self.instance_parts(value)?
-        {
-            return Ok(parts);
-        }
-        Ok(shape.get_item(1)?.call1((value,))?.cast_into()?)
+    /// Returns the parts of the most common objects; nothing if the function of the shape must compute them.
+    fn plain_parts<'py>(&self, shape: &Bound<'py, PyTuple>, value: &Object<'py>) -> PyResult<Option<Vec<Object<'py>>>> {
+        Ok(if shape.is(&self.instance_shape) {
+            self.instance_parts(value)?
+        } else if let Ok(items) = value.cast_exact::<PyDict>() {
+            Some(items.iter().flat_map(<[Object<'py>; 2]>::from).collect())
+        } else {
+            value.cast_exact::<PySet>().ok().map(|items| items.iter().collect())
+        })
     }
 
-    /// Returns the class of an instance and its attributes; nothing if its `__dict__` has a class of its own.
-    fn instance_parts<'py>(&self, value: &Object<'py>) -> PyResult<Option<Bound<'py, PyList>>> {
+    /// Returns the class of an instance and its attributes; nothing if its `__dict__` has a class of its own, or a
+    /// slot has no value.
+    fn instance_parts<'py>(&self, value: &Object<'py>) -> PyResult<Option<Vec<Object<'py>>>> {
         let (py, class) = (value.py(), value.get_type());
-        let (read_dict, slots): (Option<Object<'py>>, Bound<'py, PyTuple>) =
+        let (read_dict, names, getters, read_slots): Layout<'py> =
             self.layout_of.bind(py).call1((&class,))?.extract()?;
         let mut parts = Vec::with_capacity(32);
         parts.push(class.into_any());
@@ -119,21 +161,50 @@ impl RowScanner {
             };
             parts.extend(attributes.iter().flat_map(<[Object<'py>; 2]>::from));
         }
-        for slot in slots {
-            let (name, get): (Object<'py>, Object<'py>) = slot.extract()?;
-            match get.call1((value,)) {
-                Ok(content) => parts.extend([name, content]),
-                Err(error) if error.is_instance_of::<PyAttributeError>(py) => {} // the slot has no value
-                Err(error) => return Err(error),
+        let contents: PyResult<Vec<_>> = match read_slots {
+            Some(read) => read.call1((value,)).and_then(|it| Ok(it.cast::<PyTuple>()?.iter().collect())),
+            None => getters.iter().map(|get| get.call1((value,))).collect(),
+        };
+        match contents {
+            Ok(contents) => parts.extend(names.iter().zip(contents).flat_map(<[Object<'py>; 2]>::from)),
+            Err(error) if error.is_instance_of::<PyAttributeError>(py) => return Ok(None),
+            Err(error) => return Err(error),
+        }
+        Ok(Some(parts))
+    }
+
+    /// Returns the form of a small tuple of scalars and of such tuples, of which none has a row.
+    fn inline_tuple<'py>(
+        &self,
+        part: &Object<'py>,
+        by_id: &Bound<'py, PyDict>,
+        depth: usize,
+    ) -> PyResult<Option<Bound<'py, PyList>>> {
+        let is_small = |items: &&Bound<'py, PyTuple>| depth > 0 && items.len() <= self.inline_items_max;
+        let Some(items) = part.cast_exact::<PyTuple>().ok().filter(is_small) else { return Ok(None) };
+        let mut form = vec![intern!(part.py(), "tuple").clone().into_any()];
+        for item in items {
+            if self.is_scalar(&item)? {
+                form.push(item);
+            } else if !by_id.contains(item.as_ptr() as usize)?
+                && let Some(inner) = self.inline_tuple(&item, by_id, depth - 1)?
+            {
+                form.push(inner.into_any());
+            } else {
+                return Ok(None);
             }
         }
-        PyList::new(py, parts).map(Some)
+        PyList::new(part.py(), form).map(Some)
     }
 
     /// Gives an entry its new parts if they differ from the stored ones, and returns the difference.
-    fn patch<'py>(&self, entry: Object<'py>, new: Bound<'py, PyList>) -> PyResult<Option<Patch<'py>>> {
+    fn patch<'py>(
+        &self,
+        entry: Object<'py>,
+        old: &Bound<'py, PyList>,
+        new: Bound<'py, PyList>,
+    ) -> PyResult<Option<Patch<'py>>> {
         let py = entry.py();
-        let old = entry.getattr(intern!(py, "parts"))?.cast_into::<PyList>()?;
         let start = old.iter().zip(&new).take_while(|(old, new)| old.is(new)).count();
         if old.len() == new.len() && self.are_same(old.iter().zip(&new).skip(start))? {
             return Ok(None);

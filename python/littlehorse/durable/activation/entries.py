@@ -71,7 +71,6 @@ class Entries(Table):
         units = self.facts["units"]
         self._live = LiveVariables(units, own.variables if is_own else _live_places(units, own))
         self._entries: dict[str, Any] = dict(own.classes) if is_own and shares_classes else {}
-        self._names: dict[int, str] = {}
         self._codes: dict[int, tuple[CodeType, dict[str, Any]]] = {}
         self._loading: set[str] = set()
         self._constants: list[Any] = []
@@ -121,7 +120,7 @@ class Entries(Table):
                 setattr(self._entries[f"u:{at}"], name, self.entry(entry))
             if "watched" in unit and self._entries[f"u:{at}"] is not shared.get(f"u:{at}"):
                 self._watch(f"u:{at}", unit["watched"])
-        self._names |= {id(value): entry for entry, value in self._entries.items() if not isinstance(value, ATOMS)}
+        self.names |= {id(value): entry for entry, value in self._entries.items() if not isinstance(value, ATOMS)}
         self._live.classes = {id(it) for entry, it in self._entries.items() if self._is_own_class(entry, it)}
         self._live.caches = [self._entries[f"u:{at}"] for at, it in enumerate(units) if it["kind"] == "decorated"]
         self.main: Any = self.entry(self.facts["main"])
@@ -145,7 +144,7 @@ class Entries(Table):
         """Names objects that all runs share, so that rows refer to them, and watches those that could change."""
         self._entries |= objects
         for name, value in objects.items():
-            self._names[id(value)] = name
+            self.names[id(value)] = name
             if isinstance(value, _CONTAINERS):
                 self._constants.append(value)
             elif hasattr(value, "__dict__") and not (callable(value) or _caches(value)):
@@ -288,7 +287,7 @@ class Entries(Table):
         members |= {it: None for it in replaced if not it.startswith("_")}
         members |= {it: lambda error, it=it: vars(error)[f"_lh_{it}"] for it in {"__str__", "__repr__"} & {*replaced}}
         cls = self._entries.setdefault(entry, type(name.rpartition(".")[2], bases, members))
-        self._names[id(cls)] = entry
+        self.names[id(cls)] = entry
         return cls  # type: ignore[no-any-return]
 
     def code_number(self, code: CodeType) -> int | None:

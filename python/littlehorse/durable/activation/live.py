@@ -154,7 +154,8 @@ class LiveVariables:
     def _is_own(self, cls: type) -> bool:
         return id(cls) in self.classes or self._entry_of(cls) is not None
 
-    def _is_data(self, cls: type) -> bool:
+    def is_data(self, cls: type) -> bool:
+        """Returns whether a class is a container or a record of the project."""
         if cls in self._data:
             return True
         marks = ("_fields", "__dataclass_fields__", "__attrs_attrs__", "__pydantic_fields__")
@@ -204,7 +205,7 @@ class LiveVariables:
             return str(value.name)
         if issubclass(cls, type):
             return self._entry_of(value)
-        if cls in self._data or hasattr(sys.modules.get(cls.__module__), FROZEN_MODULE) or self._is_data(cls):
+        if cls in self._data or hasattr(sys.modules.get(cls.__module__), FROZEN_MODULE) or self.is_data(cls):
             return None
         if (entry := self._entry_of(value)) is not None:
             return PLACE + json.dumps([cls.__name__, None, entry])

@@ -13,6 +13,7 @@ from typing import Any
 from littlehorse.definitions.spec_extensions import class_name
 from littlehorse.durable.activation.entries import ATOMS, Entries, OwnCode
 from littlehorse.durable.machine.tracking import Tracked
+from littlehorse.durable.state.instances import is_local_class
 
 __all__ = ["OwnCode", "Program"]
 
@@ -33,11 +34,15 @@ class Program(Entries):
 
     def own_name(self, value: Any) -> str | None:
         """Returns the name of an entry of the version's table."""
-        name = self._names.get(id(value))
+        name = self.names.get(id(value))
         if name is not None or issubclass(type(value), _NEVER_LIVE):
             return name
         is_frozen = type(value) is FunctionType and self.code_number(value.__code__) is not None
         return None if is_frozen else self._live.name_of(value)
+
+    def is_plain(self, cls: type) -> bool:
+        """Returns whether all instances of a class that `names` lacks are stored by value, in the same form."""
+        return (issubclass(cls, Tracked) or self._live.is_data(cls)) and not is_local_class(cls)
 
     def original_of(self, value: Any) -> str | None:
         """Returns the place of an instance that belongs to the worker's program. Raises NotStorable."""

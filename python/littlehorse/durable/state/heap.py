@@ -22,9 +22,16 @@ from littlehorse.durable.machine.loop import Loop
 from littlehorse.durable.machine.operations import Call, Operation
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import Tracked, reports_receiver
-from littlehorse.durable.state.scanning import INLINE_TEXT_MAX, LOST, SCALARS, new_scanner
+from littlehorse.durable.state.scanning import (
+    INLINE_DEPTH_MAX,
+    INLINE_ITEMS_MAX,
+    INLINE_TEXT_MAX,
+    LOST,
+    SCALARS,
+    new_scanner,
+)
 from littlehorse.durable.state.shapes import LEAVES, NotStorable, Shape
-from littlehorse.durable.state.table import RUNTIME_NAMES, Table
+from littlehorse.durable.state.table import Table
 
 Rows = dict[int, list[Any]]
 
@@ -33,11 +40,8 @@ PATCH = "~"
 CHECKED_ROWS_MAX = 200
 """Number of rows up to which all are compared after an activation, whatever it has touched."""
 
-_INLINE_ITEMS_MAX = 16
 _ATOMS = SCALARS | {int, str}
 
-_CONSTANT_PARTS = {id(()): ["tuple"]} | {key: ["@", name] for key, name in RUNTIME_NAMES.items()}
-"""The parts for the empty tuple and the objects of the machine, by their ids."""
 _NAMELESS = frozenset((CellType, Loop, Task, Operation, Coroutine, Call))
 """Classes of which every run has instances, and a table has none."""
 SHORT_LIVED: tuple[type, ...] = (Call, Operation)
@@ -94,16 +98,14 @@ _OWN_REFERENCES = _references(_probe := Entry(0, object(), LOST_SHAPE))
 """Number of references to an object that only its entry has. It depends on the interpreter."""
 
 
-def _is_inline(value: Any, depth: int = 3) -> bool:
+def _is_inline(value: Any, depth: int = INLINE_DEPTH_MAX) -> bool:
     cls = type(value)
     if cls in _NAMELESS:
         return False
     if cls is str or cls is bytes:
         return len(value) <= INLINE_TEXT_MAX
     if cls is tuple:
-        return (
-            len(value) <= _INLINE_ITEMS_MAX and depth > 0 and all(map(_is_inline, value, itertools.repeat(depth - 1)))
-        )
+        return len(value) <= INLINE_ITEMS_MAX and depth > 0 and all(map(_is_inline, value, itertools.repeat(depth - 1)))
     if cls is dt.datetime or cls is dt.time:
         return value.tzinfo is None or _is_inline(value.tzinfo) or type(value.tzinfo).__name__ == "TzInfo"
     return cls in _ATOMS or cls in LEAVES or isinstance(value, enum.Enum)
@@ -219,62 +221,65 @@ class Heap:
         return self._row([PATCH, start, min(stop, length)], parts[start:stop]) if is_changed else None
 
     def _row(self, start: list[Any], parts: list[Any]) -> list[Any]:
-        return self.scanner.row(start, parts, self.by_id, self._reference)
+        return self.scanner.row(start, parts, self.by_id, self.table.named_parts, self._reference)
 
     def _write_new(self, rows: Rows) -> Rows:
         while self._new:
             entry = self._new.pop()
             try:
-                rows[entry.number] = self._new_row(entry)
+                if (shape := self.table.plain_shapes.get(type(entry.value))) is None:
+                    rows[entry.number] = self._new_row(entry)
+                else:
+                    entry.shape, entry.parts = shape, self.scanner.parts(shape, entry.value)
+                    rows[entry.number] = self._row([shape.tag], entry.parts)
             except NotStorable as error:
                 entry.shape, entry.parts = LOST_SHAPE, []
                 rows[entry.number] = [LOST, self.lost.setdefault(id(entry.value), str(error))]
         return rows
 
     def _new_row(self, entry: Entry) -> list[Any]:
-        value = entry.value
-        if type(value) in _NAMELESS:
-            entry.shape = shape = self.table.shape_of(type(value))  # that of a migration moves the object
-            entry.parts = shape.parts(value)
-            return self._row([shape.tag], entry.parts)
-        if type(value) is str:
+        value, cls = entry.value, type(entry.value)
+        if cls is str:
             return ["str", value]
-        if type(value) is Lost:
+        if cls is Lost:
             return [LOST, value.description]
         if isinstance(value, type):
             self.table.name_of(value)  # raises for a class that rows cannot name
-        entry.shape = shape = self.table.shape_for(value)
+        entry.shape = shape = self.table.shape_of(cls) if cls in _NAMELESS else self.table.shape_for(value)
         entry.parts = shape.parts(value)
-        if entry.parts and entry.parts[0] is type(value):
-            self.table.name_of(type(value))
+        if entry.parts and entry.parts[0] is cls:
+            self.table.name_of(cls)
+        if cls in _NAMELESS or self.table.is_plain(cls):
+            self.table.plain_shapes[cls] = shape
         return self._row([shape.tag], entry.parts)
 
-    def _register(self, value: Any) -> Entry:
-        self.count += 1
-        entry = self.by_id[id(value)] = self.by_number[self.count] = Entry(self.count, value, LOST_SHAPE)
+    def _register(self, value: Any) -> list[int]:
+        """Gives an object a row, and returns the part that refers to it."""
+        self.count = number = self.count + 1
+        entry = self.by_id[id(value)] = self.by_number[number] = Entry(number, value, LOST_SHAPE)
         self._new.append(entry)
-        return entry
+        return [number]
 
     def encode(self, value: Any) -> Any:
         """Returns the part that stands for a value."""
         return self._row([], [value])[0]
 
     def _reference(self, value: Any) -> Any:
-        """Does the same for a value that is no JSON scalar and has no row."""
-        cls, key = type(value), id(value)
-        if key in _CONSTANT_PARTS:
-            return _CONSTANT_PARTS[key]
-        if cls in _NAMELESS:
-            return [self._register(value).number]
+        """Does the same for a value that is no JSON scalar, has no row, and is not among the `named_parts`."""
+        cls, table = type(value), self.table
+        if cls in table.plain_shapes and id(value) not in table.names and not (cls is tuple and _is_inline(value)):
+            return self._register(value)
         try:
             if cls is not type and _is_inline(value):
-                shape = self.table.shape_of(cls)
+                shape = table.shape_of(cls)
                 return [shape.tag, *map(self._encode_inline, shape.parts(value))]
-            if (name := self.table.name_of(value)) is not None:
+            if cls not in _NAMELESS and (name := table.name_of(value)) is not None:
+                if id(value) in table.names:
+                    table.named_parts[id(value)] = ["@", name]
                 return ["@", name]
         except NotStorable:
             pass  # its row says so
-        return [self._register(value).number]
+        return self._register(value)
 
     def _encode_inline(self, part: Any) -> Any:
         if type(part) is str:

@@ -12,7 +12,7 @@ import operator
 import sys
 import types
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from google.protobuf import descriptor_pool, message_factory
 from google.protobuf.message import Message
@@ -74,11 +74,23 @@ def _slots(cls: type) -> dict[str, Any]:
     }
 
 
+class Layout(NamedTuple):
+    """Reads instances without the code of their class: their `__dict__`, if they have one, and their slots."""
+
+    read_dict: Callable[[Any, str], Any] | None
+    names: tuple[str, ...]
+    getters: tuple[Callable[[Any], Any], ...]
+    read_slots: Callable[[Any], tuple[Any, ...]] | None
+    """Reads all slots at once. Only the machine's own classes have it."""
+
+
 @_by_class
-def layout_of(cls: type) -> tuple[Callable[[Any, str], Any] | None, tuple[tuple[str, Callable[[Any], Any]], ...]]:
-    """Returns a function that reads the `__dict__` of instances, if they have one, and the getters of their slots."""
-    getters = tuple((name, slot.__get__) for name, slot in _slots(cls).items())
-    return object.__getattribute__ if cls.__dictoffset__ else None, getters
+def layout_of(cls: type) -> Layout:
+    """Returns the layout of the instances of a class."""
+    slots = _slots(cls)
+    is_own = issubclass(cls, Tracked) and not cls.__dictoffset__ and len(slots) > 1
+    read_dict, getters = object.__getattribute__ if cls.__dictoffset__ else None, (it.__get__ for it in slots.values())
+    return Layout(read_dict, tuple(slots), tuple(getters), operator.attrgetter(*slots) if is_own else None)
 
 
 def _attributes(value: Any) -> list[Any]:
@@ -88,34 +100,22 @@ def _attributes(value: Any) -> list[Any]:
 def _class_and_attributes(value: Any) -> list[Any]:
     """Returns the class of an instance, followed by the names and values of its attributes."""
     parts: list[Any] = [cls := type(value)]
-    read_dict, slots = layout_of(cls)
+    read_dict, names, getters, read_slots = layout_of(cls)
+    if read_slots is not None:
+        try:
+            parts *= 1 + 2 * len(names)
+            parts[1::2], parts[2::2] = names, read_slots(value)
+            return parts
+        except AttributeError:  # a slot has no value
+            parts = [cls]
     for item in read_dict(value, "__dict__").items() if read_dict else ():
         parts += item
-    for name, get in slots:
+    for name, get in zip(names, getters, strict=True):
         try:
             parts += name, get(value)
         except AttributeError:  # it has no value
             continue
     return parts
-
-
-@_by_class
-def _instance_reader(cls: type) -> Callable[[Any], list[Any]]:
-    """Returns the function for the parts of instances. The machine's own have a quick one."""
-    names = list(_slots(cls))
-    if not issubclass(cls, Tracked) or cls.__dictoffset__ or len(names) < 2:
-        return _class_and_attributes
-    template, values = [cls, *flat(dict.fromkeys(names))], operator.attrgetter(*names)
-
-    def read(value: Any) -> list[Any]:
-        parts = template.copy()
-        try:
-            parts[2::2] = values(value)
-        except AttributeError:  # a slot has no value
-            return _class_and_attributes(value)
-        return parts
-
-    return read
 
 
 def _set_attributes(value: Any, parts: list[Any], start: int) -> None:
@@ -263,9 +263,7 @@ def _message(name: str, serialized: bytes) -> Any:
     return message_factory.GetMessageClass(descriptor).FromString(serialized)
 
 
-INSTANCE = Shape(
-    "instance", lambda it: _instance_reader(type(it))(it), _blank, lambda it, parts: _set_attributes(it, parts, 1), 1
-)
+INSTANCE = Shape("instance", _class_and_attributes, _blank, lambda it, parts: _set_attributes(it, parts, 1), 1)
 CONTAINER = Shape("container", _container_parts, _native_new, _fill_container, 1, True)
 IMMUTABLE = Shape("immutable", _immutable_parts, _native_new, lambda it, parts: _set_attributes(it, parts, 2), 2)
 EXCEPTION = Shape("exception", _exception_parts, new_exception, _fill_exception, 2)

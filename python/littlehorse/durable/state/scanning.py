@@ -14,13 +14,15 @@ from typing import TYPE_CHECKING, Any
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.durable.state.instances import INSTANCE, layout_of
+from littlehorse.durable.state.shapes import Shape
 
 if TYPE_CHECKING:
     from littlehorse._core import RowScanner
     from littlehorse.durable.state.heap import Entry
 
 LOST = "lost"
-INLINE_TEXT_MAX = 256
+INLINE_TEXT_MAX, INLINE_ITEMS_MAX, INLINE_DEPTH_MAX = 256, 16, 3
+"""Limits of the texts and tuples that need no row of their own."""
 SCALARS = frozenset((type(None), bool, float))
 _UNCHANGING = frozenset((LOST, "tuple"))
 
@@ -73,16 +75,27 @@ class Scanner:
                 patches.append(patch)
         return patches
 
+    def parts(self, shape: Shape, value: Any) -> list[Any]:
+        """Returns the parts of an object."""
+        return shape.parts(value)
+
     def row(
-        self, start: list[Any], parts: list[Any], by_id: dict[int, Entry], reference: Callable[[Any], Any]
+        self,
+        start: list[Any],
+        parts: list[Any],
+        by_id: dict[int, Entry],
+        named: dict[int, Any],
+        reference: Callable[[Any], Any],
     ) -> list[Any]:
-        """Appends parts to a row. `reference` gives the form of those that are no JSON scalars and have no row."""
+        """Appends parts to a row. `reference` gives the form of all but JSON scalars, rows, and `named` objects."""
         for it in parts:
             cls = type(it)
             if len(it) <= INLINE_TEXT_MAX if cls is str else it.bit_length() < 64 if cls is int else cls in SCALARS:
                 start.append(it)
+            elif (entry := by_id.get(id(it))) is not None:
+                start.append([entry.number])
             else:
-                start.append(reference(it) if (entry := by_id.get(id(it))) is None else [entry.number])
+                start.append(named.get(id(it)) or reference(it))
         return start
 
     def json(self, data: Any) -> bytes:
@@ -103,7 +116,7 @@ def _of_extension() -> Scanner | RowScanner:
         unchanging_tags=_UNCHANGING,
         is_same=is_same,
         encode_json=_encode,
-        inline_text_max=INLINE_TEXT_MAX,
+        inline_limits=(INLINE_TEXT_MAX, INLINE_ITEMS_MAX, INLINE_DEPTH_MAX),
     )
 
 

@@ -77,6 +77,12 @@ class Table:
 
     def __init__(self, packages: Collection[str] = ()) -> None:
         self.packages = {*packages, *_DATA_PACKAGES}
+        self.names: dict[int, str] = {}
+        """The entries that live as long as the table, by their ids."""
+        self.named_parts = {id(()): ["tuple"]} | {key: ["@", name] for key, name in RUNTIME_NAMES.items()}
+        """The parts for those that rows have used, and for the objects of the machine."""
+        self.plain_shapes: dict[type, Shape] = {}
+        """The forms of the plain classes that rows have used."""
         self._shapes: dict[type, Shape] = dict(BY_CLASS)
         self._shapes[types.FunctionType] = Shape("function", self._function_parts, self._function, _fill_function, 2)
         self._shapes[contextvars.Context] = Shape("context", self._context_parts, _context)
@@ -91,6 +97,10 @@ class Table:
     def own_name(self, value: Any) -> str | None:
         """Returns the name of an entry of the version's table."""
         return None
+
+    def is_plain(self, cls: type) -> bool:
+        """Returns whether all instances of a class that `names` lacks are stored by value, in the same form."""
+        return False
 
     def own_entry(self, name: str) -> Any:
         """Returns an entry of the version's table. Raises LookupError."""
