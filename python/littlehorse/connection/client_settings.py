@@ -165,7 +165,9 @@ class ClientSettings:
 
     def code_keys(self) -> tuple[str, ...]:
         """Returns the keys that LHC_CODE_KEY lists, separated by commas. Raises ValueError, without quoting them."""
-        keys = tuple(key.strip() for key in text.split(",")) if (text := self.get(CODE_KEY)) else ()
+        if not (text := self.get(CODE_KEY)):
+            return ()
+        keys = tuple(key.strip() for key in text.split(","))
         if any(len(key) < CODE_KEY_LENGTH_MIN for key in keys):
             advice = "create one with `openssl rand -hex 32`"
             raise ValueError(f"Each key in {CODE_KEY} needs at least {CODE_KEY_LENGTH_MIN} characters: {advice}")

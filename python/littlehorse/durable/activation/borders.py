@@ -165,6 +165,11 @@ def signature_of(definition: Definition) -> inspect.Signature:
 
 
 @functools.lru_cache(maxsize=4096)
+def _has_keywords(definition: Definition) -> bool:
+    return any(kind > inspect.Parameter.POSITIONAL_OR_KEYWORD for _, kind, *_ in definition.parameters)
+
+
+@functools.lru_cache(maxsize=4096)
 def _task_node(definition: Definition) -> bytes:
     """Returns the serialized node with the options of a task."""
     return Node(task={"retries": -1, **dict(definition.options)}).SerializeToString()
@@ -245,12 +250,15 @@ class Borders:
         node = self.node_of(call.kind, name, call.place)
         if call.kind == TASK:
             arguments = Node.FromString(_task_node(target))
-            arguments.task.variables.extend(self._inputs(call, node).values())
+            for _, value, is_masked in self._inputs(call, node):
+                if is_masked:
+                    arguments.task.variables.append(argument(value, is_masked))
+                else:  # a constructor or `append` would serialize and parse the value
+                    arguments.task.variables.add().literal_value.CopyFrom(value)
         elif call.kind in (CHILD, START, RENEW):
             key = dict(target.options).get("key")
-            arguments = Node(
-                run_child_wf={"inputs": self._inputs(call, node), "child_id": key and literal(VariableValue(str=key))}
-            )
+            inputs = {name: argument(value, is_masked) for name, value, is_masked in self._inputs(call, node)}
+            arguments = Node(run_child_wf={"inputs": inputs, "child_id": key and literal(VariableValue(str=key))})
         elif call.kind == REPLY:
             arguments = _addressed(
                 VariableValue(str=REPLY_PREFIX + id_of_key(given[0])), _reply(self.masks, *given[1:])
@@ -283,24 +291,25 @@ class Borders:
             return Request(node, self._user_task(node, *given[:5]).SerializeToString() + prefill.SerializeToString())
         return Request(node, arguments.SerializeToString())
 
-    def _inputs(self, call: Call, node: str) -> dict[str, Any]:
+    def _inputs(self, call: Call, node: str) -> list[tuple[str, VariableValue, bool]]:
+        """Returns the name and the value of each input, and whether it is masked."""
         definition: Definition = call.target
         values: Any = call.args
-        if call.kwargs or len(values) != len(definition.parameters) or any(it[1] > 1 for it in definition.parameters):
+        if call.kwargs or len(values) != len(definition.parameters) or _has_keywords(definition):
             try:
                 bound = signature_of(definition).bind(*values, **call.kwargs or {})
             except TypeError as error:
                 raise TypeError(f"{definition.__name__}() {error}") from None
             bound.apply_defaults()
             values = bound.arguments.values()
-        inputs, is_external = {}, definition.kind == TASK and definition.name in self._program.facts["external"]
+        inputs, is_external = [], definition.kind == TASK and definition.name in self._program.facts["external"]
         for (name, _, stored, annotation, *_), value in zip(definition.parameters, values, strict=True):
             what = f"the parameter {name} of {definition.__name__}"
             is_masked = self.masks.hides_argument(node, name, value)
             try:
                 # Another program may read the contract's values in any way, so nothing counts as a loss.
                 write = writer_of(annotation) if is_external else _passage(annotation, what).send
-                inputs[stored] = argument(write(value), is_masked)
+                inputs.append((stored, write(value), is_masked))
             except Exception:
                 with _Converting(f"{what} cannot be stored", is_masked):
                     raise

@@ -163,11 +163,13 @@ class _Activation:
             each.kind != TASK for each in loop.operations.values()
         )
         shown = None if self._request.is_rescued else rows
-        result.steps.extend(steps)
+        if steps:
+            result.steps.extend(steps)
         if postponed:
             result.postponed.extend(postponed)
         result.has_conditions, result.needs_cleanup = bool(loop.conditions), self._needs_cleanup()
-        result.variables.extend(self._variables.changed(self._cells(), shown, is_resting, is_over))
+        if variables := self._variables.changed(self._cells(), shown, is_resting, is_over):
+            result.variables.extend(variables)
         if not is_over:
             self._shortcuts.allow(result, steps)
             result.change.CopyFrom(self._state.change(rows))

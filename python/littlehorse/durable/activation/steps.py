@@ -113,8 +113,10 @@ class Steps:
                 self._leave(branch, each, branch in idle)
             elif awaited.arguments is not None:
                 new.append(awaited)
-        if new or loop.queued:
+        if loop.queued or len(new) > 1 or (new and len(loop.operations) > 1):
             self._begin(new, idle)
+        elif new:  # no limit can apply
+            self._enter(new[0])
         return self._steps
 
     def _leave(self, branch: int, each: Task | Operation | None, is_idle: bool) -> None:

@@ -28,7 +28,7 @@ _ROWS_START = len(_SIGNED) + 32
 _log = logging.getLogger("littlehorse.workflow")
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False)
 class Trust:
     """The rule for one workflow. `keys` are those of LHC_CODE_KEY: the first one signs, and all are accepted."""
 
@@ -90,8 +90,8 @@ class Trust:
         return None
 
 
-_shared_trust = functools.lru_cache(maxsize=256)(Trust)
-"""Each activation looks up its program by one, and the same object needs no comparison."""
+_shared_trust = functools.cache(Trust)
+"""Each activation looks up its program by the identity of one."""
 
 
 def _key_file() -> Path:

@@ -196,8 +196,11 @@ class Variables:
         by_id, is_first = self._state.heap.by_id, not self._state.id
         withheld: set[str] = set(notes.pop("withheld", ()))
         debt = max(notes.pop("debt", 0) - _CREDIT, 0)
+        skips_empty = is_first and rows is not None and not self._masks.has_sources
         for stored, name in self._facts["variables"].items():
             entry = by_id.get(id(cells.get(name)))
+            if skips_empty and entry is not None and not entry.parts and name not in self._bound:
+                continue
             if entry is None or (name not in withheld and rows is not None and not self._is_changed(name, entry, rows)):
                 continue
             is_searchable = name in self._facts["searchable"]
@@ -226,9 +229,11 @@ class Variables:
         return found
 
     def _is_changed(self, name: str, entry: Any, rows: Rows) -> bool:
-        if entry.number not in rows and name not in self._state.reach:
+        if entry.number in rows or name in self._bound:
+            return True
+        if name not in self._state.reach:
             self._measure(name, entry, None)
-        return entry.number in rows or name in self._bound or not rows.keys().isdisjoint(self._state.reach[name])
+        return not rows.keys().isdisjoint(self._state.reach[name])
 
     def _measure(self, name: str, entry: Any, limit: int | None) -> int | None:
         """Records the rows of a variable, and returns the number of its parts; None if they are more than `limit`."""
