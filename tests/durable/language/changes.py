@@ -6,6 +6,8 @@ from collections import Counter, defaultdict, deque
 from collections.abc import Callable
 from typing import Any
 
+from pydantic import BaseModel, model_validator
+
 from littlehorse.durable import task, workflow
 
 
@@ -128,3 +130,28 @@ async def iterators_of_changing_containers() -> str:
         await echo(3)
         seen += [*rest, next(keys)]
     return str(seen)
+
+
+class Tally(BaseModel):
+    total: int = 0
+    seen: list[int] = []
+
+
+class CheckedTally(Tally, validate_assignment=True):
+    @model_validator(mode="after")
+    def record(self) -> "CheckedTally":
+        self.seen.append(self.total)
+        return self
+
+
+@workflow
+async def fields_of_models() -> str:
+    plain, checked = Tally(), CheckedTally()
+    for n in range(2):
+        await echo(n)
+        plain.total += 1
+        checked.total = n
+        await echo(n)
+        plain.seen.append(n)
+    await echo(0)
+    return f"{plain.model_dump(exclude_unset=True)} {plain.seen} {checked.seen}"

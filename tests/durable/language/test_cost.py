@@ -101,9 +101,23 @@ async def replacing_each(count: int) -> int:
     return len(items)
 
 
+class Report(BaseModel):
+    total: int = 0
+    items: list[Record]
+
+
+@workflow
+async def in_a_model(count: int) -> int:
+    report = Report(items=[])
+    for key in range(count):
+        report.items.append(await fetch(key))
+        report.total += 1
+    return report.total
+
+
 WORKFLOWS = (
     *(in_a_list, in_a_comprehension, in_a_dict_and_a_set, in_an_attribute, through_a_helper),
-    *(changing_each, replacing_each),
+    *(changing_each, replacing_each, in_a_model),
 )
 
 

@@ -51,10 +51,22 @@ def holder(value: T, name: str, is_updated: bool = False) -> T:
     for base in cls.__mro__:  # `getattr` is slow for a name that the class of a model lacks
         if name in base.__dict__ and hasattr(base.__dict__[name], "__set__"):
             return touch(value)
-    (scope.changed if cls.__setattr__ is object.__setattr__ else scope.touched).add(id(value))
+    if cls.__setattr__ is object.__setattr__:
+        scope.changed.add(id(value))
+    elif _is_plain_model(cls):
+        scope.changed.update((id(value), id(getattr(value, "__pydantic_fields_set__", None))))
+    else:
+        touch(value)
     if is_updated:
         touch(value.__dict__[name])
     return value
+
+
+def _is_plain_model(cls: Any) -> bool:
+    """Returns whether a class is a model of Pydantic in which an assignment changes nothing but its field."""
+    return getattr(cls.__setattr__, "__module__", "") == "pydantic.main" and not cls.model_config.get(
+        "validate_assignment"
+    )
 
 
 def receiver(value: Any, name: str) -> Any:
