@@ -115,6 +115,9 @@ PREFETCH_TASK_SECONDS: float = 0.002
 PREFETCH_RATE_MIN: float = 300
 """Tasks per second from which a worker polls in advance. The default concurrency is enough for fewer."""
 
+PREFETCH_TIMEOUT_MIN: float = 25
+"""Timeout of its tasks from which a worker polls in advance, in seconds. Their wait in the worker counts towards it."""
+
 PREFETCH_WAIT_SECONDS: float = 0.5
 """Time after which a task that was polled in advance, and has not begun, is handed back."""
 

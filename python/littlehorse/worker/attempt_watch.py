@@ -79,7 +79,8 @@ class AttemptWatch:
         # False while no call has ever reached a server, as behind a proxy for the contract alone; None at first.
         self._is_reachable: bool | None = None
         self._timeouts: deque[float] = deque(maxlen=_TIMEOUTS_KEPT)
-        self._shortest_timeout = math.inf
+        self.shortest_timeout = math.inf
+        """The shortest timeout among the latest attempts, in seconds."""
         self._old_poll = self._old_poll_until = -math.inf
         self.is_draining = False
         self.session: WorkerSession | None = None
@@ -116,7 +117,7 @@ class AttemptWatch:
             scheduled = attempt.task.created_at
             age = abs(time.time() - scheduled.seconds - scheduled.nanos / 1e9)
             attempt.claimed_after = max(polled, attempt.received - age)
-        attempt.lease_end = attempt.claimed_after + self._shortest_timeout - settings.LEASE_MARGIN_SECONDS
+        attempt.lease_end = attempt.claimed_after + self.shortest_timeout - settings.LEASE_MARGIN_SECONDS
         if self._timer is None:
             self._schedule_check()
 
@@ -249,7 +250,7 @@ class AttemptWatch:
 
     def _record_timeout(self, seconds: float) -> None:
         self._timeouts.append(seconds)
-        self._shortest_timeout = min(self._timeouts)
+        self.shortest_timeout = min(self._timeouts)
 
     async def _call(self, request: WatchTaskAttemptRequest, channel: str) -> WatchTaskAttemptResponse:
         calls = [partial(self._send, server, request, channel) for server in self._servers()]

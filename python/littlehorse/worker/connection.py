@@ -197,7 +197,7 @@ class LHConnection:
             self._heartbeats = Heartbeats(session, self._watch, self._heartbeat_timeout)
         self._session_transport = SessionTransport(session, contract, *parts, self._heartbeat_timeout)
         if self._may_prefetch and settings.PREFETCH_TASKS:
-            self._prefetch = Prefetch(self._slots, self._concurrency, self._session_transport)
+            self._prefetch = Prefetch(self._slots, self._concurrency, self._session_transport, self._watch)
         return self._session_transport
 
     def stop(self) -> None:

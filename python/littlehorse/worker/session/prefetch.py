@@ -11,6 +11,7 @@ from littlehorse.worker.attempt import AttemptCancelled, Cancellation, RunningAt
 from littlehorse.worker.slots import Slots
 
 if TYPE_CHECKING:
+    from littlehorse.worker.attempt_watch import AttemptWatch
     from littlehorse.worker.session.transport import SessionTransport
 
 
@@ -21,7 +22,8 @@ class Prefetch:
     not get one soon. The additional polls are withdrawn when tasks become slow or rare.
     """
 
-    def __init__(self, slots: Slots, concurrency: int, transport: SessionTransport) -> None:
+    def __init__(self, slots: Slots, concurrency: int, transport: SessionTransport, watch: AttemptWatch) -> None:
+        self._watch = watch
         self._slots = slots
         self._transport = transport
         self._turns = asyncio.Semaphore(concurrency)
@@ -64,7 +66,8 @@ class Prefetch:
         rate = self._finished / max(time.monotonic() - self._period_start, 1e-6)
         is_short = self._busy_seconds < self._finished * settings.PREFETCH_TASK_SECONDS
         is_useful = is_short and rate >= settings.PREFETCH_RATE_MIN and self._transport.is_in_session
-        extra_polls = settings.PREFETCH_TASKS if is_useful else 0
+        has_time = self._watch.shortest_timeout >= settings.PREFETCH_TIMEOUT_MIN
+        extra_polls = settings.PREFETCH_TASKS if is_useful and has_time else 0
         self._slots.release(extra_polls - self._extra_polls)
         if extra_polls < self._extra_polls:
             self._transport.withdraw_polls()

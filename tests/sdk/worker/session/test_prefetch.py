@@ -141,3 +141,22 @@ def test_other_workers_take_only_what_they_can_run(reason: str, monkeypatch: pyt
             assert await statuses(client, jobs) == [[TaskStatus.TASK_SUCCESS]] * len(jobs)
 
     asyncio.run(work())
+
+
+def test_tasks_with_a_short_timeout_do_not_wait_in_the_worker() -> None:
+    """Their timeout would run out meanwhile."""
+
+    async def work() -> None:
+        async with Workers({"gate": (gate := Gate())}) as workers, AsyncClient() as client:
+            prefetch = (await warm_up(client, workers))._prefetch
+            assert prefetch is not None
+            assert prefetch._extra_polls == EXTRA
+            job = await client.task("gate", timeout=20)("slow")
+            await until(lambda: prefetch._watch.shortest_timeout <= 20)
+            await (await client.task("gate")("quick")).result(timeout=SECONDS)
+            prefetch._review()
+            assert prefetch._extra_polls == 0
+            gate.is_open.set()
+            await job.result(timeout=SECONDS)
+
+    asyncio.run(work())
