@@ -7,11 +7,13 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
+from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
 from littlehorse.durable import workflow
+from littlehorse.model import VariableValue
 from tests.durable.language.changes import echo
 from tests.durable.simulated.deferral import deferring_groups
 from tests.durable.simulated.reference import in_cpython
-from tests.durable.simulated.runs import simulate
+from tests.durable.simulated.runs import Failed, SimulatedRun, simulate
 from tests.durable.simulated.schedule import Open
 from tests.durable.simulated.workers import Mode
 
@@ -87,6 +89,37 @@ def test_cleanup_is_spared(shape: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Open, "is_interruptible", False)
     assert [simulate(cancels, shape, mode=mode) for mode in Mode] == [EXPECTED[shape]] * len(Mode)
     assert in_cpython(cancels, shape) == EXPECTED[shape]
+
+
+class CancelledLate(SimulatedRun):
+    """The run is cancelled when its first operation has ended, before an activation has got that."""
+
+    def _next_outcomes(self) -> list[OperationOutcome]:
+        outcomes = super()._next_outcomes()
+        return outcomes + [OperationOutcome(kind=OperationOutcome.RUN_CANCELLED, branch=1)] * (self.schedule.count == 1)
+
+
+@workflow
+async def pays(shape: str, where: str) -> None:
+    log: list[int] = []
+    if where == "itself":
+        await pay(shape, log)
+    elif where == "gather":
+        await asyncio.gather(pay(shape, log))
+    else:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(pay(shape, log))
+
+
+@pytest.mark.parametrize("where", ["itself", "gather", "group"])
+@pytest.mark.parametrize("shape", EXPECTED)
+def test_a_cancellation_right_behind_a_result_spares_the_same(shape: str, where: str) -> None:
+    """03/E-1972"""
+    for mode in Mode:
+        run = CancelledLate(pays, mode)
+        with pytest.raises(Failed, match="CancelledError"):
+            run.run({"shape": VariableValue(str=shape), "where": VariableValue(str=where)})
+        assert run.variable("log") == EXPECTED[shape]
 
 
 async def fail_in_a_group(log: list[int]) -> None:

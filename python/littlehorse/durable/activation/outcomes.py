@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Iterable
 from typing import Any
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationResult, OperationOutcome
@@ -47,12 +46,16 @@ class Delivery:
             return None
         return main.cancelled_error() if main.cancelled() else main.error
 
-    def deliver_all(self, outcomes: Iterable[OperationOutcome]) -> None:
+    def deliver_all(self, outcomes: list[OperationOutcome]) -> None:
         """Delivers outcomes in their order. Raises Fault."""
+        if len(outcomes) > 1 and any(it.kind == _RUN_CANCELLED for it in outcomes[1:]):
+            scope.new_handlers = {}
         for outcome in outcomes:
             if not self.is_halted:  # otherwise a rescue delivers it again
+                scope.is_run_cancelled = outcome.kind == _RUN_CANCELLED
                 self._deliver(outcome)
                 self._resume()
+        scope.is_run_cancelled = False
         self._resume()
         self._settle_postponed()
         for number, event in scope.handlers.items():

@@ -143,14 +143,14 @@ class Frame(Tracked):
 
 
 def _count_handlers(change: int) -> None:
-    """Records in `Task.deferral` that the current task enters or leaves a handler."""
-    if (task := scope.task) is not None and task.deferral is not None:
-        task.deferral = max(0, task.deferral + change)
+    """Records that the current task enters or leaves a handler."""
+    if (task := scope.task) is not None:
+        task.count_handlers(change)
 
 
 def _count_open_handlers(stack: list[Frame], sign: int) -> None:
     """Does the same for the handlers around a `yield`, which the task leaves until it resumes the generator."""
-    if scope.task is not None and scope.task.deferral is not None:
+    if (task := scope.task) is not None and (task.deferral is not None or scope.new_handlers is not None):
         _count_handlers(sign * sum(kind == "interrupted" for frame in stack for kind, _ in frame.blocks))
 
 

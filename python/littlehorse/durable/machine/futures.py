@@ -121,7 +121,7 @@ class Task(Future):
     """A coroutine that runs by itself. It is a branch of the run, and has a thread once it has waited for the server.
 
     `node` is where it has left its thread; empty if it has none. `deferral` is set while a cancellation is pending
-    because the cancelled work has succeeded. It counts the handlers and `finally` blocks that the task has entered
+    because the cancelled work has ended. It counts the handlers and `finally` blocks that the task has entered
     since then and not left, in which no `await` is cancelled.
     """
 
@@ -171,6 +171,9 @@ class Task(Future):
         if self.done():
             return False
         touch(self).cancels += 1
+        if scope.is_run_cancelled and self.cancels == 1 and (handlers := (scope.new_handlers or {}).get(self.branch)):
+            self.value, self.deferral = msg, handlers  # their steps have not left the worker yet (03/E-1972)
+            return True
         if not getattr(self.waiter, "is_stopping", False):  # as in CPython, the first message is raised
             self.value = msg
         if self.waiter is None or not self.waiter.cancel(msg):
@@ -189,8 +192,17 @@ class Task(Future):
                 self.must_cancel, self.deferral = False, None
         return self.cancels
 
+    def count_handlers(self, change: int) -> None:
+        """Records that it enters or leaves handlers."""
+        if self.deferral is not None:
+            self.deferral = max(0, self.deferral + change)
+        elif (counts := scope.new_handlers) is not None:
+            counts[self.branch] = max(0, counts.get(self.branch, 0) + change)
+
     def end_deferral(self, handlers: int = 0) -> None:
         """Has the next `await` cancelled if a cancellation was deferred, unless the task is in more new handlers."""
+        if handlers and (counts := scope.new_handlers) and counts.get(self.branch, 0) <= handlers:
+            counts[self.branch] = 0
         if self.deferral is not None and self.deferral <= handlers:
             self.must_cancel, self.deferral = True, None
 

@@ -91,6 +91,10 @@ class Scope(threading.local):
         """Numbers of the operations that have failed, although the workflow does not know it yet (03/E-1151)."""
         self.is_deadline = False
         """Whether a timeout causes the current cancellation."""
+        self.new_handlers: dict[int, int] | None = None
+        """If the activation has a cancellation of the run: the handlers that each task has entered and not left."""
+        self.is_run_cancelled = False
+        """Whether that cancellation is being delivered."""
         self.event = self.next_event = ""
         """NAME/GUID of the event that is being delivered, and of the one that a new handler gets (03/E-1671)."""
         self.handlers: dict[int, str] = {}
