@@ -8,7 +8,7 @@ import time
 from dataclasses import dataclass
 from typing import Any
 
-from littlehorse.durable import receive, task, workflow
+from littlehorse.durable import Backoff, receive, task, workflow
 
 SECONDS = 60
 seen: list[Any] = []
@@ -73,6 +73,19 @@ async def nested() -> dict[str, Any]:
 async def clock() -> float:
     tenant.set("of the task")
     return time.time()
+
+
+@task(retries=1, backoff=Backoff(initial=0.001))
+def second_try(number: int) -> int:
+    if not has_begun.is_set():
+        has_begun.set()
+        raise ConnectionError
+    return number
+
+
+@workflow
+async def retried(number: int) -> None:
+    see(await second_try(number))
 
 
 @workflow

@@ -45,7 +45,7 @@ from tests.support.driver import ANY_PORTS, ServerProcess, eventually
 
 __all__ = ["no_client_settings", "provider", "server"]
 
-NAMES = "rounds", "pairs", "order", "interrupted", "raced", "too_deep", "slow", "timed"
+NAMES = "rounds", "pairs", "order", "interrupted", "raced", "too_deep", "slow", "timed", "retried"
 WORKFLOWS = [getattr(programs, it) for it in NAMES]
 
 REPORTS, ENTRIES = 'received_messages_total{.*"ReportTask"', 'lh_shard_applied_index{.*shard="0"'
@@ -205,6 +205,16 @@ def test_code_sees_no_outcome_that_the_run_may_not_get(served: Served) -> None:
     assert served.counts()[0] - before >= 3  # the first activation, the task, and its activation
     assert served.client.start(programs.too_deep).wait(SECONDS) == "ERROR"
     assert seen == ["task"]
+
+
+def test_a_retry_is_reported_before_the_code_continues(served: Served) -> None:
+    """03/E-1183: code that ends its worker would otherwise have the task executed again and again."""
+    reports = []
+    for number in range(2):  # the second run needs no retry
+        before = served.counts()[0]
+        served.client.start(programs.retried, number).result(timeout=SECONDS)
+        reports.append(served.counts()[0] - before)
+    assert (reports[0] - reports[1], seen) == (2, [0, 1])
 
 
 def test_a_slow_activation_delays_no_report_and_runs_once(served: Served, monkeypatch: pytest.MonkeyPatch) -> None:

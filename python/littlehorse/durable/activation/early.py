@@ -15,7 +15,7 @@ import littlehorse.worker as settings  # read at use, so that tests can patch th
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, EarlyActivation
 from littlehorse.durable.activation.borders import json_data
 from littlehorse.durable.activation.run_state import RunState
-from littlehorse.model import ReportTaskRun, TaskStatus, VariableValue
+from littlehorse.model import TASK_SUCCESS, ReportTaskRun, VariableValue
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.activations import ActivationCall, CannotExecute, add_early_activation
 
@@ -129,7 +129,7 @@ class Preview:
         """See `ActivationPreview`."""
         async with self._run.lock:
             try:
-                is_plain = report.status == TaskStatus.TASK_SUCCESS and _is_accepted(report.output)
+                is_plain = report.status == TASK_SUCCESS and _is_accepted(report.output)
                 if is_plain and (now_ms := self._now_ms()) and (state := await self._state()):
                     self.request.now_ms = now_ms
                     await self._execute(state, report)
@@ -137,8 +137,10 @@ class Preview:
                 self.discard()
 
     def _now_ms(self) -> int | None:
-        """Returns the time, if the preview is recent, its attempt is wanted, and the clocks agree."""
+        """Returns the time, if the preview is recent, its attempt is the first and wanted, and the clocks agree."""
         attempt, now = self._attempt, time.monotonic()
+        if attempt.task.attempt_number:  # the workflow's code may have ended the previous worker before its report
+            return None
         if attempt.cancellation is not None or now + settings.EARLY_WAIT_SECONDS >= attempt.lease_end:
             return None
         age, elapsed = time.time() - self.request.now_ms / 1000, now - attempt.received
