@@ -405,3 +405,25 @@ async def test_a_parameter_with_a_default_precedes_the_context(client: AsyncClie
             await workers.ready()
     async with Workers({"right": right}):
         assert await (await client.run_task(right, "ada")).result(timeout=30) == "ada en 0"
+
+
+class Declined(Exception):
+    def __init__(self, code: int) -> None:
+        super().__init__(f"code {code}")
+        self.code = code
+
+
+@with_client
+async def test_the_failure_of_a_job_has_its_exception(client: AsyncClient) -> None:
+    """03/E-1973: without the masked inputs."""
+
+    async def charge(card: Annotated[str, LHType("card", masked=True)]) -> None:
+        error = Declined(51)
+        vars(error)["card"] = card
+        raise error
+
+    async with Workers({"charge": charge}):
+        with pytest.raises(RunFailed) as failed:
+            await client.task(charge).prepare("4111 1111 1111 1111").result(timeout=30)
+    assert failed.value.is_instance(Declined)
+    assert (failed.value.text, failed.value.fields) == ("code 51", {"code": 51, "card": "*****"})

@@ -18,7 +18,7 @@ impl MachineVersion {
     pub const FIRST: Self = Self(0);
 
     /// Version that this machine stamps its batches with.
-    pub const CURRENT: Self = Self(16);
+    pub const CURRENT: Self = Self(17);
 
     /// Returns the version that a batch was written with.
     pub fn from_stamp(stamp: &Stamp) -> Self {
@@ -562,6 +562,12 @@ impl MachineVersion {
     /// the child had failed again (03/E-1964).
     pub fn voids_failures_for_good(self) -> bool {
         self.0 >= 16
+    }
+
+    /// Returns whether every run keeps the exception of a task that ends it. Before version 17, jobs and other runs
+    /// without a handler or a parent did not (03/E-1973).
+    pub fn keeps_all_exceptions(self) -> bool {
+        self.0 >= 17
     }
 
     /// Returns whether a worker can decline a task. Before version 12, it could only fail the attempt (04/E-1300).

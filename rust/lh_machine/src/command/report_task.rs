@@ -114,10 +114,10 @@ impl CommandBehavior for internal::DescribeFailure {
         };
         let run_key = key::run(tenant, wf_run_id);
         let is_needed = state.run(&run_key).is_some_and(|it| {
-            (version.stores_outcomes() || cause::is_kept(it, version)) && it.task(at).is_some_and(is_running)
+            (version.stores_outcomes() || cause::is_read(it, version)) && it.task(at).is_some_and(is_running)
         });
         let Some(mut run) = is_needed.then(|| state.take_run(&run_key)).flatten() else { return Ok(Reply::Done) };
-        if !cause::is_kept(&run, version) {
+        if !version.keeps_all_exceptions() && !cause::is_read(&run, version) {
             cause.fields.clear();
         }
         run.add_grown_bytes(prost::Message::encoded_len(&cause));

@@ -22,20 +22,22 @@ use crate::{
 
 const TIMEOUT_CLASSES: &[&str] = &["TimeoutError", "OSError", "Exception", "BaseException"];
 
-/// Returns whether a handler of the run or of one above it may read causes. Other runs store none.
-pub fn is_kept(run: &Run, version: MachineVersion) -> bool {
+/// Returns whether a handler of the run or of one above it may read causes.
+pub fn is_read(run: &Run, version: MachineVersion) -> bool {
     let is_child = || run.wf_run.parent_trigger.is_some();
     version.knows_extensions() && (run.spec.reads_failures || run.migration.is_some() || is_child())
 }
 
 /// Stores the cause of the failure with which a NodeRun ends its thread.
 pub(super) fn keep(run: &mut Run, node_ref: NodeRunRef, failure: &pb::Failure, version: MachineVersion) {
-    if !is_kept(run, version) {
+    let is_read = is_read(run, version);
+    if !is_read && !version.keeps_all_exceptions() {
         return;
     }
     let cause = of_node(run, node_ref, failure);
     // The parent derives the same from the failure, unless that becomes a CHILD_FAILURE with other classes.
-    let is_derivable = failure::status_of(&failure.failure_name) == LhStatus::Exception && cause == by_name(failure);
+    let is_derivable =
+        (!is_read || failure::status_of(&failure.failure_name) == LhStatus::Exception) && cause == by_name(failure);
     if let Some(state) = run.threads.get_mut(&node_ref.thread).filter(|_| !is_derivable) {
         state.cause = Some(Box::new(cause));
     }
