@@ -108,8 +108,7 @@ class Activations:
         if state.is_program_changed:
             self.versions.forget(state.program)
         elif result.HasField("change"):
-            if call.config.code_keys:
-                _trust(call).sign_rows(state.program.bundle.code_digest, result.change)
+            _trust(call).sign_rows(state.program.bundle.code_digest, result.change)
             if self._may_resume(state, result):
                 self.cache.put(call.run_key, state)
             self._previews.on_activated(call.run_key, request.state, state.id)
