@@ -20,6 +20,17 @@ def with_retries(thread: WorkflowThread) -> None:
     thread.execute("export", thread.declare_str("customer").required(), retries=3, exponential_backoff=backoff)
 
 
+def test_a_caller_without_the_right_to_read_learns_that_its_run_has_started(open_server: ServerProcess) -> None:
+    host, _, port = open_server.address.rpartition(":")
+    with LHConfig() as config, Callers(open_server.address) as callers:
+        config.load({"LHC_API_HOST": host, "LHC_API_PORT": port})
+        config.stub().PutWfSpec(Workflow("nap", lambda thread: thread.sleep(600)).compile())
+        callers.put("anonymous", ADMIN, ALL_PERMISSIONS)
+        callers.put("anonymous", "anonymous", acls(("ACL_WORKFLOW", "RUN")))
+        with pytest.raises(NotAllowed, match="Run first has started, but cannot be read"):
+            Client(config).workflow("nap", key="first").prepare().result()
+
+
 def test_existing_options_need_no_right_to_register(open_server: ServerProcess) -> None:
     """09/PY-60: other options are refused, not ignored."""
     host, _, port = open_server.address.rpartition(":")

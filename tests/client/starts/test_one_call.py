@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import signal
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -127,6 +128,39 @@ def test_the_wait_continues_after_a_restart(process: ServerProcess, calls: list[
         assert result.result() == ANSWER
     assert calls.count("RunAndAwaitWfRequest") == 1
     assert "RunWfRequest" not in calls
+
+
+def test_a_frozen_server_gets_only_the_callers_time(
+    process: ServerProcess, calls: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("littlehorse.client.synchronous.run_end.START_SECONDS", 0)
+    monkeypatch.setattr("littlehorse.client.synchronous.run_end.CALL_SECONDS", 3600)
+    with Client() as client:
+        client.start("holiday")
+        process.process.send_signal(signal.SIGSTOP)
+        with pytest.raises(TimedOut, match="did not answer"):
+            client.workflow("holiday").prepare().result(timeout=0.1)
+    assert calls[-1] == "RunAndAwaitWfRequest"
+
+
+def test_callers_that_give_up_do_not_break_the_calls_of_others(process: ServerProcess) -> None:
+    """The server finds all their streams reset at once."""
+
+    async def patient_result() -> Any:
+        async with AsyncClient() as client:
+            for _ in range(2):  # the second call connects through the extension
+                await client.start("holiday")
+            process.process.send_signal(signal.SIGSTOP)
+            others = [asyncio.create_task(client.start("holiday")) for _ in range(100)]
+            patient = asyncio.create_task(client.start("holiday", key="patient"))
+            await asyncio.sleep(0.2)
+            for other in others:
+                other.cancel()
+            await asyncio.sleep(0.2)
+            process.process.send_signal(signal.SIGCONT)
+            return (await patient).id
+
+    assert asyncio.run(patient_result()) == "patient"
 
 
 def test_a_start_that_reaches_no_server_is_not_looked_for(process: ServerProcess, calls: list[str]) -> None:

@@ -12,7 +12,7 @@ from littlehorse.client.asynchronous.run_end import start_and_read_at_end
 from littlehorse.client.asynchronous.run_of_key import find_after_outage, latest_of_key
 from littlehorse.client.asynchronous.sending import follow_event, receiver_in, warn_if_lost
 from littlehorse.client.connection import AsyncConnection
-from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotFound, TimedOut, Unreachable
+from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotAllowed, NotFound, Unreachable
 from littlehorse.client.events import SentEvent
 from littlehorse.client.job_call import JobCall
 from littlehorse.client.job_registry import JobRegistry
@@ -81,7 +81,10 @@ class AsyncPreparedStart(ABC, Generic[R]):
         """
         end = deadline(timeout)
         run = await self._attempt(partial(self._send_and_wait, end))
-        run._completed = await run._wait_for_end(timeout, end)
+        try:
+            run._completed = await run._wait_for_end(timeout, end)
+        except NotAllowed as refused:
+            raise NotAllowed(f"Run {run.id} has started, but cannot be read. {refused.message}") from refused.__cause__
         return await run.result()
 
     async def start_with_event(
@@ -174,7 +177,7 @@ class AsyncPreparedStart(ABC, Generic[R]):
             found = None if self._options else await start_and_read_at_end(self._connection, request, end)
         except Conflict as refused:
             return await self._run_with_key(request, refused)
-        except (TimedOut, Unreachable) as broken:
+        except Unreachable as broken:
             return self._existing_run(request, broken, await find_after_outage(self._connection, request, broken, end))
         if found is None:
             return await self._send(request)

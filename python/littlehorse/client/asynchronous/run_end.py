@@ -22,6 +22,9 @@ from littlehorse.model import RunWfRequest, TaskDefId, VariableValue, WfRun, WfR
 RESPONSE_SECONDS_MIN = 1.0
 """Time for a response when little or nothing of the caller's timeout is left."""
 
+START_SECONDS = 3.0
+"""Time for a start beyond the caller's timeout. Without a response, the caller cannot know whether the run exists."""
+
 
 async def read_at_end(connection: AsyncConnection, id: WfRunId, seconds_left: float) -> WfRun:
     """Returns the run at its end, after POLL_SECONDS_MAX or `seconds_left`, or at once if the server cannot wait.
@@ -50,10 +53,11 @@ async def start_and_read_at_end(connection: AsyncConnection, run: RunWfRequest, 
     """
     rpcs: Any = connection.rpcs
     with connection.waits.permit() as is_permitted:
-        if is_permitted and (wait := min(end - time.monotonic(), POLL_SECONDS_MAX)) > 0:
-            request = RunAndAwaitWfRequest(run=run, wait_ms=int(wait * 1000))
+        if is_permitted and (left := end - time.monotonic()) > 0:
+            request = RunAndAwaitWfRequest(run=run, wait_ms=int(min(left, POLL_SECONDS_MAX) * 1000))
+            seconds = min(left + START_SECONDS, CALL_SECONDS)
             with suppress(NotAllowed), ignoring_status(UNIMPLEMENTED):  # a proxy may pass the contract alone
-                started: WfRun = await connection.call(rpcs.RunAndAwaitWf, request)
+                started: WfRun = await connection.call(rpcs.RunAndAwaitWf, request, seconds)
                 return started
             connection.waits.pause()
     return None

@@ -13,7 +13,7 @@ import grpc
 from littlehorse.client.asynchronous.run import AsyncRun, R
 from littlehorse.client.asynchronous.sending import follow_event, history_of, post_to_run, warn_if_lost
 from littlehorse.client.connection import AsyncConnection
-from littlehorse.client.errors import ClientError, Conflict, Unreachable
+from littlehorse.client.errors import Conflict, Unreachable
 from littlehorse.client.events import SentEvent
 from littlehorse.client.keys import Key, new_id
 from littlehorse.client.other_versions import record_type
@@ -32,7 +32,7 @@ async def latest_of_key(connection: AsyncConnection, first: WfRunId) -> WfRunId:
 
 
 async def find_after_outage(
-    connection: AsyncConnection, request: RunWfRequest, broken: ClientError, end: float
+    connection: AsyncConnection, request: RunWfRequest, broken: Unreachable, end: float
 ) -> WfRun | None:
     """Returns the run of a start whose call has broken off, once a server answers; None if there is none before `end`.
 

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any, Generic, TypeVar
 
 from littlehorse.client.connection import Connection
-from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotFound, TimedOut, Unreachable
+from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotAllowed, NotFound, Unreachable
 from littlehorse.client.events import SentEvent
 from littlehorse.client.job_call import JobCall
 from littlehorse.client.job_registry import JobRegistry
@@ -84,7 +84,10 @@ class PreparedStart(ABC, Generic[R]):
         """
         end = deadline(timeout)
         run = self._attempt(partial(self._send_and_wait, end))
-        run._completed = run._wait_for_end(timeout, end)
+        try:
+            run._completed = run._wait_for_end(timeout, end)
+        except NotAllowed as refused:
+            raise NotAllowed(f"Run {run.id} has started, but cannot be read. {refused.message}") from refused.__cause__
         return run.result()
 
     def start_with_event(
@@ -177,7 +180,7 @@ class PreparedStart(ABC, Generic[R]):
             found = None if self._options else start_and_read_at_end(self._connection, request, end)
         except Conflict as refused:
             return self._run_with_key(request, refused)
-        except (TimedOut, Unreachable) as broken:
+        except Unreachable as broken:
             return self._existing_run(request, broken, find_after_outage(self._connection, request, broken, end))
         if found is None:
             return self._send(request)

@@ -14,7 +14,7 @@ from typing import Any, TypeVar, cast
 import grpc
 
 from littlehorse.client.connection import Connection
-from littlehorse.client.errors import ClientError, Conflict, Unreachable
+from littlehorse.client.errors import Conflict, Unreachable
 from littlehorse.client.events import SentEvent
 from littlehorse.client.keys import Key, new_id
 from littlehorse.client.other_versions import record_type
@@ -34,7 +34,7 @@ def latest_of_key(connection: Connection, first: WfRunId) -> WfRunId:
     return WfRunId(id=later[-1].id) if later else first
 
 
-def find_after_outage(connection: Connection, request: RunWfRequest, broken: ClientError, end: float) -> WfRun | None:
+def find_after_outage(connection: Connection, request: RunWfRequest, broken: Unreachable, end: float) -> WfRun | None:
     """Returns the run of a start whose call has broken off, once a server answers; None if there is none before `end`.
 
     It is not sent again: its run may have ended, and retention may have deleted it.

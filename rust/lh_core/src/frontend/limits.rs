@@ -16,8 +16,8 @@ pub const MAX_HEADER_LIST_BYTES: u32 = 16 * 1024;
 pub const MAX_STATUS_BYTES: usize = 6 * 1024;
 
 /// Streams that a client resets before the server accepts them. More of them close the connection (rapid reset,
-/// CVE-2023-44487).
-pub const MAX_PENDING_ACCEPT_RESET_STREAMS: usize = 20;
+/// CVE-2023-44487). A client may give up all its calls while the server pauses.
+pub const MAX_PENDING_ACCEPT_RESET_STREAMS: usize = MAX_STREAMS_PER_CONNECTION as usize;
 
 /// Streams that the server resets because of a client's errors. More of them close the connection (MadeYouReset,
 /// CVE-2025-8671).
