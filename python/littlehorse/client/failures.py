@@ -10,6 +10,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from littlehorse.client.errors import RunFailed
 from littlehorse.client.values import read
 from littlehorse.connection.admin.admin_pb2 import ExceptionDetails
+from littlehorse.model import LHStatus, WfRun
 from littlehorse.runs.story import Story, wait_reasons
 from littlehorse.runs.story.outcome import final_failure
 from littlehorse.text.run_ids import run_name
@@ -27,6 +28,15 @@ def reasons(story: Story) -> str:
     waits = wait_reasons(story)
     sentences = [wait.sentence(_time) for wait in waits[:_REASONS_MAX]]
     return "; ".join([*sentences, f"and {len(waits) - _REASONS_MAX} more"] if len(waits) > _REASONS_MAX else sentences)
+
+
+def failure_of_deleted(run: WfRun) -> RunFailed:
+    """Returns the exception for a failed run that was deleted before its steps could be read."""
+    status, reason = LHStatus.Name(run.status), next((it.error_message for it in run.thread_runs if not it.number), "")
+    text = f"Run {run_name(run.id)} of {run.wf_spec_id.name} ended as {status}: {reason}"
+    return RunFailed(
+        f"{text}\nIt has been deleted, so the name and the class of its failure are unknown", status, status, None
+    )
 
 
 def failure_of(story: Story, exception: ExceptionDetails | None = None, traceback: str = "") -> RunFailed:

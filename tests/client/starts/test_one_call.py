@@ -14,6 +14,7 @@ import pytest
 
 from littlehorse.client import AsyncClient, Client, Conflict, NotFound, RunFailed, TimedOut, Unreachable, UserTask
 from littlehorse.client.connection import Connection
+from littlehorse.client.synchronous.run_end import start_and_read_at_end
 from littlehorse.model import COMPLETED, WfRun
 from littlehorse.testing import async_until, until
 from tests.client.test_many_calls import FakeServer
@@ -95,6 +96,29 @@ def test_it_answers_like_a_start_and_a_result() -> None:
         for timeout in (0, 0.05):
             with pytest.raises(TimedOut, match=f"has not ended within {timeout} s.*approval"):
                 client.workflow("holiday").prepare().result(timeout=timeout)
+
+
+@pytest.mark.usefixtures("workflows")
+@pytest.mark.parametrize(
+    ("workflow", "raised", "text"),
+    [("doomed", RunFailed, "there is no tea\nIt has been deleted"), ("holiday", NotFound, "Run gone has started")],
+)
+def test_a_run_that_is_deleted_meanwhile_is_known_to_have_run(
+    workflow: str, raised: type[Exception], text: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """As by a retention of zero."""
+
+    def then_deleted(*arguments: Any) -> WfRun | None:
+        found = start_and_read_at_end(*arguments)
+        if workflow == "holiday":
+            client.run("gone").cancel()
+        client.run("gone").delete()
+        return found
+
+    monkeypatch.setattr("littlehorse.client.synchronous.run_end.POLL_SECONDS_MAX", 0.01)
+    monkeypatch.setattr("littlehorse.client.synchronous.prepared.start_and_read_at_end", then_deleted)
+    with Client() as client, pytest.raises(raised, match=text):
+        client.workflow(workflow, key="gone").prepare().result()
 
 
 @pytest.mark.usefixtures("workflows")

@@ -24,7 +24,7 @@ from littlehorse.client.errors import (
     Unreachable,
 )
 from littlehorse.client.events import Event, SentEvent, read_reply, require_sent
-from littlehorse.client.failures import failure_of, reasons
+from littlehorse.client.failures import failure_of, failure_of_deleted, reasons
 from littlehorse.client.following import Progress, StepChange
 from littlehorse.client.keys import Key, new_id
 from littlehorse.client.migration import fetch_migration, version_text
@@ -197,8 +197,11 @@ class AsyncRun(Generic[R]):
         """
         run = await self._wait_for_end(timeout)
         if run.status != COMPLETED:
-            story = await self._current_story(run)
-            traceback = await self._connection.fetch_with(partial(failure_traceback, story=story))
+            try:
+                story = await self._current_story(run)
+                traceback = await self._connection.fetch_with(partial(failure_traceback, story=story))
+            except NotFound:
+                raise failure_of_deleted(run) from None
             raise failure_of(story, await self._exception(), traceback)
         if variable is not None:
             return await self.variable(variable, annotation)

@@ -86,8 +86,8 @@ class PreparedStart(ABC, Generic[R]):
         run = self._attempt(partial(self._send_and_wait, end))
         try:
             run._completed = run._wait_for_end(timeout, end)
-        except NotAllowed as refused:
-            raise NotAllowed(f"Run {run.id} has started, but cannot be read. {refused.message}") from refused.__cause__
+        except (NotAllowed, NotFound) as error:  # the caller must not conclude that nothing has happened
+            raise type(error)(f"Run {run.id} has started, but cannot be read. {error.message}") from error.__cause__
         return run.result()
 
     def start_with_event(
