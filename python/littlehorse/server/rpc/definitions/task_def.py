@@ -31,7 +31,7 @@ from littlehorse.server.search.paging import by_name
 from littlehorse.server.services import Services
 
 OPTIONAL_INPUTS_SINCE = 9
-"""First machine version in which a TASK node may omit inputs (`allows_omitted_inputs` in version.rs)."""
+"""First machine version in which a TASK node may omit inputs (`allows_omitted_inputs` in version/)."""
 
 
 def put(

@@ -32,13 +32,13 @@ from littlehorse.server.services import Services
 from littlehorse.shard.scan import Position, encode_position
 
 EXTENSIONS_SINCE = 9
-"""First machine version that knows the names of `spec_extensions` (`knows_extensions` in version.rs)."""
+"""First machine version that knows the names of `spec_extensions` (`knows_extensions` in version/)."""
 
 ACTIVATIONS_SINCE = 12
-"""First machine version that executes resumable WfSpecs (`knows_activations` in version.rs)."""
+"""First machine version that executes resumable WfSpecs (`knows_activations` in version/)."""
 
 RETRY_OPTIONS_SINCE = 14
-"""First machine version with jitter, deadlines of retries and expiry (`knows_retry_options` in version.rs)."""
+"""First machine version with jitter, deadlines of retries and expiry (`knows_retry_options` in version/)."""
 
 
 def put(
