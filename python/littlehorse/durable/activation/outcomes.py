@@ -48,7 +48,7 @@ class Delivery:
 
     def deliver_all(self, outcomes: list[OperationOutcome]) -> None:
         """Delivers outcomes in their order. Raises Fault."""
-        if len(outcomes) > 1 and any(it.kind == _RUN_CANCELLED for it in outcomes[1:]):
+        if any(it.kind == _RUN_CANCELLED for it in outcomes[1:]):
             scope.new_handlers = {}
         for outcome in outcomes:
             if not self.is_halted:  # otherwise a rescue delivers it again

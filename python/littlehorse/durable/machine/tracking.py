@@ -64,9 +64,8 @@ def holder(value: T, name: str, is_updated: bool = False) -> T:
 
 def _is_plain_model(cls: Any) -> bool:
     """Returns whether a class is a model of Pydantic in which an assignment changes nothing but its field."""
-    return getattr(cls.__setattr__, "__module__", "") == "pydantic.main" and not cls.model_config.get(
-        "validate_assignment"
-    )
+    is_model = getattr(cls.__setattr__, "__module__", "") == "pydantic.main"
+    return is_model and not cls.model_config.get("validate_assignment")
 
 
 def receiver(value: Any, name: str) -> Any:
