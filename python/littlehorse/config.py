@@ -22,7 +22,7 @@ from littlehorse.client_interceptors import (
     OAuthCredentialsProvider,
     RetryInterceptor,
 )
-from littlehorse.connection import client_settings, proxies
+from littlehorse.connection import client_settings, proxies, redirection
 from littlehorse.connection.call_watch import CallWatch
 from littlehorse.connection.channel_cache import ChannelCache
 from littlehorse.connection.loopback import is_loopback
@@ -105,6 +105,18 @@ class LHConfig:
         self._channels = ChannelCache()
         self._tls_pauses: dict[str, float] = {}
         """Times of the monotonic clock until which the extension leaves a server to gRPC (09/E-1871)."""
+
+    @property
+    def _settings(self) -> client_settings.ClientSettings:
+        test = redirection.current
+        if test is None or test is self._test_at_creation:
+            return self._own_settings
+        return test.settings_for(self._own_settings)
+
+    @_settings.setter
+    def _settings(self, settings: client_settings.ClientSettings) -> None:
+        self._own_settings = settings
+        self._test_at_creation = redirection.current
 
     def __str__(self) -> str:
         return "\n".join(

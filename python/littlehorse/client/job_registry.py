@@ -7,6 +7,7 @@ import threading
 import grpc
 
 from littlehorse.client.job_call import JobCall
+from littlehorse.connection import redirection
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.durable.job_workflow import JobWorkflow, register_job_workflow
 from littlehorse.model import RunWfRequest, TaskDef, TaskDefId
@@ -21,9 +22,13 @@ class JobRegistry:
         self._workflows: dict[str, JobWorkflow] = {}
         # Otherwise each of several concurrent calls would store a version without the options of the others.
         self._registration = threading.Lock()
+        self._test = redirection.current
 
     def prepare_from_cache(self, job_call: JobCall) -> RunWfRequest | None:
         """Returns the request without its id; None if the cached definitions do not fit, since they may be outdated."""
+        if self._test is not redirection.current:  # each test has an empty server, whose versions begin at 0.0 again
+            self._workflows = {}
+            self._test = redirection.current
         workflow = self._workflows.get(job_call.name)
         if workflow is None:
             return None

@@ -11,6 +11,7 @@ from ipaddress import IPv6Address
 from pathlib import Path
 from typing import Any
 
+from littlehorse.connection.loopback import is_loopback
 from littlehorse.logs import Log
 from littlehorse.text.properties_file import read_properties
 from littlehorse.text.typed_text import trimmed
@@ -47,6 +48,7 @@ NAMES = frozenset([
 _SIMILARITY_MIN = 0.8
 _NAME_LENGTH_MAX = 60
 _log = Log("settings")
+_LOADED_DICT = "the dict that was loaded"
 _PORT_MAX = 65535
 _SCHEME = re.compile(r"(https?)://", re.IGNORECASE)
 _HOST_AND_PORT = re.compile(r"([^:]+|\[.*\]):(\d+)")
@@ -70,8 +72,8 @@ class ClientSettings:
         Raises ValueError for another kind of source or an invalid file, OSError if the file cannot be read.
         """
         if isinstance(source, dict):
-            self._add(source, "the dict that was loaded")
-            _warn_about_misspelt_names(source, "the dict that was loaded")
+            self._add(source, _LOADED_DICT)
+            _warn_about_misspelt_names(source, _LOADED_DICT)
         elif isinstance(source, (str, Path)):
             self._add(read_settings_file(source), str(source))
         else:
@@ -115,6 +117,15 @@ class ClientSettings:
         """Returns `host:port` of each server that LHC_API_HOST lists, separated by commas. Raises ValueError."""
         addresses = self._addresses = self._addresses or self._parse_addresses()  # each call of a client needs them
         return list(addresses)
+
+    def names_server_of_test(self, test_server: str) -> bool:
+        """Returns whether they name this HOST:PORT, or a port of this machine that the program has chosen itself."""
+        try:
+            addresses = self.addresses()
+        except ValueError:  # a test needs no valid address of another server
+            return False
+        is_chosen = self._sources.get(API_PORT) == _LOADED_DICT and all(map(is_loopback, addresses))
+        return is_chosen or addresses == [test_server]
 
     def _parse_addresses(self) -> list[str]:
         hosts = self.get_or_set_default(API_HOST, "localhost")

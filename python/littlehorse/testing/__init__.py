@@ -1,7 +1,7 @@
 """Tests programs that use workflows, on a server of their own.
 
-pytest finds the fixture `lh_server` automatically: an empty server for each test. All workers and clients that the test
-creates without a config connect to it, regardless of the environment:
+pytest finds the fixture `lh_server` automatically: an empty server for each test. All workers and clients use it during
+the test, regardless of the environment:
 
     async def test_an_order_is_shipped(lh_server):
         async with lh_server.workers(order), AsyncClient() as client:

@@ -4,14 +4,11 @@ The plugin is registered as an entry point in pyproject.toml."""
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator
 
 import pytest
 
-from littlehorse.testing.server import Server
-
-_SETTING_PREFIXES = ("LHC_", "LHW_")
+from littlehorse.testing.server import Server, client_variables
 
 
 @pytest.fixture(scope="session")
@@ -22,17 +19,19 @@ def lh_server_of_session() -> Iterator[Server]:
 
 
 def set_environment(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Sets the environment so that clients and workers use this server, and removes all other settings."""
-    for name in list(os.environ):
-        if name.upper().startswith(_SETTING_PREFIXES):
-            monkeypatch.delenv(name)
+    """Makes all clients and workers use this server, until the monkeypatch is undone."""
+    from littlehorse.connection import redirection
+
+    for name in client_variables():
+        monkeypatch.delenv(name)
     for name, value in server.settings.items():
         monkeypatch.setenv(name, value)
+    monkeypatch.setattr(redirection, "current", redirection.Redirection(server.settings))
 
 
 @pytest.fixture
 def lh_server(lh_server_of_session: Server, monkeypatch: pytest.MonkeyPatch) -> Server:
-    """An empty server. Every `LHConfig()` that the test creates connects to it, regardless of the environment."""
+    """An empty server. All clients and workers use it during the test, including those that were created before."""
     set_environment(lh_server_of_session, monkeypatch)
     lh_server_of_session.forget_everything()
     return lh_server_of_session

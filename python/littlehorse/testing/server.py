@@ -8,6 +8,8 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from datetime import datetime, timedelta
 from pathlib import Path
 from types import TracebackType
@@ -44,6 +46,17 @@ def _server_python() -> str:
     if shutil.which(other) is None:
         raise RuntimeError(f"LH_TESTING_PYTHON is {other!r}, which is not a program. Give the path of a Python.")
     return other
+
+
+def client_variables() -> dict[str, str]:
+    """Returns the variables of the environment that configure clients and workers."""
+    return {name: value for name, value in os.environ.items() if name.upper().startswith(("LHC_", "LHW_"))}
+
+
+def _replace_client_variables(variables: dict[str, str]) -> None:
+    for name in client_variables():
+        del os.environ[name]
+    os.environ.update(variables)
 
 
 class Server:
@@ -95,6 +108,21 @@ class Server:
         """The environment of clients and workers of this server. No other variables that begin with LHC_ may be set."""
         host, _, port = self.address.rpartition(":")
         return {"LHC_API_HOST": host, "LHC_API_PORT": port}
+
+    @contextmanager
+    def redirect_clients(self) -> Iterator[None]:
+        """Makes all clients and workers use this server during a `with` block, as the fixture `lh_server` does."""
+        from littlehorse.connection import redirection
+
+        variables_before = client_variables()
+        redirection_before = redirection.current
+        _replace_client_variables(self.settings)
+        redirection.current = redirection.Redirection(self.settings)
+        try:
+            yield
+        finally:
+            redirection.current = redirection_before
+            _replace_client_variables(variables_before)
 
     @property
     def _log(self) -> Path:
