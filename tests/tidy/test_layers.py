@@ -37,7 +37,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "model",
     ),
     "runs.": ("display versions", "story", "fallback"),
-    "values.": ("readers", "schemas", "passing", "converter"),
+    "values.": ("compiled", "readers", "schemas", "passing", "converter"),
     "web.": (
         "__main__ in_process arguments",
         "application",

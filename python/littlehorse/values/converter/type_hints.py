@@ -4,6 +4,7 @@ The package documents the types and implements the conversion. `type_definition`
 supported. Call it when something is registered, not after a task has done its work.
 """
 
+import json
 from collections.abc import Callable
 from dataclasses import is_dataclass
 from datetime import datetime
@@ -99,6 +100,16 @@ def _to_json(value: Any) -> VariableValue:
     except (TypeError, ValueError, RecursionError, AttributeError) as error:
         raise SerdeException(f"Error when serializing value: '{_quote(value)}' of type '{type(value)}'") from error
     return VariableValue(json_arr=text) if text.startswith("[") else VariableValue(json_obj=text)
+
+
+def json_value(data: Any) -> VariableValue:
+    """Returns any value in its JSON form, as a value of the contract. Raises TypeError or ValueError."""
+    if type(data) not in (NoneType, bool, int, float, str):
+        text = json_text(data)
+        if text[0] in "[{":
+            return VariableValue(json_arr=text) if text[0] == "[" else VariableValue(json_obj=text)
+        data = json.loads(text)
+    return to_variable_value(data)
 
 
 def has_type(value: VariableValue, definition: TypeDefinition) -> bool:

@@ -1,0 +1,360 @@
+"""Generates the statements that recognise the values which JSON gives back unchanged.
+
+Such a value has exactly the declared class in each of its parts. For a model, Pydantic's core schema says what is
+declared. If that has validators or bounds, Pydantic also reads the JSON once, and must write the same text again.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+import sys
+from collections.abc import Callable, Mapping
+from datetime import UTC, date, datetime, time, timedelta, timezone, tzinfo
+from decimal import Decimal
+from enum import Enum
+from types import MemberDescriptorType, NoneType
+from typing import Any, Literal, get_args, get_origin
+from uuid import UUID
+
+from littlehorse.lh_struct import is_lh_struct
+from littlehorse.values.compiled.source import Source
+from littlehorse.values.converter.json_values import is_pydantic_model
+from littlehorse.values.converter.reflection import container_of, field_annotations, unwrapped
+from littlehorse.values.passing.unions import has_validators
+
+CoreSchema = Mapping[str, Any]
+
+_DEPTH_MAX = 16
+"""Nesting of blocks from which a part is left to the general code. CPython compiles at most 20 nested loops."""
+
+_RECORDS_MAX = 200
+"""Number of records that one function checks. Classes that share their parts can have very many paths to them."""
+
+_JSON_DEPTH_MAX = 48
+"""Nesting of data under `Any` that is examined. It ends the walk through a list that contains itself."""
+
+_PLAIN_ZONE = "({0}.tzinfo is {utc} or {0}.tzinfo is None or {is_plain_zone}({0}.tzinfo))"
+_CONDITIONS: dict[type, str] = {
+    str: "",
+    bool: "",
+    int: "-0x8000000000000000 <= {0} <= 0x7FFFFFFFFFFFFFFF",
+    float: "{0} - {0} == 0",
+    Decimal: "{0}.is_finite()",
+    UUID: "",
+    date: "",
+    timedelta: "",
+    datetime: "not {0}.fold and " + _PLAIN_ZONE,
+    time: "not {0}.fold and " + _PLAIN_ZONE,
+}
+"""What a single value must fulfil besides having its class."""
+
+_SCALAR_SCHEMAS = {cls.__name__.lower(): cls for cls in _CONDITIONS}
+_CLASSES_IN_JSON = {"str": str, "bool": bool, "int": int, "float": float, "list": list, "dict": dict}
+_VALIDATOR_SCHEMAS = ("function-after", "function-before", "function-wrap")
+
+_NEUTRAL_KEYS = frozenset((
+    "type", "schema", "metadata", "ref", "cls", "model_name", "fields", "items_schema", "keys_schema", "values_schema",
+    "default", "default_factory", "default_factory_takes_data", "definitions", "schema_ref", "frozen", "config",
+    "computed_fields", "expected", "members", "sub_type", "microseconds_precision", "generic_origin",
+))  # fmt: skip
+"""The keys of core schemas with which Pydantic reads a value of the right class as it was written."""
+
+_NEUTRAL_OPTIONS = frozenset(("title", "extra_fields_behavior", "from_attributes", "validate_by_name"))
+_LOSSY_OPTIONS = frozenset(("ser_json_timedelta", "ser_json_temporal"))
+_LOSSY_KEYS = ("serialization", "serialization_exclude", "serialization_exclude_if")
+
+_METHODS = ("__new__", "__getattribute__", "model_dump", "model_validate_json")
+"""The methods by which a class could change what is written or read."""
+
+
+def is_plain_zone(zone: tzinfo) -> bool:
+    """Returns whether a time zone is nothing but an offset of whole minutes."""
+    if type(zone) is timezone:
+        has_name = len(zone.__getinitargs__()) > 1  # type: ignore[attr-defined]
+        return not has_name and not zone.utcoffset(None) % timedelta(minutes=1)
+    return type(zone) is _pydantic_zone_class()
+
+
+def _pydantic_zone_class() -> type | None:
+    return getattr(sys.modules.get("pydantic_core"), "TzInfo", None)
+
+
+def is_plain_json(data: object) -> bool:
+    """Returns whether data consists of the classes that `json.loads` returns, with numbers that the server keeps."""
+    level: list[Any] = [data]
+    for _ in range(_JSON_DEPTH_MAX):
+        below: list[Any] = []
+        for part in level:
+            cls = type(part)
+            if cls is str or cls is bool or part is None:
+                continue
+            if cls is dict and set(map(type, part)) <= {str}:
+                below += part.values()
+            elif cls is list:
+                below += part
+            elif not ((cls is int and -(2**63) <= part < 2**63) or (cls is float and part - part == 0)):
+                return False
+        if not below:
+            return True
+        level = list(dict(zip(map(id, below), below, strict=True)).values())  # shared parts count once
+    return False
+
+
+def has_own_methods(cls: type) -> bool:
+    """Returns whether a record's class replaces a method that takes part in writing or reading it."""
+    bases = [base for base in cls.__mro__[:-1] if base.__module__ not in ("pydantic.main", "typing")]
+    if any(name in vars(base) for base in bases for name in _METHODS):
+        return True
+    return type(cls).__call__ is not type.__call__
+
+
+def is_compiled_model(annotation: Any) -> bool:
+    """Returns whether an annotation is a model that Pydantic's core writes and reads by itself."""
+    return is_pydantic_model(annotation) and annotation.__pydantic_complete__ and not has_own_methods(annotation)
+
+
+def _is_plain_dataclass(cls: Any) -> bool:
+    """Returns whether a class is a dataclass whose constructor only assigns its fields."""
+    if not (isinstance(cls, type) and dataclasses.is_dataclass(cls)) or is_lh_struct(cls):
+        return False
+    if "__init__" not in vars(cls) or has_validators(cls) or has_own_methods(cls):
+        return False
+    fields = dataclasses.fields(cls)
+    for base in cls.__mro__[:-1]:
+        is_frozen = getattr(vars(base).get("__dataclass_params__"), "frozen", False)
+        if "__setattr__" in vars(base) and not is_frozen:
+            return False
+        members = [type(vars(base).get(field.name)) for field in fields]
+        if any(hasattr(member, "__get__") and member is not MemberDescriptorType for member in members):
+            return False
+    return all(field.init and not field.metadata and field.name in field_annotations(cls) for field in fields)
+
+
+def choices_of(annotation: Any) -> list[Any]:
+    """Returns the values of an enum or a Literal."""
+    if get_origin(annotation) is Literal:
+        return [choice for choice in get_args(annotation) if choice is not None]
+    return list(annotation) if isinstance(annotation, type) and issubclass(annotation, Enum) else []
+
+
+class Checks:
+    """Appends the checks of values to a function. `reads_back` is false if the JSON is only shown to people."""
+
+    def __init__(self, source: Source, reads_back: bool) -> None:
+        self._source = source
+        self._reads_back = reads_back
+        self._enclosing: list[type] = []
+        self._records = 0
+        self._definitions: dict[str, CoreSchema] = {}
+        self._has_rules = False
+        """Whether the model that is being checked has validators, bounds or options."""
+
+    def value(self, annotation: Any, name: str) -> None:
+        """Checks a part of JSON outside any model, which may be None whatever its annotation is."""
+        with self._source.block(f"if {name} is not None"):
+            self.present_value(unwrapped(annotation), name)
+
+    def present_value(self, plain: Any, name: str) -> None:
+        """Checks a value that is not None, by an annotation without metadata."""
+        container = container_of(plain)
+        if self._source.depth > _DEPTH_MAX:
+            self._source.give_up()
+        elif plain is Any or plain is object:
+            self._json(name)
+        elif isinstance(plain, type) and plain in _CONDITIONS:
+            self._scalar(plain, name)
+        elif choices := choices_of(plain):
+            self._choice(choices, name)
+        elif container is not None and container.cls is dict and container.parts[0] is str:
+            self._entries(name, functools.partial(self._scalar, str), functools.partial(self.value, container.parts[1]))
+        elif container is not None and container.cls is list:
+            self._items(list, name, functools.partial(self.value, container.parts[0]))
+        elif is_compiled_model(plain):
+            self.model_text(plain, name, is_needed=False)
+        elif _is_plain_dataclass(plain):
+            self._dataclass(plain, name)
+        else:
+            self._source.give_up()
+
+    def model_text(self, cls: Any, name: str, is_needed: bool = True) -> str:
+        """Checks a model, and returns the variable with its JSON as bytes."""
+        source = self._source
+        self._has_rules = False
+        self._schema(cls.__pydantic_core_schema__, name)
+        must_read_back = self._has_rules and self._reads_back
+        if not (is_needed or must_read_back):
+            return ""
+        to_json = source.constant(cls.__pydantic_serializer__.to_json)
+        text = source.assign(f"{to_json}({name}, round_trip=True)")
+        if must_read_back:
+            validate = source.constant(cls.__pydantic_validator__.validate_json)
+            copy = source.assign(f"{validate}({text}, by_alias=True, by_name=True)")
+            source.require(f"{to_json}({copy}, round_trip=True) == {text}")
+        return text
+
+    # ---- Parts that look the same inside and outside a model
+
+    def _json(self, name: str) -> None:
+        self._source.require(f"type({name}) is str or {self._source.constant(is_plain_json)}({name})")
+
+    def _scalar(self, cls: type, name: str) -> None:
+        source = self._source
+        conditions = [f"type({name}) is {source.constant(cls)}"]
+        if cls in (datetime, time):
+            zone_class = source.constant(_pydantic_zone_class())
+            is_plain = f"type({name}.tzinfo) is {zone_class} or {source.constant(is_plain_zone)}"
+            conditions.append(_CONDITIONS[cls].format(name, utc=source.constant(UTC), is_plain_zone=is_plain))
+        elif _CONDITIONS[cls]:
+            conditions.append(_CONDITIONS[cls].format(name))
+        source.require(" and ".join(conditions))
+
+    def _choice(self, choices: list[Any], name: str) -> None:
+        source = self._source
+        written = [choice.value if isinstance(choice, Enum) else choice for choice in choices]
+        classes = set(map(type, choices))
+        if len(classes) > 1 or not set(map(type, written)) <= {str, int, bool}:
+            source.give_up()
+        elif isinstance(choices[0], Enum):  # its hash is a Python function
+            source.require(f"id({name}) in {source.constant(frozenset(map(id, choices)))}")
+            source.constant(choices)  # keeps their ids in use
+        else:
+            allowed = source.constant(frozenset(choices))
+            source.require(f"type({name}) is {source.constant(classes.pop())} and {name} in {allowed}")
+
+    def _items(self, cls: type, name: str, check_item: Callable[[str], None]) -> None:
+        source = self._source
+        source.require(f"type({name}) is {cls.__name__}")
+        item = source.variable()
+        with source.block(f"for {item} in {name}"):
+            check_item(item)
+
+    def _entries(self, name: str, check_key: Callable[[str], None], check_item: Callable[[str], None]) -> None:
+        source = self._source
+        source.require(f"type({name}) is dict")
+        key = source.variable()
+        item = source.variable()
+        with source.block(f"for {key}, {item} in {name}.items()"):
+            check_key(key)
+            check_item(item)
+
+    def _enter_record(self, cls: type, name: str) -> bool:
+        """Checks the class of a record, and returns whether its fields can be checked, too."""
+        self._records += 1
+        if cls in self._enclosing or self._records > _RECORDS_MAX:
+            self._source.give_up()
+            return False
+        self._source.require(f"type({name}) is {self._source.constant(cls)}")
+        self._enclosing.append(cls)
+        return True
+
+    def _dataclass(self, cls: Any, name: str) -> None:
+        if not self._enter_record(cls, name):
+            return
+        fields = dataclasses.fields(cls)
+        if not hasattr(cls, "__slots__"):
+            self._source.require(f"len({name}.__dict__) == {len(fields)}")
+        for field in fields:
+            self.value(field_annotations(cls)[field.name], self._source.assign(f"getattr({name}, {field.name!r})"))
+        self._enclosing.pop()
+
+    # ---- Pydantic's core schemas
+
+    def _schema(self, schema: CoreSchema, name: str) -> None:
+        source = self._source
+        kind = schema["type"]
+        self._has_rules |= any(key not in _NEUTRAL_KEYS and schema[key] is not False for key in schema)
+        if source.depth > _DEPTH_MAX or any(schema.get(key) for key in _LOSSY_KEYS):
+            source.give_up()
+        elif kind in _SCALAR_SCHEMAS:
+            self._scalar(_SCALAR_SCHEMAS[kind], name)
+        elif kind in ("default", "model-field"):
+            self._schema(schema["schema"], name)
+        elif kind in _VALIDATOR_SCHEMAS:
+            self._validated(schema["schema"], name)
+        elif kind == "definitions":
+            self._definitions |= {definition["ref"]: definition for definition in schema["definitions"]}
+            self._schema(schema["schema"], name)
+        elif kind == "definition-ref":
+            self._schema(self._definitions[schema["schema_ref"]], name)
+        elif kind == "nullable":
+            with source.block(f"if {name} is not None"):
+                self._schema(schema["schema"], name)
+        elif kind == "any":
+            self._json(name)
+        elif kind in ("enum", "literal") and (choices := schema.get("members") or schema.get("expected")):
+            self._choice(choices, name)
+        elif kind == "model":
+            self._model(schema, name)
+        elif kind in ("union", "tagged-union"):
+            self._union(schema, name)
+        else:
+            self._container(schema, name)
+
+    def _validated(self, schema: CoreSchema, name: str) -> None:
+        if schema["type"] != "enum":
+            self._schema(schema, name)
+            return
+        with self._source.block(f"if type({name}) not in (str, int)"):  # `use_enum_values` leaves one of these
+            self._schema(schema, name)
+
+    def _container(self, schema: CoreSchema, name: str) -> None:
+        def check_of(key: str) -> Callable[[str], None]:
+            return functools.partial(self._schema, schema.get(key, {"type": "any"}))
+
+        kind = schema["type"]
+        key_kind = schema.get("keys_schema", {"type": "any"})["type"]
+        if kind == "list":
+            self._items(list, name, check_of("items_schema"))
+        elif kind == "set" and schema.get("items_schema", {}).get("type") in _SCALAR_SCHEMAS:
+            self._items(set, name, check_of("items_schema"))
+        elif kind == "dict" and key_kind == "any":
+            self._entries(name, functools.partial(self._scalar, str), check_of("values_schema"))
+        elif kind == "dict" and key_kind in ("str", "int", "uuid", "date", "enum"):
+            self._has_rules |= key_kind == "enum"  # it may not find a number in the text of a key
+            self._entries(name, check_of("keys_schema"), check_of("values_schema"))
+        else:
+            self._source.give_up()
+
+    def _model(self, schema: CoreSchema, name: str) -> None:
+        source = self._source
+        cls = schema["cls"]
+        options = schema.get("config", {}).keys()
+        self._has_rules |= not options <= _NEUTRAL_OPTIONS
+        inner = schema["schema"]
+        while inner["type"] in _VALIDATOR_SCHEMAS and not schema.get("root_model"):
+            self._has_rules = True
+            inner = inner["schema"]
+        has_fields = inner["type"] == "model-fields" and not schema.get("root_model")
+        if not has_fields or cls.__private_attributes__ or options & _LOSSY_OPTIONS or has_own_methods(cls):
+            source.give_up()
+            return
+        if not self._enter_record(cls, name):
+            return
+        fields = source.assign(f"{name}.__dict__")
+        source.require(f"len({fields}) == {len(inner['fields'])} and not {name}.__pydantic_extra__")
+        for field_name, field in inner["fields"].items():
+            self._schema(field, source.assign(f"{fields}[{field_name!r}]"))
+        self._enclosing.pop()
+
+    def _union(self, schema: CoreSchema, name: str) -> None:
+        """Checks a union whose members have tags, or else different classes in JSON."""
+        source = self._source
+        is_tagged = schema["type"] == "tagged-union" and isinstance(schema["discriminator"], (str, list))
+        listed = schema["choices"].values() if isinstance(schema["choices"], dict) else schema["choices"]
+        members = [self._resolved(member[0] if isinstance(member, tuple) else member) for member in listed]
+        classes = [member.get("cls") if is_tagged else _CLASSES_IN_JSON.get(member["type"]) for member in members]
+        is_distinct = is_tagged or len(set(classes)) == len(classes)
+        if None in classes or not is_distinct or schema.get("mode", "smart") != "smart":
+            source.give_up()
+            return
+        keyword = "if"
+        for cls, member in dict(zip(classes, members, strict=True)).items():
+            with source.block(f"{keyword} type({name}) is {source.constant(cls or NoneType)}"):
+                self._schema(member, name)
+            keyword = "elif"
+        with source.block("else"):
+            source.give_up()
+
+    def _resolved(self, schema: CoreSchema) -> CoreSchema:
+        return self._definitions[schema["schema_ref"]] if schema["type"] == "definition-ref" else schema

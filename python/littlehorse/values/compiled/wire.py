@@ -1,0 +1,35 @@
+"""Has the pieces of a serialized `VariableValue`, which is several times as quick to join as to build from messages."""
+
+from __future__ import annotations
+
+# The tags of the fields of a VariableValue.
+JSON_OBJ = b"\x12"
+JSON_ARR = b"\x1a"
+DOUBLE = b"\x21"
+BOOL = b"\x28"
+STR = b"\x32"
+INT = b"\x38"
+BYTES = b"\x42"
+ARRAY = b"\x62"
+MAP = b"\x6a"
+
+ITEM = b"\x0a"
+"""The tag of an item of an Array, and of an entry of a Map."""
+ENTRY_KEY = b"\x0a"
+ENTRY_VALUE = b"\x12"
+
+SHORT_MAX = 4096
+"""The first number that `SHORT_VARINTS` lacks. Beside a text of this length, a call of `varint` costs nothing."""
+
+
+def varint(number: int) -> bytes:
+    """Encodes a number that is not negative, as protobuf does for lengths."""
+    encoded = bytearray()
+    while number >= 0x80:
+        encoded.append(number & 0x7F | 0x80)
+        number >>= 7
+    encoded.append(number)
+    return bytes(encoded)
+
+
+SHORT_VARINTS = [varint(number) for number in range(SHORT_MAX)]
