@@ -28,6 +28,8 @@ PAGES = ("README.md", "CONTRIBUTING.md")
 # Public modules that the published SDK lacks.
 OWN_MODULES = ("littlehorse.client", "littlehorse.durable", "littlehorse.testing", "littlehorse.pydantic_ai")
 _MAKE = re.compile(r"\bmake ([a-z][a-z-]+)")
+# The text of a function has its address, which differs between processes.
+_FUNCTION_DEFAULT = re.compile(r"<function \S+ at 0x[0-9a-f]+>")
 
 Names = dict[str, Any]
 
@@ -82,7 +84,8 @@ def _of_python() -> Iterator[tuple[str, Any]]:
 
 def _function(path: str, function: Any) -> tuple[str, Any]:
     """Returns a function's name with its parameters."""
-    return f"{'coroutine' if inspect.iscoroutinefunction(function) else 'function'} {path}", parameters(function)
+    kind = "coroutine" if inspect.iscoroutinefunction(function) else "function"
+    return f"{kind} {path}", json.loads(_FUNCTION_DEFAULT.sub("<function>", json.dumps(parameters(function))))
 
 
 def _of_class(path: str, kind: type, bases: Sequence[type]) -> Iterator[tuple[str, Any]]:

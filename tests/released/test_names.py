@@ -11,11 +11,7 @@ from tests.sdk.test_published_names import accepts
 ALSO_TAKES = {None: ("?", "+", "*"), "?": ("*",), "+": ("*",)}
 
 # Deliberate changes, each with its reason; cleared when a release renews `names.txt`.
-DECIDED: dict[str, str] = {
-    f"flag lh {command} --{option}": "without it, the options of @task apply, which were ignored; else the same default"
-    for command in ("run-task", "tasks start")
-    for option in ("retries", "timeout")
-}
+DECIDED: dict[str, str] = {}
 
 
 def is_compatible(kind: str, now: Any, then: Any) -> bool:

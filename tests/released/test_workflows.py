@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from littlehorse.client import AsyncClient, AsyncRun, RunFailed
+from littlehorse.client import AsyncClient
 from littlehorse.config import LHConfig
 from littlehorse.model import GetLatestWfSpecRequest, RunWfRequest, WfRunId
 from littlehorse.testing import clock
@@ -26,10 +26,11 @@ from tests.released.workflows.scenes import (
     OTHER_PROGRAM,
     SECONDS,
     TEA,
+    TIMED,
     WAITING,
     WORKFLOWS,
-    Failure,
     Scene,
+    outcome,
 )
 from tests.support.driver import ServerProcess
 
@@ -37,8 +38,6 @@ from tests.support.driver import ServerProcess
 SAVED = datetime(2026, 12, 29, tzinfo=UTC)
 # The saved runs that have no entry of their own among the scenes.
 OPERATED = {"stopped": TEA, "failed-task": TEA, "failed-step": COMPUTING["functions"]}
-# These runs end only when the clock moves.
-TIMED = ("retry", "short-sleep", "long-sleep", "too-late")
 
 
 @pytest.fixture
@@ -82,16 +81,6 @@ async def new_runs(client: AsyncClient, config: LHConfig) -> dict[str, Scene]:
     request.variables["cents"].CopyFrom(to_variable_value(1000))
     config.stub().RunWf(request)
     return scenes
-
-
-async def outcome(run: AsyncRun, scene: Scene) -> Any:
-    """Returns the result of a run, or its failure. A message that contains the expected text is reduced to it."""
-    expected = scene.outcome
-    try:
-        return await run.result(Any if isinstance(expected, Failure) else type(expected), timeout=SECONDS)
-    except RunFailed as error:
-        has_text = isinstance(expected, Failure) and expected.text in str(error)
-        return Failure(error.status, expected.text if has_text else str(error))
 
 
 async def pass_time(client: AsyncClient, address: str) -> dict[str, Scene]:

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Any
 
-from littlehorse.client import AsyncClient, AsyncRun, AsyncUserTask
+from littlehorse.client import AsyncClient, AsyncRun, AsyncUserTask, MaskedValue, RunFailed
 from littlehorse.durable import WorkflowDefinition
 from littlehorse.testing import async_until
 from tests.released import copies
@@ -17,6 +17,7 @@ from tests.released.workflows.waiting import CENTURY_SECONDS, DAY_SECONDS, Appro
 # The folder `server`, and in `effects.json` what the released workers have executed.
 ARCHIVE = copies.FOLDER / "workflows-af9c8fda.tar.xz"
 SECONDS = 120
+MASKED = "a masked result"
 NOON = datetime(2024, 2, 28, 12, tzinfo=UTC)
 
 Action = Callable[[AsyncClient, AsyncRun], Awaitable[object]]
@@ -51,6 +52,18 @@ class Scene:
         for action in self.before:
             await action(client, run)
         return run
+
+
+async def outcome(run: AsyncRun, scene: Scene) -> Any:
+    """Returns the result of a run, or its failure. A message that contains the expected text is reduced to it."""
+    expected = scene.outcome
+    try:
+        return await run.result(Any if isinstance(expected, Failure) else type(expected), timeout=SECONDS)
+    except MaskedValue:
+        return MASKED
+    except RunFailed as error:
+        has_text = isinstance(expected, Failure) and expected.text in str(error)
+        return Failure(error.status, expected.text if has_text else str(error))
 
 
 def send(name: str, content: object = None) -> Action:
@@ -152,6 +165,8 @@ WAITING = {
     "within-limit": Scene(waiting.limited, {"text": "first"}, "FIRST", ["first"], ["ship"]),
     "beyond-limit": Scene(waiting.limited, {"text": "second"}, "SECOND", ["second"], ["one-at-a-time"]),
 }
+# These runs end only when the clock moves.
+TIMED = ("retry", "short-sleep", "long-sleep", "too-late")
 # These have a second run, `answered-KEY`. It has got all its input, and a step that reads it is queued.
 ANSWERED = ("event", "keyed-event", "handlers", "approved")
 

@@ -1,0 +1,53 @@
+"""Runs of Python workflows that a59bcc16 left open finish with today's server and workers, without a deployment."""
+
+import asyncio
+import json
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from littlehorse.client import AsyncClient
+from tests.released import copies
+from tests.released.operated import settings
+from tests.released.resumable import program
+from tests.released.resumable.archives import CODE_KEY, SIGNED, UNSIGNED
+from tests.released.resumable.program import Functions, own_functions, successor_functions
+from tests.released.resumable.scenes import SCENES, finish_runs
+from tests.released.workflows import waiting
+from tests.support.driver import ServerProcess
+
+
+async def finish(functions: Functions, address: str) -> None:
+    async with AsyncClient() as client:
+        await finish_runs(client, SCENES, partial(program.workers, functions), address)
+
+
+@pytest.mark.parametrize(
+    ("archive", "has_key", "functions"),
+    [
+        pytest.param(UNSIGNED, False, own_functions, id="no key"),
+        pytest.param(SIGNED, True, successor_functions, id="key and other source"),
+        pytest.param(UNSIGNED, True, own_functions, id="new key", marks=pytest.mark.slow),
+        pytest.param(SIGNED, False, own_functions, id="lost key", marks=pytest.mark.slow),
+    ],
+)
+def test_open_runs_finish(
+    archive: Path, has_key: bool, functions: Callable[[], Functions], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each run ends as its function does in Python, and no task is executed twice; 03/E-1125, E-1126."""
+    folder = copies.unpack(archive, tmp_path)
+    waiting.EFFECTS.clear()
+    waiting.EFFECTS.update(json.loads((folder / "effects.json").read_text()))
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "configuration"))
+    if has_key:
+        monkeypatch.setenv("LHC_CODE_KEY", CODE_KEY)
+    server = ServerProcess(folder / "server", "--movable-clock")
+    try:
+        for name, value in settings(server.start()).items():
+            monkeypatch.setenv(name, value)
+        asyncio.run(finish(functions(), server.address))
+        assert server.terminate() == 0, server.log()
+    finally:
+        server.kill()
