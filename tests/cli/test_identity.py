@@ -32,6 +32,7 @@ from littlehorse.model import (
     TenantId,
 )
 from tests.cli.conftest import CannedServer, Result
+from tests.support.patches import patch_in_this_thread
 
 Lh = Callable[[str], Result]
 
@@ -171,7 +172,7 @@ def test_a_tenant_keeps_its_change_feed(canned: CannedServer, lh: Lh) -> None:
 def test_commands_wait_for_a_quota(canned: CannedServer, lh: Lh, monkeypatch: pytest.MonkeyPatch) -> None:
     """07/Q-7, 08/Q-8: `lh` retries as every client does. Too long a delay is reported, and so are other errors."""
     pauses: list[float] = []
-    monkeypatch.setattr(time, "sleep", pauses.append)
+    patch_in_this_thread(monkeypatch, time, "sleep", pauses.append)
 
     def refusal(text: str, seconds: int) -> tuple[object, ...]:
         status = Status(code=8, message=text)

@@ -19,6 +19,7 @@ from littlehorse.connection.admin.admin_pb2 import AwaitWfRunRequest
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.model import COMPLETED, EXCEPTION, RUNNING, WfRun
 from tests.client.test_many_calls import FakeServer
+from tests.support.patches import patch_in_this_thread
 
 LONGEST_WAIT_MS = 50_000
 DEADLINE_SECONDS = 40
@@ -61,7 +62,7 @@ def test_waits_beyond_the_limit_check_their_runs(monkeypatch: pytest.MonkeyPatch
     async def wait() -> list[float]:
         async with AsyncClient() as client:
             runs = [await client.start("payment", inputs={"reference": f"r{number}"}) for number in range(4)]
-            monkeypatch.setattr(AsyncConnection, "call", counted)
+            patch_in_this_thread(monkeypatch, AsyncConnection, "call", counted)
             abandoned, *waits = [asyncio.create_task(run.result(variable="amount")) for run in runs]
             await asyncio.sleep(0)
             assert requests == ["AwaitWfRunRequest"] * 2 + ["WfRunId"] * 2

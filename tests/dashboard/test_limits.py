@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import closing
 from typing import Any
 
 import grpc
@@ -12,7 +13,10 @@ from littlehorse import create_task_def
 from littlehorse.connection.admin.admin_pb2 import DeleteLimitRequest, Limit
 from littlehorse.connection.admin.client import AdminClient
 from littlehorse.model import DeleteWfRunRequest
+from littlehorse.web.dashboard import ServerTarget
+from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.server_client import ServerClient
+from littlehorse.web.dashboard.views import VIEWS
 from littlehorse.workflow import WorkflowThread
 from tests.dashboard.conftest import Browser
 from tests.support.driver import Client, eventually
@@ -71,9 +75,13 @@ def test_the_list_names_the_limit_of_a_run(browser: Browser, shop: Client, monke
     expected = ["it waits for event parcel-arrived", *["waits for limit one-at-a-time"] * 3]
     eventually(lambda: reasons() == expected, "one run has started")
     calls: list[str] = []
-    call_admin = ServerClient.call_admin
-    monkeypatch.setattr(ServerClient, "call_admin", lambda *given: calls.append(given[1]) or call_admin(*given))
-    reasons()
+    # A client of its own, because the dashboard may still serve requests of earlier tests' pages.
+    with closing(ServerClient(ServerTarget(shop.address))) as client:
+        call_admin = client.call_admin
+        monkeypatch.setattr(client, "call_admin", lambda rpc, request: calls.append(rpc) or call_admin(rpc, request))
+        rows = VIEWS["runs"](client, Query({"workflow": [name]}))["rows"]
+    assert sorted(row["stands"]["words"] for row in rows) == expected
+    assert calls
     assert len(calls) == len(set(calls))
     for run in runs:
         shop.stub.DeleteWfRun(DeleteWfRunRequest(id=run.id))

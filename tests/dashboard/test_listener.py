@@ -10,6 +10,7 @@ import subprocess
 import sys
 import time
 from typing import Any
+from urllib.parse import urlsplit
 
 import pytest
 
@@ -147,14 +148,14 @@ def test_a_lack_of_file_descriptors_causes_no_busy_loop(
     accept, refusals = socket.socket.accept, list[float]()
 
     def refuse_three_times(listening: socket.socket) -> Any:
-        if len(refusals) == 3:
+        if len(refusals) == 3 or listening.getsockname()[1] != urlsplit(dashboard.url).port:
             return accept(listening)
         refusals.append(time.monotonic())
         raise OSError(24, "Too many open files")
 
-    monkeypatch.setattr(socket.socket, "accept", refuse_three_times)
     dashboard = serve("127.0.0.1:0", unused_address)
     assert dashboard is not None
+    monkeypatch.setattr(socket.socket, "accept", refuse_three_times)
     assert Browser(dashboard.url).request("GET", "/nothing").status == 404
     dashboard.close()
     assert refusals[2] - refusals[0] >= 0.09

@@ -156,15 +156,15 @@ def test_open_pages_send_no_searches_to_the_shards(
 ) -> None:
     """Pages are refreshed regularly, and each search of runs or tasks makes all shards flush their data."""
     searches = set()
-    call = ServerClient.call
+    wire = ServerClient(ServerTarget(server.address))
+    call = wire.call
 
-    def record_call(wire: ServerClient, rpc: str, request: Any) -> Any:
+    def record_call(rpc: str, request: Any) -> Any:
         if rpc.startswith("Search"):
             searches.add(rpc)
-        return call(wire, rpc, request)
+        return call(rpc, request)
 
-    monkeypatch.setattr(ServerClient, "call", record_call)
-    wire = ServerClient(ServerTarget(server.address))
+    monkeypatch.setattr(wire, "call", record_call)
     VIEWS[page](wire, Query({}))
     wire.close()
     # Definitions are not stored in the run shards.

@@ -18,6 +18,7 @@ from littlehorse import config as config_module
 from littlehorse.client_interceptors import AccessToken, OAuthCredentialsProvider
 from littlehorse.config import ChannelId, LHConfig
 from littlehorse.model import GetLatestWfSpecRequest, LittleHorseServicer, WfSpec, add_LittleHorseServicer_to_server
+from tests.support.patches import patch_in_this_thread
 
 
 def loaded(**settings: Any) -> LHConfig:
@@ -236,9 +237,9 @@ def test_credentials(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
         return plain(target)
 
     plain = grpc.insecure_channel
-    monkeypatch.setattr(grpc, "secure_channel", secure)
-    monkeypatch.setattr(grpc, "ssl_channel_credentials", lambda *files: used.update(files=files))
-    monkeypatch.setattr(grpc, "composite_channel_credentials", lambda *parts: used.update(composed=parts))
+    patch_in_this_thread(monkeypatch, grpc, "secure_channel", secure)
+    patch_in_this_thread(monkeypatch, grpc, "ssl_channel_credentials", lambda *files: used.update(files=files))
+    patch_in_this_thread(monkeypatch, grpc, "composite_channel_credentials", lambda *parts: used.update(composed=parts))
     key, certificate = self_signed(tmp_path)
     files = {"LHC_CA_CERT": certificate, "LHC_CLIENT_KEY": key, "LHC_CLIENT_CERT": certificate}
     contents = certificate.read_bytes(), key.read_bytes(), certificate.read_bytes()
@@ -256,7 +257,7 @@ def test_credentials(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     assert "composed" in used
 
     used.clear()
-    monkeypatch.setattr(grpc, "insecure_channel", insecure)
+    patch_in_this_thread(monkeypatch, grpc, "insecure_channel", insecure)
     loaded(LHC_OAUTH_CLIENT_ID="x").establish_channel().close()
     assert used["kind"] == "insecure"
     assert "composed" not in used

@@ -22,6 +22,7 @@ from tests.security.certificates import Authority
 from tests.security.openid import CLIENT, OpenIdProvider
 from tests.security.sign_in.issuer import public_jwk
 from tests.support.driver import ServerProcess
+from tests.support.patches import patch_in_this_thread
 
 Lh = Callable[[str], str]
 
@@ -103,7 +104,7 @@ def test_the_lifecycle_of_a_login(
 def test_a_login_without_a_browser(openid: OpenIdProvider, home: Path, lh: Lh, monkeypatch: pytest.MonkeyPatch) -> None:
     """RFC 8628: waits for the user as long as the provider says, and polls at its interval."""
     pauses: list[float] = []
-    monkeypatch.setattr(time, "sleep", pauses.append)
+    patch_in_this_thread(monkeypatch, time, "sleep", pauses.append)
     openid.device_errors = ["authorization_pending", "slow_down", "authorization_pending"]
     output = lh("login --device --scope offline_access")
     assert f"Open {openid.url}/device in a browser on any device, and type WDJB-MJHT" in output

@@ -10,6 +10,7 @@ from littlehorse.server import job_thread
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.job_thread import JobRetries, JobThread
 from tests.support.driver import eventually
+from tests.support.patches import patch_in_this_thread
 
 
 def test_the_thread_survives_errors(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
@@ -41,7 +42,7 @@ def test_the_thread_survives_errors(monkeypatch: pytest.MonkeyPatch, caplog: pyt
 def test_a_failing_job_is_delayed_longer_each_time(monkeypatch: pytest.MonkeyPatch) -> None:
     """Other jobs are not delayed."""
     now = 100.0
-    monkeypatch.setattr(job_thread.time, "monotonic", lambda: now)
+    patch_in_this_thread(monkeypatch, job_thread.time, "monotonic", lambda: now)
     turns, tried = JobRetries(), list[float]()
 
     def fail() -> None:

@@ -11,6 +11,7 @@ import pytest
 
 from littlehorse.shard.durable import sync, sync_file
 from littlehorse.shard.store import Store, StoreMemory
+from tests.support.patches import patch_in_this_thread
 
 F_FULLFSYNC = 51
 
@@ -19,9 +20,9 @@ F_FULLFSYNC = 51
 def calls(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """Records the calls that sync a file, on a system like Linux."""
     made: list[str] = []
-    monkeypatch.setattr(os, "fsync", lambda _: made.append("fsync"))
+    patch_in_this_thread(monkeypatch, os, "fsync", lambda _: made.append("fsync"))
     monkeypatch.setattr(os, "fdatasync", lambda _: made.append("fdatasync"), raising=False)
-    monkeypatch.setattr(fcntl, "fcntl", lambda _, command: made.append(f"fcntl {command}"))
+    patch_in_this_thread(monkeypatch, fcntl, "fcntl", lambda _, command: made.append(f"fcntl {command}"))
     monkeypatch.delattr(fcntl, "F_FULLFSYNC", raising=False)
     return made
 

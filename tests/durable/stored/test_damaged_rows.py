@@ -12,10 +12,12 @@ import os
 import random
 import re
 import resource
+import subprocess
 import sys
 import uuid
 import zlib
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -107,8 +109,14 @@ def peak_kib() -> int:
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
 
 
-def test_mutated_rows_do_no_harm(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(run_state, "_CHAIN_BYTES_MIN", LARGE)
+def test_mutated_rows_do_no_harm(repository: Path) -> None:
+    """In a new process: an audit hook sees all threads and cannot be removed, and the peak of memory never falls."""
+    program = f"from {__name__} import load_mutated_rows; load_mutated_rows()"
+    subprocess.run([sys.executable, "-c", program], cwd=repository, check=True)
+
+
+def load_mutated_rows() -> None:
+    run_state._CHAIN_BYTES_MIN = LARGE
     run = SimulatedRun(varied)
     run.run({})
     stored = [it.rows for it in run.fleet.changes[:3]]

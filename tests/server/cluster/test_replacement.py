@@ -17,6 +17,7 @@ from littlehorse.server.cluster.replacement import ClusterSurvey, majority_obsta
 from littlehorse.server.errors import StartError
 from littlehorse.server.settings.config import from_arguments
 from littlehorse.server.storage import damage, data_copy
+from tests.support.patches import patch_in_this_thread
 
 TABLE = "the store in /data/shards/0 is damaged (Corruption: block checksum mismatch)"
 OLDER = f"shard 0: the log ends at entry 5, but this server has confirmed entry 9 to the others: {damage.OLDER_COPY}"
@@ -171,7 +172,7 @@ def test_a_replacement_continues_after_a_crash_at_any_step(
             raise InterruptedError
         renames.append(rename(path, target))
 
-    monkeypatch.setattr(Path, "rename", rename_once)
+    patch_in_this_thread(monkeypatch, Path, "rename", rename_once)
     crashes = 0
     while not (member / damage.SET_ASIDE).exists():
         renames.clear()

@@ -20,6 +20,7 @@ from littlehorse.server.search import change_feed
 from littlehorse.server.storage import stored_state
 from littlehorse.shard.scan import FORMAT
 from tests.server.fakes import TENANT, FakeServer
+from tests.support.driver import eventually
 
 
 def store_changes(server: FakeServer, shard: int, first: int, end: int, **copy: int) -> None:
@@ -208,6 +209,7 @@ def test_a_webhook_that_fails_ten_times_is_a_problem(server: FakeServer) -> None
 def test_deliveries_time_out(monkeypatch: pytest.MonkeyPatch) -> None:
     """A receiver that does not respond delays neither other webhooks nor the stop of the server."""
     monkeypatch.setattr(http_post, "RESPONSE_TIMEOUT", 0.2)
+    earlier_threads = set(threading.enumerate())
     with silent_receiver() as url, pytest.raises(DeliveryRejected):
         http_post.post(url, b"{}", {})
-    assert threading.active_count() < 50
+    eventually(lambda: set(threading.enumerate()) <= earlier_threads, "the threads of the delivery have ended")

@@ -20,6 +20,7 @@ from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.monitoring.metric_samples import Sample
 from tests.support.driver import DEADLINE_SECONDS
+from tests.support.patches import patch_in_this_thread
 
 
 class FakeEngine:
@@ -116,7 +117,7 @@ def test_lasting_problems_are_reported() -> None:
 def test_a_server_that_lacks_entries_requests_a_resync(monkeypatch: pytest.MonkeyPatch) -> None:
     """Only if the lack of entries lasts, because it can be reported wrongly for a moment. A run shard needs none."""
     engine, now, resyncs = FakeEngine(row(METADATA_SHARD, 2, lacks=True)), [100.0], []
-    monkeypatch.setattr(time, "monotonic", lambda: now[0])
+    patch_in_this_thread(monkeypatch, time, "monotonic", lambda: now[0])
     group_controller = GroupController(engine, lambda: SERVERS, lambda: None, 1, resyncs.append)
     for moment in (0.0, 1.0, PROBLEM_AFTER_SECONDS):
         now[0] = 100.0 + moment

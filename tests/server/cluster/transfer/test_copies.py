@@ -19,6 +19,7 @@ from littlehorse.server.cluster.transfer.copy_provider import IDLE_SECONDS, Copy
 from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import CopyError
 from littlehorse.server.storage.data_dir import DataDir
+from tests.support.patches import patch_in_this_thread
 
 Clock = Callable[[float], None]
 
@@ -27,7 +28,7 @@ Clock = Callable[[float], None]
 def move(monkeypatch: pytest.MonkeyPatch) -> Clock:
     """Advances the monotonic clock by some seconds."""
     now = [1000.0]
-    monkeypatch.setattr(time, "monotonic", lambda: now[0])
+    patch_in_this_thread(monkeypatch, time, "monotonic", lambda: now[0])
 
     def advance(seconds: float) -> None:
         now[0] += seconds
