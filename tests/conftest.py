@@ -5,19 +5,41 @@ import os
 import sys
 import tempfile
 from collections.abc import Generator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 ROOT = Path(__file__).resolve().parent.parent
 # After this time, a slow test is taken to hang. Beside other tests, some take more than a minute.
 SLOW_TEST_SECONDS = 600
+# Changes the year, the month and the day of the week.
+CLOCK_AHEAD_DAYS = 400
 
 
 @pytest.fixture(scope="session")
 def repository() -> Path:
     """The root folder of this checkout."""
     return ROOT
+
+
+@pytest.fixture(scope="session")
+def anyio_backend() -> str:
+    """Runs the coroutines of tests with asyncio."""
+    return "asyncio"
+
+
+@pytest.fixture(scope="session")
+def lh_server_of_session(lh_server_of_session: Any) -> Any:
+    """The server behind `lh_server`, which all folders share, with its clock ahead of the machine's.
+
+    Any earlier test may have advanced the clock. A test that forgets `lh_server.now()` thus fails always, not rarely.
+    """
+    # Another thread, because `skip` refuses to block an event loop, such as Playwright's.
+    with ThreadPoolExecutor(1) as thread:
+        thread.submit(lh_server_of_session.skip, days=CLOCK_AHEAD_DAYS).result()
+    return lh_server_of_session
 
 
 def pytest_configure(config: pytest.Config) -> None:

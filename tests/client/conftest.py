@@ -3,10 +3,7 @@
 import pytest
 
 from littlehorse.testing import Server
-from littlehorse.testing.plugin import lh_server, lh_server_of_session
 from tests.client.workflows import deploy
-
-__all__ = ["lh_server", "lh_server_of_session"]
 
 
 @pytest.fixture

@@ -10,10 +10,7 @@ from littlehorse import create_workflow_spec
 from littlehorse.client import Client, Conflict, InvalidRequest, Limit, NotFound, Run, RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.testing import Server, until
-from littlehorse.testing.plugin import lh_server, lh_server_of_session
 from littlehorse.workflow import Workflow, WorkflowThread
-
-__all__ = ["lh_server", "lh_server_of_session"]
 
 COMMANDS: dict[str, Callable[[Run], object]] = {
     "stop": Run.stop,

@@ -29,10 +29,7 @@ from littlehorse.durable import (
 )
 from littlehorse.model import GetLatestWfSpecRequest, TaskDefId
 from littlehorse.testing import Server
-from littlehorse.testing.plugin import lh_server, lh_server_of_session
 from littlehorse.worker import WorkerContext, Workers
-
-__all__ = ["lh_server", "lh_server_of_session"]
 
 
 @task

@@ -23,11 +23,8 @@ from littlehorse.durable import (
 )
 from littlehorse.model import GetLatestWfSpecRequest, SearchTaskDefRequest
 from littlehorse.testing import Server
-from littlehorse.testing.plugin import lh_server, lh_server_of_session
 from littlehorse.worker import Workers
 from tests.durable.waiting_programs import Page
-
-__all__ = ["lh_server", "lh_server_of_session"]
 
 
 @task(limits=Limit("bank", running=3))

@@ -12,9 +12,6 @@ from littlehorse.client import AsyncClient, RunFailed
 from littlehorse.durable import receive, task, workflow
 from littlehorse.exceptions import LHTaskException
 from littlehorse.testing import Server
-from littlehorse.testing.plugin import lh_server, lh_server_of_session
-
-__all__ = ["lh_server", "lh_server_of_session"]
 
 SECONDS = 60
 done: list[str] = []

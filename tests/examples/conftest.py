@@ -8,9 +8,7 @@ import pytest
 from littlehorse.client import Client, Run
 from littlehorse.runs.story.model import Task
 from littlehorse.testing import Server
-from littlehorse.testing.plugin import lh_server, lh_server_of_session
 
-__all__ = ["lh_server", "lh_server_of_session"]
 T = TypeVar("T")
 
 

@@ -11,10 +11,8 @@ import pytest
 from examples.agent.app import create_app
 from examples.agent.support import agent
 from littlehorse.testing import async_until
-from littlehorse.testing.plugin import lh_server, lh_server_of_session
 from tests.pydantic_ai.scripted_model import ScriptedModel
 
-__all__ = ["lh_server", "lh_server_of_session"]
 pytestmark = pytest.mark.usefixtures("lh_server")
 
 

@@ -7,11 +7,8 @@ from collections.abc import Iterator
 import pytest
 
 from littlehorse.testing import Server
-from littlehorse.testing.plugin import lh_server, lh_server_of_session
 from littlehorse.workflow import WorkflowThread
 from tests.support.driver import Client, EventLoopThread
-
-__all__ = ["lh_server", "lh_server_of_session"]
 
 
 async def charge(customer: str, urgency: int) -> str:

@@ -5,7 +5,6 @@ import random
 import struct
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +12,7 @@ import pytest
 
 from littlehorse.client import AsyncClient, ClientError, MaskedValue, RunFailed
 from littlehorse.durable import deploy
+from littlehorse.testing import Server
 from littlehorse.worker import Workers
 from tests.durable.compiler.shop import CALLS
 from tests.durable.compiler.sources import main_with, module_of
@@ -71,11 +71,11 @@ async def test_a_long_loop_ends(tmp_path: Path) -> None:
     assert await result_of(workflow, 100_000) == await workflow(100_000)
 
 
-async def test_the_time_and_random_values_are_recorded(tmp_path: Path) -> None:
+async def test_the_time_and_random_values_are_recorded(tmp_path: Path, lh_server: Server) -> None:
     body = "key = uuid.uuid4()\nreturn datetime.now(UTC), key == key, key == uuid.uuid4(), random.randint(3, 3)"
-    before = datetime.now(UTC)
+    before = lh_server.now()
     moment, *others = await result_of(module_of(main_with(body, "", "tuple[datetime, bool, bool, int]"), tmp_path).main)
-    assert before <= moment <= datetime.now(UTC)
+    assert before <= moment <= lh_server.now()
     assert others == [True, False, 3]
 
 

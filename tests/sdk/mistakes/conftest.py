@@ -12,11 +12,8 @@ from littlehorse import create_workflow_spec
 from littlehorse.client import AsyncClient, AsyncRun
 from littlehorse.config import LHConfig
 from littlehorse.testing import Server
-from littlehorse.testing.plugin import lh_server, lh_server_of_session
 from littlehorse.worker import Workers
 from littlehorse.workflow import Workflow, WorkflowThread
-
-__all__ = ["lh_server", "lh_server_of_session"]
 
 Body = Callable[[WorkflowThread], Any]
 Execute = Callable[..., Any]

@@ -12,11 +12,8 @@ import littlehorse.worker
 from littlehorse.client import AsyncClient, AsyncRun
 from littlehorse.model import ListTaskRunsRequest, TaskStatus
 from littlehorse.testing import Server
-from littlehorse.testing.plugin import lh_server, lh_server_of_session
 from littlehorse.worker import LHConnection, Workers
 from tests.sdk.worker.runs import SECONDS
-
-__all__ = ["lh_server", "lh_server_of_session"]
 
 EXTRA = 12
 CONCURRENCY = 8
