@@ -16,7 +16,7 @@ from bench.server import running_server
 from bench.setting import Setting
 from bench.summary import Summary, single_server
 from littlehorse.client import Client
-from littlehorse.durable.deployment import Deployment
+from littlehorse.durable.deploying.deployment import Deployment
 
 VERSIONS = 50
 STARTS_MAX = 10_000

@@ -26,7 +26,7 @@ from littlehorse.client import (
 )
 from littlehorse.config import LHConfig
 from littlehorse.durable import Backoff, task
-from littlehorse.durable.job_workflow import EXACT_BRANCHES_MAX
+from littlehorse.durable.deploying.job_workflow import EXACT_BRANCHES_MAX
 from littlehorse.exceptions import TaskSchemaMismatchException
 from littlehorse.model import ListTaskRunsRequest, ScheduleWfRequest, SearchWfSpecRequest, TaskDefId, VariableValue
 from littlehorse.testing import Server, async_until

@@ -22,7 +22,7 @@ from littlehorse import create_task_def, create_workflow_spec
 from littlehorse.connection.admin.admin_pb2 import Limit
 from littlehorse.connection.admin.client import AdminClient
 from littlehorse.durable import task, workflow
-from littlehorse.durable.deployment import Deployment
+from littlehorse.durable.deploying.deployment import Deployment
 from littlehorse.model import COMPLETED, ERROR, PutUserTaskDefRequest, UserTaskField, VariableType
 from littlehorse.web.dashboard.views import servers
 from littlehorse.web.in_process import serve

@@ -290,7 +290,7 @@ def test_a_deployment_keeps_the_stored_version_until_all_servers_are_upgraded(
     deploy_released(title)
     with monkeypatch.context() as earlier:
         earlier.setattr(
-            "littlehorse.durable.stored_code.rpc_on",
+            "littlehorse.durable.deploying.stored_code.rpc_on",
             lambda channel, _: channel.unary_unary("/lhadmin.Admin/Unknown", request_serializer=lambda _: b""),
         )
         deploy(title)

@@ -9,7 +9,7 @@ import pytest
 
 from littlehorse.client import Conflict, InvalidRequest, MaskedValue, NotFound, RequestFailed, Run, RunFailed, TimedOut
 from littlehorse.durable import CompileError, DirectRun, current_run, workflow
-from littlehorse.durable.deployment import Deployment
+from littlehorse.durable.deploying.deployment import Deployment
 from littlehorse.model import CompleteUserTaskRunRequest, ListNodeRunsRequest, ListTaskRunsRequest, NodeRun
 from littlehorse.testing import until as eventually
 from tests.durable import related_programs as programs

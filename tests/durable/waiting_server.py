@@ -10,7 +10,7 @@ from typing import Any
 
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
-from littlehorse.durable.deployment import Deployment
+from littlehorse.durable.deploying.deployment import Deployment
 from littlehorse.worker import Workers
 from tests.support.driver import ServerProcess
 

@@ -9,7 +9,7 @@ import httpx
 import pytest
 
 from littlehorse.config import LHConfig
-from littlehorse.durable.deployment import Deployment
+from littlehorse.durable.deploying.deployment import Deployment
 from littlehorse.web.dashboard import ServerTarget
 from littlehorse.web.in_process import serve_with
 from littlehorse.web_settings.process import WebSettings

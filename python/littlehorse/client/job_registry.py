@@ -9,7 +9,7 @@ import grpc
 from littlehorse.client.job_call import JobCall
 from littlehorse.connection import redirection
 from littlehorse.durable.definitions import TaskDefinition
-from littlehorse.durable.job_workflow import JobWorkflow, register_job_workflow
+from littlehorse.durable.deploying.job_workflow import JobWorkflow, register_job_workflow
 from littlehorse.model import RunWfRequest, TaskDef, TaskDefId
 from littlehorse.runs.story.run_data import Call
 from littlehorse.worker.task_registration import put_task_def

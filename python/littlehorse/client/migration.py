@@ -47,7 +47,7 @@ def fetch_migration(call: Call, old: WfSpec, new: WfSpec, renamed: Mapping[str, 
 
 def _with_obstacles(call: Call, old: Version, new: WfSpec, migration: Migration) -> Migration:
     """Adds why runs cannot move at some steps, if the caller may read the code of both versions."""
-    from littlehorse.durable.activation.bundle import Bundle  # slow to import
+    from littlehorse.durable.format.bundle import Bundle  # slow to import
     from littlehorse.durable.migration.pairs import Pairs
 
     codes = [find(call, "GetWfSpecCode", it.id, PERMISSION_DENIED) for it in (old.wf_spec, new)]

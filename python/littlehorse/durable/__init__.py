@@ -13,12 +13,13 @@
 | `definitions.py`, `options.py` | the decorators, and the objects that they return |
 | `primitives.py` | what workflows use besides asyncio: events, requests, conditions, forms |
 | `direct.py` | runs a workflow as plain Python, for unit tests |
-| `deployment.py` | registers a workflow with everything that it uses |
-| `job_workflow.py`, `job_options.py` | the workflow whose runs are the jobs of a task, and its options |
+| `deploying/` | registers a workflow with everything that it uses, and checks what that does to open runs |
 | `compiler/` | freezes a function with the code that it reaches, and builds its WfSpec |
 | `activation/` | executes frozen code for a run, on a worker |
 | `library/`, `machine/` | asyncio, frames and operations in a form that can be stored |
 | `state/` | stores objects as rows |
+| `migration/` | moves a run to another version |
+| `format/` | declares what is stored. Its `README.md` follows a workflow through all of it: begin there |
 | `values/` | converts and checks arguments and results |
 | `compat/` | executes the steps of WfSpecs that earlier releases have compiled |
 """
@@ -54,7 +55,7 @@ from littlehorse.exceptions import RetryAfter
 
 if TYPE_CHECKING:
     from littlehorse.durable.compiler import CompileError
-    from littlehorse.durable.deployment import DeploymentError, deploy
+    from littlehorse.durable.deploying.deployment import DeploymentError, deploy
 
 __all__ = [
     "CONTEXT",
@@ -85,7 +86,7 @@ __all__ = [
     "workflow",
 ]
 
-_LATE_NAMES = {"CompileError": "compiler", "DeploymentError": "deployment", "deploy": "deployment"}
+_LATE_NAMES = {"CompileError": "compiler", "DeploymentError": "deploying.deployment", "deploy": "deploying.deployment"}
 
 if not TYPE_CHECKING:
 

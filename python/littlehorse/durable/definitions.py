@@ -284,7 +284,7 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
         return implementation
 
     def _store_options(self, config: LHConfig) -> None:
-        from littlehorse.durable.job_options import store_unless_deployed  # only workers need it
+        from littlehorse.durable.deploying.job_options import store_unless_deployed  # only workers need it
 
         store_unless_deployed(self, config)
 
@@ -433,7 +433,7 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
 
     def task_functions(self) -> Mapping[str, Callable[..., Any]]:
         """Returns the functions that workers execute for it and its children. Raises CompileError."""
-        from littlehorse.durable.deployment import Deployment  # clients need no compiler
+        from littlehorse.durable.deploying.deployment import Deployment  # clients need no compiler
 
         return Deployment([self]).task_functions()
 

@@ -16,7 +16,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
 if TYPE_CHECKING:
-    from littlehorse.durable.deployment import AnyDefinition
+    from littlehorse.durable.deploying.deployment import AnyDefinition
     from littlehorse.worker import Workers
     from littlehorse.worker.workers import Lifespan
 
@@ -140,7 +140,7 @@ class Server:
         the value of `lifespan` as `context.resources`.
         """
         from littlehorse.config import LHConfig  # gRPC is slow to import
-        from littlehorse.durable.deployment import Deployment
+        from littlehorse.durable.deploying.deployment import Deployment
         from littlehorse.worker import Workers
 
         deployment, config = Deployment(definitions), LHConfig()

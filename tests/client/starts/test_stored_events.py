@@ -10,7 +10,7 @@ import pytest
 from littlehorse.client import AsyncClient
 from littlehorse.config import LHConfig
 from littlehorse.durable import receive, workflow
-from littlehorse.durable.deployment import Deployment
+from littlehorse.durable.deploying.deployment import Deployment
 from littlehorse.testing import async_until
 from littlehorse.worker import Workers
 from tests.support.driver import ServerProcess

@@ -10,7 +10,7 @@ import pytest
 from littlehorse.client import Client, Run, UserTask
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.durable import deploy
-from littlehorse.durable.deployment import Deployment
+from littlehorse.durable.deploying.deployment import Deployment
 from tests.dashboard.conftest import dashboard, server, shop
 from tests.dashboard.forms.workflows import ALL
 from tests.support import driver

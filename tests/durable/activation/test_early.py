@@ -20,7 +20,7 @@ from littlehorse.config import LHConfig
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, EarlyActivation
 from littlehorse.definitions.spec_extensions import RETURN_NODE
 from littlehorse.durable.activation import run_state
-from littlehorse.durable.deployment import Deployment
+from littlehorse.durable.deploying.deployment import Deployment
 from littlehorse.model import (
     ListNodeRunsRequest,
     ListTaskRunsRequest,

@@ -23,9 +23,9 @@ from littlehorse.client import AsyncClient, RunFailed, Unreachable
 from littlehorse.config import LHConfig
 from littlehorse.definitions.spec_extensions import class_name
 from littlehorse.durable.compiler import shortcuts
-from littlehorse.durable.deployment import Deployment
+from littlehorse.durable.deploying.deployment import Deployment
+from littlehorse.durable.deploying.task_schemas import put_with_schemas
 from littlehorse.durable.state.scanning import Scanner
-from littlehorse.durable.task_schemas import put_with_schemas
 from littlehorse.worker import Workers
 from tests.durable.generated import comparison
 from tests.durable.generated.comparison import Calls, Finding, Verdict
@@ -38,7 +38,7 @@ from tests.support.driver import ServerProcess
 RUN_SECONDS_MAX = 240
 """Time without any call of a task after which a run is stuck. The activation of a killed worker must time out."""
 RUNS_AT_ONCE = 32
-_PUT_TASK = "littlehorse.durable.deployment.put_with_schemas"
+_PUT_TASK = "littlehorse.durable.deploying.deployment.put_with_schemas"
 
 Check = Callable[[Program, Any, dict[str, Any], AsyncClient], Awaitable[Finding]]
 

@@ -21,10 +21,10 @@ from littlehorse.connection.admin.client import rpc_on
 from littlehorse.connection.admin.workflow_activation_pb2 import StateChange
 from littlehorse.connection.admin.workflow_code_pb2 import WfSpecCode
 from littlehorse.durable import deploy
-from littlehorse.durable.activation.bundle import Bundle
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.trust import KEY_FILE, Trust
-from littlehorse.durable.stored_code import put_with_code
+from littlehorse.durable.deploying.stored_code import put_with_code
+from littlehorse.durable.format.bundle import Bundle
 from littlehorse.model import (
     DeleteWfSpecRequest,
     ListNodeRunsRequest,

@@ -12,7 +12,7 @@ import pytest
 from littlehorse.client import AsyncClient, InvalidRequest, RunFailed
 from littlehorse.durable import CompileError, DeploymentError, deploy
 from littlehorse.durable.compiler import compile_workflow
-from littlehorse.durable.deployment import Deployment
+from littlehorse.durable.deploying.deployment import Deployment
 from littlehorse.exceptions import SerdeException
 from littlehorse.values.converter import UnsupportedAnnotation
 from littlehorse.values.converter.type_hints import from_typed_value, type_definition, value_writer

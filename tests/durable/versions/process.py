@@ -15,7 +15,7 @@ from typing import Any
 
 from littlehorse.config import LHConfig
 from littlehorse.durable import TaskDefinition, WorkflowDefinition
-from littlehorse.durable.deployment import Deployment
+from littlehorse.durable.deploying.deployment import Deployment
 from littlehorse.worker import Workers
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
-from littlehorse.durable.deployment import Deployment
+from littlehorse.durable.deploying.deployment import Deployment
 from tests.durable.versions.test_rolling import IN_YEN, Bank, refusal
 from tests.server.search.test_start_page_cost import CountingServer
 

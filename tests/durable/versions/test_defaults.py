@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.durable.check.defaults import keeps_default
+from littlehorse.durable.deploying.check.defaults import keeps_default
 from tests.durable.versions.releases import Shop
 
 HEAD = """

@@ -8,7 +8,7 @@ import pytest
 
 from littlehorse.client import AsyncClient
 from littlehorse.config import LHConfig
-from littlehorse.durable.deployment import Deployment
+from littlehorse.durable.deploying.deployment import Deployment
 from littlehorse.worker import Workers
 from littlehorse.worker.step_workers import TaskFunctions
 from tests.durable.versions.releases import RESULT, Shop

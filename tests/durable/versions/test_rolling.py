@@ -13,7 +13,7 @@ from littlehorse.client import AsyncClient, Conflict, InvalidRequest
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.durable import DeploymentError, deploy
-from littlehorse.durable.deployment import Deployment
+from littlehorse.durable.deploying.deployment import Deployment
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import CorrelatedEventId, TaskDefId
 from littlehorse.testing import async_until

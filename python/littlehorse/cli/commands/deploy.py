@@ -28,8 +28,8 @@ from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, TaskDefI
 from littlehorse.runs.display.spelling import word
 
 if TYPE_CHECKING:
-    from littlehorse.durable.check.findings import Findings
-    from littlehorse.durable.deployment import Deployment
+    from littlehorse.durable.deploying.check.findings import Findings
+    from littlehorse.durable.deploying.deployment import Deployment
 
 # Usual names of a function that creates a workflow.
 WORKFLOW_FUNCTIONS = ("get_workflow", "workflow")
@@ -72,7 +72,7 @@ def deploy(connection: Connection, arguments: argparse.Namespace) -> CommandResu
 def _findings(connection: Connection, decorated: Deployment, module: ModuleType, is_required: bool) -> Findings:
     from littlehorse.cli.access.command_config import CommandConfig
     from littlehorse.durable import TaskDefinition
-    from littlehorse.durable.check.findings import Findings
+    from littlehorse.durable.deploying.check.findings import Findings
 
     if not (decorated.tasks or decorated.workflows):
         return Findings()
@@ -264,7 +264,7 @@ def _definitions(source: str, module: ModuleType, name: str) -> tuple[list[Any],
 def decorated_among(values: Iterable[Any], module: ModuleType, source: str) -> Deployment:
     """Compiles the values of a module that are decorated functions. Raises CliError."""
     from littlehorse.durable import TaskDefinition, WorkflowDefinition
-    from littlehorse.durable.deployment import Deployment
+    from littlehorse.durable.deploying.deployment import Deployment
     from littlehorse.worker.task_definition import task_methods
 
     with _refusals(source, module):

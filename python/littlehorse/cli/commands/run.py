@@ -253,7 +253,7 @@ def declaring_inputs(connection: Connection, arguments: argparse.Namespace) -> W
     Registers the WfSpec of a task if it is missing or outdated.
     """
     if named_task(arguments.wf_spec) and arguments.major is None:
-        from littlehorse.durable.job_workflow import register_if_missing  # slow to import
+        from littlehorse.durable.deploying.job_workflow import register_if_missing  # slow to import
 
         register_if_missing(connection.call, arguments.wf_spec)
 

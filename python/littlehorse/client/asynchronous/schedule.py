@@ -14,7 +14,7 @@ from littlehorse.client.schedule_status import ScheduleStart, ScheduleStatus, ch
 from littlehorse.client.values import inputs_as_declared, moment, to_scheduled_values
 from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest
 from littlehorse.connection.admin.schedules import CatchUp, Overlap, find_schedule_id, start_now
-from littlehorse.durable.job_workflow import register_if_missing
+from littlehorse.durable.deploying.job_workflow import register_if_missing
 from littlehorse.model import DeleteScheduledWfRunRequest, GetLatestWfSpecRequest, ScheduledWfRun, ScheduleWfRequest
 
 

@@ -23,7 +23,7 @@ from littlehorse.client.catalog.schemas import (
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.definitions.spec_extensions import EXPIRES, PYTHON_RULES
 from littlehorse.definitions.spec_schemas import schemas_of
-from littlehorse.durable.job_workflow import DELAY, OPTIONS
+from littlehorse.durable.deploying.job_workflow import DELAY, OPTIONS
 from littlehorse.model import (
     ThreadVarDef,
     VariableValue,

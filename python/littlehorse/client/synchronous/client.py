@@ -44,7 +44,7 @@ from littlehorse.connection.admin.admin_pb2 import DeleteLimitRequest, ListLimit
 from littlehorse.connection.admin.schedules import CatchUp, Overlap
 from littlehorse.connection.event_ids import event_metadata
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
-from littlehorse.durable.job_workflow import register_if_missing
+from littlehorse.durable.deploying.job_workflow import register_if_missing
 from littlehorse.durable.limit import Limit
 from littlehorse.model import (
     CorrelatedEventId,

@@ -18,8 +18,10 @@ from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE
-from littlehorse.durable.activation.bundle import FUNCTION_LINE, Bundle, codes_of
 from littlehorse.durable.activation.live import PLACE, LiveVariables, module_named
+from littlehorse.durable.format.bundle import Bundle
+from littlehorse.durable.format.functions import FUNCTION_LINE
+from littlehorse.durable.format.trees import codes_of
 from littlehorse.durable.machine import runtime
 from littlehorse.durable.machine.operations import Definition
 from littlehorse.durable.machine.scope import Fault

@@ -16,8 +16,8 @@ from google.protobuf.json_format import ParseDict
 
 from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, class_name
 from littlehorse.durable.activation.borders import json_value
-from littlehorse.durable.activation.bundle import RELIED_ON
 from littlehorse.durable.activation.program import Program
+from littlehorse.durable.format.bundle import RELIED_ON
 from littlehorse.durable.machine.copies import Copy
 from littlehorse.durable.machine.operations import CHILD, TASK
 from littlehorse.durable.machine.scope import Fault, scope

@@ -14,8 +14,8 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
-from littlehorse.durable.activation.bundle import Bundle
 from littlehorse.durable.activation.program import Program
+from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.machine.operations import ASK, CHILD, EMIT, SEND
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.options import RESULT

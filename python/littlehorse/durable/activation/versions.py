@@ -7,10 +7,10 @@ from collections import OrderedDict
 from dataclasses import replace
 
 from littlehorse.connection.admin.workflow_code_pb2 import WfSpecCode
-from littlehorse.durable.activation.bundle import LIVE_PARAMETERS, Bundle, digests_in
 from littlehorse.durable.activation.live import older_functions
 from littlehorse.durable.activation.program import OwnCode, Program
 from littlehorse.durable.activation.trust import Trust
+from littlehorse.durable.format.bundle import LIVE_PARAMETERS, Bundle, digests_in
 from littlehorse.model.object_id_pb2 import WfSpecId
 from littlehorse.worker.calling.activations import ActivationCall, CannotExecute
 

@@ -11,15 +11,17 @@ import threading
 from typing import Any
 
 from littlehorse.definitions.workflow_source import shown_path
-from littlehorse.durable.activation.bundle import FUNCTION_LINE, Bundle, tree_data
-from littlehorse.durable.compiler.freezing import Freezer, Unit
-from littlehorse.durable.compiler.graph import Graph
+from littlehorse.durable.compiler.freezing.freezer import Freezer, Unit
 from littlehorse.durable.compiler.lowering.assembly import Assembly, Lowering
 from littlehorse.durable.compiler.lowering.blocks import Blocks, Site
-from littlehorse.durable.compiler.lowering.templates import expression
-from littlehorse.durable.compiler.names import FUNCTIONS, static_value
-from littlehorse.durable.compiler.places import Numbering, Place
-from littlehorse.durable.compiler.trees import Transformer, children, walk
+from littlehorse.durable.compiler.spec.graph import Graph
+from littlehorse.durable.compiler.spec.places import Numbering, Place
+from littlehorse.durable.compiler.syntax.names import FUNCTIONS, static_value
+from littlehorse.durable.compiler.syntax.templates import expression
+from littlehorse.durable.compiler.syntax.trees import Transformer, children, walk
+from littlehorse.durable.format.bundle import Bundle
+from littlehorse.durable.format.functions import FUNCTION_LINE
+from littlehorse.durable.format.trees import tree_data
 from littlehorse.durable.machine import runtime
 from littlehorse.values.passing.contents import form_name
 
@@ -68,6 +70,7 @@ class Bundling:
         self._functions: list[dict[str, Any]] = []
         self._site_lines: list[dict[str, int]] = []
         self._awaits: list[list[Any]] = []
+        self._first_lines: dict[ast.AST, int] = {}
         self.main_step: int | None = None
 
     def bundle(self, graph: Graph, facts: dict[str, Any]) -> Bundle:
@@ -109,14 +112,14 @@ class Bundling:
             tree = _library_tree(unit) if unit.is_library else Numbering().visit(Assembly().visit(unit.tree))
             tree = _Seeded().visit(tree) if is_seeded and not unit.is_library else tree
             self._number(tree, unit, is_tracked=False)
-            unit.stored["tree"] = tree_data(tree, lines)
+            unit.stored["tree"] = tree_data(tree, lines, self._first_lines)
         return {"file": "<littlehorse>" if unit.is_library else shown_path(unit.file), "lines": lines}
 
     def _number(self, node: Any, unit: Unit, is_tracked: bool) -> None:
         """Gives each function the number by which rows refer to it, and lists what a worker must know of it."""
         is_tracked |= hasattr(node, "kind_")
         if isinstance(node, FUNCTIONS):
-            vars(node)["number_"] = FUNCTION_LINE + len(self._functions)
+            self._first_lines[node] = FUNCTION_LINE + len(self._functions)
             blocks: Blocks | None = getattr(node, "step_of_", None)
             sites = blocks.sites if blocks else {}
             if blocks is not None and blocks.is_main:

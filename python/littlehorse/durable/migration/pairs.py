@@ -11,7 +11,9 @@ from collections.abc import Callable, Hashable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from littlehorse.durable.activation.bundle import FUNCTION_LINE, Bundle, tree_of
+from littlehorse.durable.format.bundle import Bundle
+from littlehorse.durable.format.functions import FUNCTION_LINE
+from littlehorse.durable.format.trees import tree_of
 from littlehorse.durable.machine.operations import RECEIVE
 
 T = TypeVar("T")

@@ -13,6 +13,7 @@ from littlehorse.durable.activation.execution import catch_up
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.steps import frames_of
+from littlehorse.durable.format.outlines import HELPER_TYPES, has_outline, with_items
 from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.futures import Future, Task
 from littlehorse.durable.machine.operations import TASK, Call, Definition, Operation
@@ -25,7 +26,6 @@ from littlehorse.durable.migration.objects import (
     require_fit,
     require_no_rename,
 )
-from littlehorse.durable.migration.outlines import HELPER_TYPES, has_outline, with_items
 from littlehorse.durable.migration.pairs import ENTRY, Function, Pairs, Site, Version
 from littlehorse.durable.state import loading
 from littlehorse.durable.state.heap import Heap

@@ -17,7 +17,7 @@ from starlette.responses import Response
 from littlehorse.client.asynchronous.run_of_key import latest_of_key
 from littlehorse.client.catalog.readers import Reader, reader_of
 from littlehorse.client.errors import InvalidRequest
-from littlehorse.durable.job_workflow import register_if_missing
+from littlehorse.durable.deploying.job_workflow import register_if_missing
 from littlehorse.model import WfRunId
 from littlehorse.runs.fallback.names import named_task
 from littlehorse.text.keys import KEY_PREFIX, id_of_key

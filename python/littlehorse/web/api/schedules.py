@@ -19,7 +19,7 @@ from littlehorse.connection.admin.schedules import (
     set_policies,
     start_now,
 )
-from littlehorse.durable.job_workflow import register_if_missing
+from littlehorse.durable.deploying.job_workflow import register_if_missing
 from littlehorse.model import DeleteScheduledWfRunRequest, ScheduledWfRunId, ScheduleWfRequest
 from littlehorse.runs.fallback.names import named_task
 from littlehorse.values.converter.json_schema import Schema, record_schema

@@ -52,7 +52,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run_task(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Registers the WfSpec of the task if necessary, and starts a WfRun."""
-    from littlehorse.durable.job_workflow import Job, register_job_workflow  # slow to import
+    from littlehorse.durable.deploying.job_workflow import Job, register_job_workflow  # slow to import
 
     try:
         job = Job({}, arguments.retries, arguments.timeout, arguments.delay, expiry_seconds=arguments.expires)

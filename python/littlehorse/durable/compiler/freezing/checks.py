@@ -10,11 +10,11 @@ from types import FunctionType, ModuleType
 from typing import Any
 
 from littlehorse.durable import primitives
-from littlehorse.durable.compiler.classes import is_async_function
+from littlehorse.durable.compiler.freezing.classes import is_async_function
 from littlehorse.durable.compiler.freezing.lookup import Lookup, StaysLive
 from littlehorse.durable.compiler.freezing.methods import ANY_METHOD
-from littlehorse.durable.compiler.names import UNKNOWN, own_nodes
-from littlehorse.durable.compiler.sources import changed_path, path_of
+from littlehorse.durable.compiler.freezing.sources import changed_path, path_of
+from littlehorse.durable.compiler.syntax.names import UNKNOWN, own_nodes
 from littlehorse.durable.library.substitutes import substitute
 from littlehorse.durable.machine.statements import affects_process
 

@@ -9,14 +9,21 @@ import inspect
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from littlehorse.durable.compiler.names import UNKNOWN, Scoped, bound_names, is_lowered, own_nodes, parameter_names
-from littlehorse.durable.compiler.origins import Global, Origin, is_record_class
-from littlehorse.durable.compiler.sources import path_of
+from littlehorse.durable.compiler.freezing.origins import Global, Origin, is_record_class
+from littlehorse.durable.compiler.freezing.sources import path_of
+from littlehorse.durable.compiler.syntax.names import (
+    UNKNOWN,
+    Scoped,
+    bound_names,
+    is_lowered,
+    own_nodes,
+    parameter_names,
+)
 from littlehorse.durable.definitions import TaskDefinition, TaskMethod, WorkflowDefinition
 from littlehorse.durable.library.substitutes import substitute
 
 if TYPE_CHECKING:
-    from littlehorse.durable.compiler.freezing import Freezer, Unit
+    from littlehorse.durable.compiler.freezing.freezer import Freezer, Unit
 
 
 _REPLACED_MODULES = ("asyncio", "contextlib", "datetime", "decimal", "itertools", "littlehorse", "random", "time")

@@ -16,13 +16,13 @@ from littlehorse.durable.compiler.freezing.checks import (
     needs_event_loop,
 )
 from littlehorse.durable.compiler.freezing.lookup import Found, StaysLive
-from littlehorse.durable.compiler.names import UNKNOWN
-from littlehorse.durable.compiler.origins import Global
-from littlehorse.durable.compiler.sources import path_of
-from littlehorse.durable.compiler.trees import children, walk
+from littlehorse.durable.compiler.freezing.origins import Global
+from littlehorse.durable.compiler.freezing.sources import path_of
+from littlehorse.durable.compiler.syntax.names import UNKNOWN
+from littlehorse.durable.compiler.syntax.trees import children, walk
 
 if TYPE_CHECKING:
-    from littlehorse.durable.compiler.freezing import Freezer, Unit
+    from littlehorse.durable.compiler.freezing.freezer import Freezer, Unit
 
 _READERS_OF_ANNOTATIONS = ("__annotations__", "annotation", "get_annotations", "get_type_hints", "return_annotation")
 

@@ -8,13 +8,13 @@ from types import ModuleType
 from typing import TYPE_CHECKING
 
 from littlehorse.definitions.spec_extensions import stable_module_name
+from littlehorse.durable.compiler.freezing.live import Reach, changed_by
+from littlehorse.durable.compiler.freezing.origins import Global
+from littlehorse.durable.compiler.freezing.sources import attribute, globals_of
 from littlehorse.durable.compiler.freezing.units import Unit
-from littlehorse.durable.compiler.live import Reach, changed_by
-from littlehorse.durable.compiler.origins import Global
-from littlehorse.durable.compiler.sources import attribute, globals_of
 
 if TYPE_CHECKING:
-    from littlehorse.durable.compiler.freezing import Freezer
+    from littlehorse.durable.compiler.freezing.freezer import Freezer
 
 
 def review(freezer: Freezer) -> None:

@@ -11,10 +11,10 @@ from dataclasses import dataclass, field
 from types import FunctionType
 from typing import Any
 
-from littlehorse.durable.compiler import classes, sources
-from littlehorse.durable.compiler.origins import Global, Origin, Origins
+from littlehorse.durable.compiler.freezing import classes, sources
+from littlehorse.durable.compiler.freezing.origins import Global, Origin, Origins
+from littlehorse.durable.compiler.freezing.sources import Namespace, Project, attribute
 from littlehorse.durable.compiler.refusal import Location
-from littlehorse.durable.compiler.sources import Namespace, Project, attribute
 
 _WRAPPERS = ("functools", "typing", "typing_extensions")
 

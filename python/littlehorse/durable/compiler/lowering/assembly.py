@@ -10,10 +10,16 @@ from typing import Any
 from littlehorse.durable.compiler.lowering.comprehensions import Comprehensions
 from littlehorse.durable.compiler.lowering.liveness import find_live_variables
 from littlehorse.durable.compiler.lowering.statements import Statements
-from littlehorse.durable.compiler.lowering.templates import expression, statements
 from littlehorse.durable.compiler.lowering.tracked import Tracking
-from littlehorse.durable.compiler.names import declared_names, is_lowered, own_nodes, parameter_names, static_value
-from littlehorse.durable.compiler.trees import Transformer
+from littlehorse.durable.compiler.syntax.names import (
+    declared_names,
+    is_lowered,
+    own_nodes,
+    parameter_names,
+    static_value,
+)
+from littlehorse.durable.compiler.syntax.templates import expression, statements
+from littlehorse.durable.compiler.syntax.trees import Transformer
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 
 _LINEAR_BLOCKS_MAX = 4

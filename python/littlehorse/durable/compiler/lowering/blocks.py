@@ -8,8 +8,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from littlehorse.durable.compiler.lowering.templates import expression, statements
-from littlehorse.durable.compiler.names import local_names, own_nodes
+from littlehorse.durable.compiler.syntax.names import local_names, own_nodes
+from littlehorse.durable.compiler.syntax.templates import expression, statements
 
 Handlers = tuple[tuple[str, int | None], ...]
 

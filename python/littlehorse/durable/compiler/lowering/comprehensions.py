@@ -5,9 +5,9 @@ from __future__ import annotations
 import ast
 from typing import Any
 
-from littlehorse.durable.compiler.lowering.templates import expression, statements
-from littlehorse.durable.compiler.names import COMPREHENSIONS, SCOPES, own_nodes, suspends
-from littlehorse.durable.compiler.trees import Transformer
+from littlehorse.durable.compiler.syntax.names import COMPREHENSIONS, SCOPES, own_nodes, suspends
+from littlehorse.durable.compiler.syntax.templates import expression, statements
+from littlehorse.durable.compiler.syntax.trees import Transformer
 
 _CONSUMERS = frozenset((
     "all", "any", "dict", "extend", "frozenset", "join", "list", "max", "min", "next", "set", "sorted", "sum", "tuple",

@@ -6,9 +6,9 @@ import ast
 from typing import Any
 
 from littlehorse.durable.compiler.lowering.blocks import Blocks, Site
-from littlehorse.durable.compiler.lowering.templates import expression
-from littlehorse.durable.compiler.names import COMPREHENSIONS, SCOPES, static_value, suspends
-from littlehorse.durable.compiler.trees import operands, walk, with_replaced
+from littlehorse.durable.compiler.syntax.names import COMPREHENSIONS, SCOPES, static_value, suspends
+from littlehorse.durable.compiler.syntax.templates import expression
+from littlehorse.durable.compiler.syntax.trees import operands, walk, with_replaced
 
 
 def _has_receiver(call: ast.Call) -> bool:

@@ -6,8 +6,8 @@ import ast
 from collections.abc import Iterator
 
 from littlehorse.durable.compiler.lowering.blocks import Blocks
-from littlehorse.durable.compiler.names import own_nodes
-from littlehorse.durable.compiler.trees import walk
+from littlehorse.durable.compiler.syntax.names import own_nodes
+from littlehorse.durable.compiler.syntax.trees import walk
 
 
 def _reads(statement: ast.AST) -> set[str]:

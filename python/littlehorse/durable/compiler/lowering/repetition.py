@@ -8,7 +8,7 @@ import inspect
 from datetime import datetime, timedelta
 from decimal import Decimal
 
-from littlehorse.durable.compiler.names import UNKNOWN, static_value
+from littlehorse.durable.compiler.syntax.names import UNKNOWN, static_value
 
 _TAKING = {"clear", "discard", "get_nowait", "next", "pop", "popitem", "popleft", "remove", "rotate", "send"}
 _STORING = {"DELETE_SUBSCR", "STORE_ATTR", "STORE_DEREF"}

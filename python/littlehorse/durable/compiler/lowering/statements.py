@@ -9,9 +9,9 @@ from typing import Any
 
 from littlehorse.durable.compiler.lowering.expressions import Expressions
 from littlehorse.durable.compiler.lowering.repetition import is_repeatable
-from littlehorse.durable.compiler.lowering.templates import expression, statements
-from littlehorse.durable.compiler.names import SCOPES, bound_names, own_nodes, static_value, suspends
-from littlehorse.durable.compiler.trees import Transformer, walk
+from littlehorse.durable.compiler.syntax.names import SCOPES, bound_names, own_nodes, static_value, suspends
+from littlehorse.durable.compiler.syntax.templates import expression, statements
+from littlehorse.durable.compiler.syntax.trees import Transformer, walk
 from littlehorse.durable.library.substitutes import substitute
 
 _AWAIT_FIRST = "assign the result of this `await` to a variable first"

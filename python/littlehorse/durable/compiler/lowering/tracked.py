@@ -9,9 +9,9 @@ import ast
 import inspect
 from typing import Any
 
-from littlehorse.durable.compiler.lowering.templates import expression
-from littlehorse.durable.compiler.names import static_value
-from littlehorse.durable.compiler.trees import Transformer
+from littlehorse.durable.compiler.syntax.names import static_value
+from littlehorse.durable.compiler.syntax.templates import expression
+from littlehorse.durable.compiler.syntax.trees import Transformer
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 
 _RAW_ARGUMENTS = ("iterate", "Enumerated", "Zipped", "inspected", "receiver")

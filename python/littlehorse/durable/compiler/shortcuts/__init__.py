@@ -28,14 +28,9 @@ from types import GenericAlias, NoneType
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import CANCELLING, EXCEPTION, GUARDED
-from littlehorse.durable.compiler.freezing import Freezer
-from littlehorse.durable.compiler.graph import START, Graph, Step
-from littlehorse.durable.compiler.interfaces import local_of
+from littlehorse.durable.compiler.freezing.freezer import Freezer
 from littlehorse.durable.compiler.lowering.blocks import Blocks
 from littlehorse.durable.compiler.lowering.liveness import successors
-from littlehorse.durable.compiler.lowering.templates import statements
-from littlehorse.durable.compiler.names import SCOPES, bound_names, local_names, names_in, own_nodes, static_value
-from littlehorse.durable.compiler.places import Places
 from littlehorse.durable.compiler.shortcuts import calls
 from littlehorse.durable.compiler.shortcuts.annotations import Opaque
 from littlehorse.durable.compiler.shortcuts.conversions import Value
@@ -44,7 +39,19 @@ from littlehorse.durable.compiler.shortcuts.fan_outs import FanOut, position_of
 from littlehorse.durable.compiler.shortcuts.paths import Cursor, Kept, Locals, Loop, Path, Point
 from littlehorse.durable.compiler.shortcuts.plan import Plan
 from littlehorse.durable.compiler.shortcuts.terms import Unsupported
-from littlehorse.durable.compiler.trees import walk
+from littlehorse.durable.compiler.spec.graph import START, Graph, Step
+from littlehorse.durable.compiler.spec.interfaces import local_of
+from littlehorse.durable.compiler.spec.places import Places
+from littlehorse.durable.compiler.syntax.names import (
+    SCOPES,
+    bound_names,
+    local_names,
+    names_in,
+    own_nodes,
+    static_value,
+)
+from littlehorse.durable.compiler.syntax.templates import statements
+from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.machine.operations import ASK, CHILD, RECEIVE, TASK
 

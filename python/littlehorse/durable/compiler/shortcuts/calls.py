@@ -13,17 +13,17 @@ from typing import Any, get_origin
 
 from littlehorse.definitions.spec_extensions import NOW
 from littlehorse.durable.activation.borders import user_task_node
-from littlehorse.durable.compiler.graph import Graph, Step
-from littlehorse.durable.compiler.interfaces import evaluated
-from littlehorse.durable.compiler.masked_defaults import hidden_defaults, masked_defaults
-from littlehorse.durable.compiler.names import static_value
 from littlehorse.durable.compiler.shortcuts import terms
 from littlehorse.durable.compiler.shortcuts.annotations import is_json, plain
 from littlehorse.durable.compiler.shortcuts.conversions import Value
 from littlehorse.durable.compiler.shortcuts.expressions import bound_arguments
 from littlehorse.durable.compiler.shortcuts.paths import Locals, Path, Point
 from littlehorse.durable.compiler.shortcuts.terms import Term, Unsupported, is_present, leaves, message, term, variable
-from littlehorse.durable.compiler.trees import walk
+from littlehorse.durable.compiler.spec.graph import Graph, Step
+from littlehorse.durable.compiler.spec.interfaces import evaluated
+from littlehorse.durable.compiler.spec.masked_defaults import hidden_defaults, masked_defaults
+from littlehorse.durable.compiler.syntax.names import static_value
+from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.machine.operations import ASK, CHILD, EMIT, RECEIVE, SLEEP, TASK
 from littlehorse.model.wf_spec_pb2 import Node, ThreadSpec
 from littlehorse.values.converter.json_values import is_pydantic_model

@@ -8,13 +8,13 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from littlehorse.definitions import spec_extensions as names
-from littlehorse.durable.compiler.graph import Graph
 from littlehorse.durable.compiler.lowering.blocks import Blocks
 from littlehorse.durable.compiler.shortcuts import terms
 from littlehorse.durable.compiler.shortcuts.annotations import Opaque
 from littlehorse.durable.compiler.shortcuts.calls import Arrival
 from littlehorse.durable.compiler.shortcuts.paths import Kept, Locals, Loop, Path, Point
 from littlehorse.durable.compiler.shortcuts.terms import Term, Unsupported, leaves, message, variable
+from littlehorse.durable.compiler.spec.graph import Graph
 from littlehorse.model.wf_spec_pb2 import Edge
 
 _BYTES_MAX = 640 << 10

@@ -8,9 +8,9 @@ from typing import Any
 
 from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, WORKFLOW_FRAMES, class_name
 from littlehorse.durable.activation.failures import failure_data
-from littlehorse.durable.compiler.names import static_value
 from littlehorse.durable.compiler.shortcuts.conversions import Conversions, Value
 from littlehorse.durable.compiler.shortcuts.terms import Term, Unsupported, all_of, bounded, constant, negated, term
+from littlehorse.durable.compiler.syntax.names import static_value
 from littlehorse.exceptions import LHTaskException
 
 _OF_BUSINESS_EXCEPTIONS = {"exception_name": "name", "message": "text"}

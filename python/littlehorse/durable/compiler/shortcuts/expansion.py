@@ -10,12 +10,19 @@ import asyncio
 import contextlib
 from typing import Any
 
-from littlehorse.durable.compiler.freezing import Freezer
-from littlehorse.durable.compiler.lowering.templates import expression, statements
-from littlehorse.durable.compiler.names import SCOPES, bound_names, own_nodes, parameter_names, static_value, suspends
+from littlehorse.durable.compiler.freezing.freezer import Freezer
 from littlehorse.durable.compiler.shortcuts.hoisting import Hoisting
 from littlehorse.durable.compiler.shortcuts.terms import Unsupported
-from littlehorse.durable.compiler.trees import walk
+from littlehorse.durable.compiler.syntax.names import (
+    SCOPES,
+    bound_names,
+    own_nodes,
+    parameter_names,
+    static_value,
+    suspends,
+)
+from littlehorse.durable.compiler.syntax.templates import expression, statements
+from littlehorse.durable.compiler.syntax.trees import walk
 
 _ZIP = """\
 REST, INDEX = SECOND, 0

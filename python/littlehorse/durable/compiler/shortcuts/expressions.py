@@ -12,7 +12,6 @@ from decimal import Decimal
 from types import GenericAlias, NoneType
 from typing import Any, get_args, get_origin
 
-from littlehorse.durable.compiler.names import UNKNOWN, static_value
 from littlehorse.durable.compiler.shortcuts import exceptions
 from littlehorse.durable.compiler.shortcuts.annotations import TEXTS, default_of, is_json, plain
 from littlehorse.durable.compiler.shortcuts.conversions import (
@@ -35,6 +34,7 @@ from littlehorse.durable.compiler.shortcuts.terms import (
     negated,
     term,
 )
+from littlehorse.durable.compiler.syntax.names import UNKNOWN, static_value
 from littlehorse.values.converter.json_values import is_pydantic_model, to_json_value
 from littlehorse.values.converter.reflection import field_annotations
 

@@ -11,9 +11,6 @@ from typing import Any, get_args
 
 from littlehorse.definitions.spec_extensions import AT_ONCE, AWAITED, INDEX_VARIABLE
 from littlehorse.durable import primitives
-from littlehorse.durable.compiler.graph import START, Step
-from littlehorse.durable.compiler.interfaces import local_of
-from littlehorse.durable.compiler.names import UNKNOWN, static_value
 from littlehorse.durable.compiler.shortcuts.annotations import plain
 from littlehorse.durable.compiler.shortcuts.calls import Arrival, Operand, filled, inputs_of, passed, result, result_of
 from littlehorse.durable.compiler.shortcuts.conversions import Value
@@ -28,7 +25,10 @@ from littlehorse.durable.compiler.shortcuts.terms import (
     term,
     variable,
 )
-from littlehorse.durable.compiler.trees import walk
+from littlehorse.durable.compiler.spec.graph import START, Step
+from littlehorse.durable.compiler.spec.interfaces import local_of
+from littlehorse.durable.compiler.syntax.names import UNKNOWN, static_value
+from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.machine.operations import CHILD, TASK
 from littlehorse.model.wf_spec_pb2 import Node, ThreadSpec
 

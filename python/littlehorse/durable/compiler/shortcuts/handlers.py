@@ -7,11 +7,11 @@ import json
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import ACTION_VARIABLE, CANCELLING, OPERAND_VARIABLE
-from littlehorse.durable.compiler.names import static_value
 from littlehorse.durable.compiler.shortcuts import exceptions
 from littlehorse.durable.compiler.shortcuts.conversions import Value
 from littlehorse.durable.compiler.shortcuts.paths import Locals, Path, Point
 from littlehorse.durable.compiler.shortcuts.terms import FALSE, NONE, Term, Unsupported, constant, term, variable
+from littlehorse.durable.compiler.syntax.names import static_value
 
 Action = tuple[Any, ...]
 """As in `machine/frames.py`, with a term for an exception or a result."""

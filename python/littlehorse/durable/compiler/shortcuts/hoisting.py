@@ -9,10 +9,11 @@ import inspect
 from typing import Any
 
 from littlehorse.durable import primitives
-from littlehorse.durable.compiler.freezing import Freezer, Unit
+from littlehorse.durable.compiler.freezing.freezer import Freezer, Unit
 from littlehorse.durable.compiler.lowering.comprehensions import inside_loops, loops_of
-from littlehorse.durable.compiler.lowering.templates import expression, statements
-from littlehorse.durable.compiler.names import (
+from littlehorse.durable.compiler.shortcuts.expressions import bound_arguments
+from littlehorse.durable.compiler.shortcuts.terms import Unsupported
+from littlehorse.durable.compiler.syntax.names import (
     SCOPES,
     local_names,
     loop_variables,
@@ -21,9 +22,8 @@ from littlehorse.durable.compiler.names import (
     static_value,
     suspends,
 )
-from littlehorse.durable.compiler.shortcuts.expressions import bound_arguments
-from littlehorse.durable.compiler.shortcuts.terms import Unsupported
-from littlehorse.durable.compiler.trees import Transformer, copied, operands, walk, with_replaced
+from littlehorse.durable.compiler.syntax.templates import expression, statements
+from littlehorse.durable.compiler.syntax.trees import Transformer, copied, operands, walk, with_replaced
 
 _HELPERS_MAX = 200
 """Number of calls that are replaced. Helpers that call each other several times multiply."""

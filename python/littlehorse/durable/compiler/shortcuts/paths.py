@@ -13,11 +13,11 @@ from typing import Any, NamedTuple, Self, get_args, get_origin
 
 from littlehorse.definitions.spec_extensions import ERROR_VARIABLE
 from littlehorse.durable.compiler.lowering.blocks import Handlers
-from littlehorse.durable.compiler.names import UNKNOWN, static_value
 from littlehorse.durable.compiler.shortcuts.annotations import Opaque, is_immutable, plain
 from littlehorse.durable.compiler.shortcuts.conversions import CONTAINING, SHARED, Value
 from littlehorse.durable.compiler.shortcuts.expressions import Expressions
 from littlehorse.durable.compiler.shortcuts.terms import NONE, Term, Unsupported, constant, is_present, term, variable
+from littlehorse.durable.compiler.syntax.names import UNKNOWN, static_value
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.converter.reflection import field_annotations
 

@@ -11,7 +11,6 @@ from types import NoneType
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import AWAITED, EXCEPTION, GUARDED, RAISE, RETURN_NODE, TIMEOUT
-from littlehorse.durable.compiler.graph import START, Graph, Step
 from littlehorse.durable.compiler.lowering.blocks import Blocks
 from littlehorse.durable.compiler.shortcuts import calls, exceptions
 from littlehorse.durable.compiler.shortcuts.calls import Arrival
@@ -32,6 +31,7 @@ from littlehorse.durable.compiler.shortcuts.terms import (
     term,
     variable,
 )
+from littlehorse.durable.compiler.spec.graph import START, Graph, Step
 from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.durable.machine.operations import ASK
 from littlehorse.durable.options import RESULT

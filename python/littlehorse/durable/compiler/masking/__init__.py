@@ -1,0 +1,1 @@
+"""Finds which values derive from which, so that masks follow them."""

@@ -1,0 +1,1 @@
+"""Builds the WfSpec of a workflow, with its interfaces and its source."""

@@ -1,0 +1,81 @@
+"""Registers a task with the JSON Schemas of its parameters and its result."""
+
+from __future__ import annotations
+
+import json
+import logging
+from collections.abc import Mapping
+from typing import Any
+
+import grpc
+
+from littlehorse.config import LHConfig
+from littlehorse.connection.admin.client import rpc_on
+from littlehorse.connection.admin.task_schema_pb2 import PutTaskDefWithSchemaRequest
+from littlehorse.connection.reads import UNIMPLEMENTED, ignoring
+from littlehorse.definitions.spec_extensions import stable_module_name
+from littlehorse.durable.definitions import TaskDefinition
+from littlehorse.durable.deploying.job_workflow import stored_options
+from littlehorse.model import TaskDefId
+from littlehorse.values.schemas.comparison import Kind, differences
+from littlehorse.worker.task_registration import put_task_def
+
+_log = logging.getLogger("littlehorse.workflow")
+_UNKNOWN = (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.PERMISSION_DENIED)
+FOR_ALL_WORKERS = "+"
+"""End of an id that no worker has, so that the server hands the schemas to all of them."""
+
+
+def function_path(task: TaskDefinition[..., Any]) -> str:
+    """Returns the name of the function of a task with its module."""
+    return f"{stable_module_name(str(task.__module__))}.{getattr(task, '__qualname__', task.name)}"
+
+
+def put_with_schemas(task: TaskDefinition[..., Any], config: LHConfig, timeout: float, release: int | None) -> bool:
+    """Registers the TaskDef; without its schemas while a server runs an earlier release. Raises as `put_task_def`.
+
+    Returns False, and changes nothing, if a newer release of the program has registered it (02/E-1398).
+    """
+    stored = stored_schemas(task.name, config, timeout)
+    if release is not None and (in_force := stored.get("release", -1)) > release:
+        _log.warning("Task %s: that of release %s stays in force, because %s is older", task.name, in_force, release)
+        return False
+    known = {"function": function_path(task)} | ({} if release is None else {"release": release})
+    known |= stored_options(task.declared_options)
+    schema = {"json": json.dumps(_with_earlier(task.schemas(), stored) | known)}
+
+    def call(rpc: str, request: Any) -> Any:
+        if rpc == "PutTaskDef":
+            put = PutTaskDefWithSchemaRequest(name=request.name, task_def=request, schema=schema)
+            with ignoring(UNIMPLEMENTED):
+                return rpc_on(config.channel(), "PutTaskDefWithSchema")(put, timeout=timeout)
+        return getattr(config.stub(), rpc)(request, timeout=timeout)
+
+    put_task_def(call, task.implementation, task.name)
+    return True
+
+
+def function_id(stored: Mapping[str, Any]) -> str:
+    """Returns the id of the schemas of the function that was deployed last."""
+    return str(stored.get("id", "")).removesuffix(FOR_ALL_WORKERS)
+
+
+def _with_earlier(schemas: dict[str, Any], stored: Mapping[str, Any]) -> dict[str, Any]:
+    """Adds the inputs of earlier deployments that had further fields, which jobs may still bring (04/E-1405)."""
+    earlier = [
+        inputs
+        for inputs in filter(None, (stored.get("inputs"), *stored.get("earlier", ())))
+        if any(it.kind is Kind.DROPPED and it.path[1:] for it in differences(inputs, schemas["inputs"]))
+    ]
+    return schemas | {"earlier": earlier, "id": schemas["id"] + FOR_ALL_WORKERS} if earlier else schemas
+
+
+def stored_schemas(name: str, config: LHConfig, timeout: float) -> dict[str, Any]:
+    """Returns the schemas of a TaskDef; none if they are unknown."""
+    try:
+        stored = rpc_on(config.channel(), "GetTaskDefSchema")(TaskDefId(name=name), timeout=timeout)
+    except grpc.RpcError as error:
+        if error.code() not in _UNKNOWN:
+            raise
+        return {}
+    return dict(json.loads(stored.json or "{}"))

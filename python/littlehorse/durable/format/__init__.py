@@ -1,0 +1,22 @@
+"""Declares everything that open runs depend on. `README.md` follows one workflow through all of it.
+
+Runs last for months, and workers of several releases serve them together. So nothing that is declared here may be
+renamed, removed or given another meaning; a release may only add what older workers can ignore, or else must raise a
+version. `tests/released` has open runs and bundles of earlier releases, which fail if that rule is broken.
+
+| File | Declares |
+|---|---|
+| `bundle.py` | the frozen code of a version, and its digests |
+| `units.py`, `trees.py` | its definitions and constants, and their syntax trees |
+| `functions.py` | its functions, and the sites at which they wait |
+| `nodes.py` | the kinds of operations, and their nodes in the WfSpec |
+| `shortcuts.py` | the points to which the server can take a run by itself |
+| `flows.py` | which values derive from which, for masks |
+| `outlines.py` | the annotations of its helpers, for migrations |
+| `rows.py` | the state of a run |
+| `notes.py` | what activations record beside that state |
+| `host.py` | what frozen code calls in its worker |
+
+The types are `TypedDict`s of JSON data, so they cost nothing at run time. What the compiler writes as a tuple is a list
+in a bundle that was read from the server. This package imports nothing else of `littlehorse.durable`.
+"""

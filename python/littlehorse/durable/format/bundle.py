@@ -1,0 +1,162 @@
+"""Defines the stored form of a version's frozen code: JSON that is the same on every Python version.
+
+A bundle has three parts, because they change for different reasons:
+
+* `code` follows from the source. Its digest decides whether a worker has this version as its own.
+* `data` has the constants that were computed at import, for example from the environment.
+* `lines` has what can change without a change in behaviour, such as line numbers. No digest covers it.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import zlib
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Final, NotRequired, TypedDict
+
+from littlehorse.durable.format.flows import Flows
+from littlehorse.durable.format.functions import StoredAwait, StoredFunction
+from littlehorse.durable.format.nodes import StoredNode
+from littlehorse.durable.format.outlines import Outline
+from littlehorse.durable.format.rows import ConstantRows
+from littlehorse.durable.format.shortcuts import StoredShortcuts
+from littlehorse.durable.format.units import Entry, StoredNamespace, StoredUnit
+
+RELIED_ON: Final = "relied_on"
+LIVE_PARAMETERS: Final = "live_parameters"
+
+_BUNDLE_BYTES_MAX = 128 << 20
+"""Size of the JSON at which decompression ends."""
+
+
+class Interface(TypedDict):
+    """What the decorator and the source of the workflow function say about it."""
+
+    hidden_defaults: NotRequired[list[str]]
+    """The masked parameters whose defaults only a worker supplies (03/E-1357)."""
+    workflow: str
+    signature: ConstantRows
+    """An `rt:Definition` with its parameters and its result."""
+    variables: dict[str, str]
+    """The Python names of its parameters and variables, by their names in the WfSpec."""
+    types: dict[str, ConstantRows]
+    """The annotations of variables by their Python names, and those of the hidden variables of shortcuts."""
+    results: list[str]
+    """The variables to which a statement assigns the result of a task."""
+    masked: list[str]
+    searchable: list[str]
+    main: Entry
+    """What a run calls: the function, or the wrapper that a decorator has put around it."""
+
+
+class Code(Interface):
+    """Everything that determines what a version does, except for its computed constants."""
+
+    shortcuts: StoredShortcuts
+    unchecked_events: NotRequired[list[str]]
+    """The events and requests whose types only a run knows, so that its worker checks them (03/E-1550)."""
+    external: list[str]
+    """The names of the tasks that other programs execute."""
+    aliases: dict[str, str]
+    """The names of exception classes, by further names that their modules have for them (03/E-1367)."""
+    machine: int
+    """The `VERSION` of `machine/runtime.py` that it needs."""
+    units: list[StoredUnit]
+    """The unit at index N has the entry `u:N`."""
+    namespaces: list[StoredNamespace]
+    functions: list[StoredFunction]
+    """By the numbers with which rows refer to them."""
+    main_step: int | None
+    """The number of the step of the workflow function; None if a decorator wraps that."""
+    nodes: dict[str, StoredNode]
+    """By their names in the WfSpec."""
+    packages: list[str]
+    """The installed packages that it uses, whose classes rows may therefore name."""
+    uses_context: bool
+    """Whether it reads context variables, so that each asyncio task needs a context."""
+
+
+class UnitLines(TypedDict):
+    """Where a unit was written."""
+
+    file: str
+    """`<littlehorse>` for a part of `library/`."""
+    lines: list[int]
+    """The line of each node of its tree, in the order in which `trees.py` visits them."""
+
+
+class ReliedOn(TypedDict):
+    """What the code may use of a class that the exceptions of its tasks can bring (03/E-1362)."""
+
+    bases: list[str]
+    attributes: list[str]
+
+
+class Lines(TypedDict):
+    """What a version knows beyond its behaviour. A deployment adds the keys that are not required."""
+
+    units: dict[Entry, UnitLines]
+    sites: list[dict[str, int]]
+    """For each function, the lines of its sites."""
+    awaits: list[list[StoredAwait]]
+    """For each function, the text of its sites."""
+    flows: Flows
+    helper_types: dict[str, Outline]
+    """The annotations in other functions than the workflow's, by where they are written (03/E-1391)."""
+    raised: NotRequired[list[str]]
+    """The exception classes that the code names, and that its tasks or children know too."""
+    relied_on: NotRequired[dict[str, ReliedOn]]
+    """By the names of the classes."""
+    live_parameters: NotRequired[dict[str, list[list[str]]]]
+    """The positional and the keyword-only parameters of the live functions and classes, by `MODULE.NAME`."""
+
+
+def _digest(data: object) -> str:
+    return hashlib.sha256(json.dumps(data, sort_keys=True, separators=(",", ":")).encode()).hexdigest()
+
+
+@dataclass(frozen=True)
+class Bundle:
+    """The frozen code of one version."""
+
+    code: Code
+    data: dict[Entry, ConstantRows]
+    lines: Lines
+
+    @cached_property
+    def code_digest(self) -> str:
+        """Identifies the code."""
+        return _digest(self.code)
+
+    @cached_property
+    def data_digest(self) -> str:
+        """Identifies the computed constants."""
+        return _digest(self.data)
+
+    @cached_property
+    def header(self) -> str:
+        """The first input of the version's activations."""
+        return json.dumps({"code": self.code_digest, "data": self.data_digest})
+
+    def to_bytes(self) -> bytes:
+        """Returns the form that the server stores."""
+        return zlib.compress(json.dumps([self.code, self.data, self.lines], separators=(",", ":")).encode())
+
+    @classmethod
+    def from_bytes(cls, stored: bytes) -> Bundle:
+        """Reverses `to_bytes`. Raises ValueError."""
+        try:
+            return cls(*json.loads(zlib.decompressobj().decompress(stored, _BUNDLE_BYTES_MAX)))
+        except (zlib.error, TypeError, RecursionError) as error:
+            raise ValueError(str(error)) from error
+
+
+def digests_in(header: str) -> tuple[str, str]:
+    """Returns the digests of the code and of the data; empty ones for a text that is no header."""
+    try:
+        digests = json.loads(header)
+        return digests["code"], digests["data"]
+    except (ValueError, LookupError, TypeError):
+        return "", ""

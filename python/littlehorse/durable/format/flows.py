@@ -1,0 +1,28 @@
+"""Declares from which sources each value that leaves a run can derive, so that masks follow it (03/E-1136)."""
+
+from typing import NotRequired, TypedDict
+
+Source = str
+"""Where a value has entered the run:
+
+* `NAME` is a variable of the workflow function,
+* `TARGET#PLACE` is the result of an operation; only a task or a workflow is named, and the place may be unknown, and
+* `!TARGET#PLACE` is its failure.
+"""
+
+
+class Flows(TypedDict):
+    """A value is masked if one of its sources was masked in this run."""
+
+    results: dict[str, list[Source]]
+    """By the line of the `return` statement; under the empty key, those of all."""
+    variables: dict[str, list[Source]]
+    arguments: dict[Source, dict[str, dict[str, list[Source]]]]
+    """By the operation, the line of the workflow function that calls the helper in which it is (else an empty key),
+    and the parameter. `*` stands for its options."""
+    lines: dict[str, list[Source]]
+    """Everything that each `FILE:LINE` computes with, which an exception from there may quote."""
+    unnamed: list[Source]
+    """The operations whose results a shortcut may keep outside the variables."""
+    partly_masked: NotRequired[list[Source]]
+    """The operations that are masked only because a masked variable derives from them (03/E-1285)."""

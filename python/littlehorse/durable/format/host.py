@@ -1,0 +1,127 @@
+"""Declares what frozen code calls in its worker.
+
+A bundle contains the user's functions and the parts of `library/` that they reach, but not the machine. The code of
+every release therefore runs on the machine of the worker's release, and needs everything that is listed here.
+"""
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Final, Protocol
+
+GLOBALS: Final = {
+    "_rt_": "the module `machine/runtime.py`",
+    "_live_": "the variables of the worker's own program, by their entries",
+}
+"""What each module of frozen code has besides the names of its namespace."""
+
+RUNTIME: Final = {
+    "frames": ("Coroutine", "Generator", "AsyncGenerator", "Advance", "Awaiting", "awaitable", "returning", "Fault"),
+    "loops": ("iterate", "next", "aiter", "END", "Cursor", "KeyCursor", "Enumerated", "Zipped", "Selections"),
+    "try": ("BaseException", "exception", "exc_info", "is_caught", "Star", "Copy"),
+    "with": ("exit_method", "entered", "leaving"),
+    "tracking": ("touch", "view", "holder", "receiver", "inspected"),
+    "asyncio": ("scope", "Loop", "Future", "Task", "Waiting", "Handle", "Yield", "pause", "cancel_for_deadline"),
+    "operations": ("Definition", "Call", "Converted", "Operation", "Renewing", "placed"),
+    "time and chance": ("time", "time_ns", "now", "utcnow", "today", "due_time", "generator"),
+}
+"""The names in `_rt_` by their purpose. Bundles and rows refer to the same objects as `rt:NAME`."""
+
+IMPORTED: Final = {
+    "littlehorse.durable.direct": ("CANCELLED_HANDLER", "RunIdentity"),
+    "littlehorse.exceptions": ("SerdeException",),
+}
+"""What the parts of `library/` in a bundle import by path."""
+
+LIBRARY_NAMES: Final = {
+    "_pool_": "the variable of `each` with its busy tasks and its postponed operations",
+    "_Acquirable": "the base class of locks, whose `with` statements catch no exception",
+    "_task": "the attribute of a timeout with the task that it limits",
+}
+"""The reverse direction: what activations look for in the frames and objects of a frozen `library/`."""
+
+
+class FrozenFrame(Protocol):
+    """`_f_`, the first parameter of a step. The second one, `_v_`, is the result of what the frame has waited for."""
+
+    pc: int | None
+    """The block to execute."""
+    blocks: tuple[tuple[str, object], ...]
+    """The open `try` statements, to which a step appends."""
+
+    def pin(self, name: str) -> None:
+        """Follows each assignment to a variable of the workflow function, so that a correction can replace it."""
+
+    def resumed_action(self) -> tuple[object, ...]:
+        """Ends a handler, and returns the action that it has interrupted."""
+
+
+class FrozenFuture(Protocol):
+    """What `library/` uses of a future beyond the interface of asyncio."""
+
+    value: object
+    """The message of a cancellation."""
+
+    def cancelled_error(self) -> BaseException:
+        """Returns the exception for those that wait for a cancelled future."""
+
+
+class FrozenTask(FrozenFuture, Protocol):
+    """Likewise, of a task."""
+
+    deferral: int | None
+    """Set while a cancellation waits for the end of a cleanup."""
+
+    def end_deferral(self, handlers: int = 0) -> None:
+        """Has the next `await` cancelled, unless the task is in more than some new handlers."""
+
+
+class FrozenHandle(Protocol):
+    """Likewise, of `Handle(callback, arguments)`."""
+
+    def at(self, when: float, place: int | None, limited: FrozenTask | None = None) -> "FrozenHandle":
+        """Starts the timer. `limited` is the task that the callback cancels."""
+
+
+class FrozenLoop(Protocol):
+    """Likewise, of `scope.loop`."""
+
+    main: FrozenTask | None
+    tasks: Mapping[int, FrozenTask]
+    busy_handlers: int
+
+    def count_handlers(self, change: int) -> None:
+        """Records that the next task is a handler that has taken an event (1), or that one has finished (-1)."""
+
+    def listeners(self, name: str | None = None) -> Sequence[FrozenFuture]:
+        """Returns the operations that take events for handlers."""
+
+    def take_unread(self, name: str, key: str | None) -> Sequence[object]:
+        """Removes the oldest event that was put back, and returns a list with its content; empty if there is none."""
+
+    def wait_until(self, condition: Callable[[], object]) -> Awaitable[None]:
+        """Returns a future that is done when a condition has been true."""
+
+
+class FrozenHost(Protocol):
+    """`scope.host`."""
+
+    run_id: str
+
+    def read_content(self, content: object, annotation: object, what: str) -> object:
+        """Returns the JSON data of an event or a form as a value of a type. Raises SerdeException.
+
+        `what` begins the message of the error: `The event NAME`, `The request NAME` or `The previous answer`.
+        """
+
+    def storable_annotation(self, annotation: object) -> object:
+        """Returns an annotation without the metadata of `Annotated`."""
+
+    def parameter_annotations(self, function: Callable[..., object]) -> tuple[object, ...]:
+        """Returns the annotations of the parameters of a handler."""
+
+
+class FrozenScope(Protocol):
+    """`rt:scope`, which stands for the current activation."""
+
+    host: FrozenHost
+    loop: FrozenLoop
+    task: FrozenTask | None

@@ -1,0 +1,50 @@
+"""Declares the kinds of operations, and what a bundle says about the nodes at which the server executes them.
+
+A new kind of wait needs:
+
+1. its name here,
+2. a function in `primitives.py` for direct calls, and one with the same name in `library/` that awaits a `Call`,
+3. a row in `compiler/spec/places.py`, which recognises its calls, and its node in `compiler/spec/graph.py`, and
+4. its arguments and its outcome in `activation/`.
+"""
+
+from typing import Final, Literal, TypedDict
+
+TASK: Final = "task"
+CHILD: Final = "child"
+"""A child run that is awaited."""
+START: Final = "start"
+"""The start of an independent run."""
+RENEW: Final = "renew"
+"""`continue_as_new`."""
+SLEEP: Final = "sleep"
+DEADLINE: Final = "deadline"
+"""A timer that no branch awaits, such as that of a timeout."""
+RECEIVE: Final = "receive"
+HANDLE: Final = "handle"
+"""Takes all events or requests of a name for a handler."""
+REPLY: Final = "reply"
+"""The answer to a request."""
+EMIT: Final = "emit"
+SEND: Final = "send"
+"""An event for another run."""
+ASK: Final = "ask"
+"""A user task."""
+WAIT: Final = "wait"
+"""No operation, but a node at which a branch waits for other branches or for a condition."""
+
+NodeKind = Literal[
+    "task", "child", "start", "renew", "sleep", "deadline", "receive", "handle", "reply", "emit", "send", "ask", "wait"
+]
+
+
+class StoredNode(TypedDict):
+    """The node of one place and one of its targets."""
+
+    kind: NodeKind
+    target: str | None
+    """The name of its task, workflow, event or form."""
+    place: int | None
+    """The number that frozen code passes with the call. None for the node of calls that the source does not show."""
+    awaited: str
+    """The node that has the outcome: this one, or for a child run the one that waits for it."""

@@ -1,0 +1,60 @@
+"""Declares the notes: what the activations of a run record beside its objects, in the header of each change.
+
+A worker passes on the notes that it does not know, so a new one needs no new version if older workers may ignore it.
+"""
+
+from typing import TypedDict
+
+from littlehorse.durable.format.flows import Source
+
+Fingerprint = list[str | int]
+"""Recognises a text without showing it: its first and its last character, its length and its CRC-32."""
+
+
+class Notes(TypedDict, total=False):
+    """Numbers of operations are those of `rt:Operation`."""
+
+    clock: int
+    """The time of the latest early activation in ms, which came from its worker's clock. Time does not go back."""
+
+    # Masks (03/E-1136)
+    masked: list[Source]
+    """The sources that were masked."""
+    masked_in: str
+    """The digest of the code whose places these name. After a migration, all places of their targets count."""
+    texts: list[Fingerprint]
+    """Masked texts, which are also recognised inside other values."""
+
+    # Variables
+    withheld: list[str]
+    """The large variables that have changed, and that the server shows only when the run waits or ends."""
+    debt: int
+    """The number of items of large variables that were shown, less a credit for each activation."""
+
+    # Shortcuts (03/E-1132, E-1133)
+    is_behind: bool
+    """Shortcuts were allowed, so the server may have moved on from where the frame is."""
+    digests: dict[str, str]
+    """Digests of what the server has in the variables that shortcuts read."""
+    pause: int
+    """The number of activations that allow no shortcuts, because the variables to check were large."""
+    hidden: list[str]
+    """Hidden variables, as `ActivationVariable`s in Base64, that came before the outcome that says where to move."""
+    is_cancelled: bool
+    """So has the cancellation of the run."""
+
+    # Repairs (03/E-1150, E-1151)
+    postponed: list[int]
+    """The failed operations that `each` keeps from the workflow until its other calls have ended."""
+    postponed_in: str
+    """The run in which they have failed. A rerun has another id."""
+    renewed: list[int]
+    """The sleeps that a rescue has started again."""
+    expired: int
+    """The latest timeout that has expired, which a rescue starts again if its TimeoutError has ended the run."""
+    rivalled: int
+    """The latest operation that has failed while the workflow could have continued without it (03/E-1574)."""
+    timeout_ms: int
+    """The shortest timer that limited the work at that time."""
+    has_rivals: bool
+    """What builds before `rivalled` have written instead. It stands for all operations."""
