@@ -34,6 +34,9 @@ _RECORDS_MAX = 200
 _JSON_DEPTH_MAX = 48
 """Nesting of data under `Any` that is examined. It ends the walk through a list that contains itself."""
 
+_JSON_WIDTH_MAX = 500_000
+"""Number of the parts at one depth. Lists that share their items may have more ways through them than JSON can list."""
+
 _PLAIN_ZONE = "({0}.tzinfo is {utc} or {0}.tzinfo is None or {is_plain_zone}({0}.tzinfo))"
 _CONDITIONS: dict[type, str] = {
     str: "",
@@ -95,9 +98,11 @@ def is_plain_json(data: object) -> bool:
                 below += part
             elif not ((cls is int and -(2**63) <= part < 2**63) or (cls is float and part - part == 0)):
                 return False
+            if len(below) > _JSON_WIDTH_MAX:
+                return False
         if not below:
             return True
-        level = list(dict(zip(map(id, below), below, strict=True)).values())  # shared parts count once
+        level = below
     return False
 
 
