@@ -68,6 +68,7 @@ WORKER = (Figure("tasks_per_s", "tasks/s", True), Figure("worker_cpu_us_per_task
 CLIENT = (Figure("jobs_per_s", "jobs/s", True), Figure("client_cpu_us_per_job", "µs"))
 RUNS = (Figure("runs_per_s", "runs/s", True), Figure("worker_cpu_ms", "ms"), Figure("server_cpu_ms", "ms"))
 AGAINST_PEERS = (Figure("runs_ratio_to_restate", "", True), Figure("runs_ratio_to_dbos", "", True), *RUNS, *DELAY)
+AGAINST_RESTATE = (Figure("runs_ratio_to_restate", "", True), *RUNS)
 AGAINST_PLAIN = (Figure("runs_ratio_to_plain", "", True), *RUNS)
 UNKNOWN = Durability(fsync=False, shards=0, replication_factor=0)
 """Durability of a case that could not be run."""
@@ -155,6 +156,9 @@ CASES: dict[str, Case] = {
     ),
     "peers": Case(native.peers, SPEED, is_quick=False),
     "order": Case(partial(python.workflow, "order"), AGAINST_PEERS),
+    "order_rich": Case(partial(python.order_variant, "rich"), AGAINST_RESTATE),
+    "order_waiting": Case(partial(python.order_variant, "waiting"), AGAINST_RESTATE),
+    "order_workers": Case(python.three_workers, (Figure("worker_cpu_ratio_to_one", ""), *RUNS)),
     "agent": Case(partial(python.workflow, "agent"), AGAINST_PEERS),
     "batch": Case(partial(python.workflow, "batch"), AGAINST_PEERS),
     "order_secured": Case(production.secured, AGAINST_PLAIN),

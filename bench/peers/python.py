@@ -1,8 +1,8 @@
 """Runs the cases with one Python client process and one worker process, here and on other systems.
 
 Each has the medians of the figures that `programs/load.py` prints. A side that it is compared with adds the same under
-its name, such as `restate_runs_per_s`, and for rates and latencies the median of ours ÷ theirs within each round, such
-as `runs_ratio_to_restate` and `p99_ratio_to_dbos`.
+its name, such as `restate_runs_per_s`, and for rates, latencies and the workers' time the median of ours ÷ theirs
+within each round, such as `runs_ratio_to_restate` and `p99_ratio_to_dbos`.
 """
 
 import contextlib
@@ -16,6 +16,7 @@ from functools import partial
 from pathlib import Path
 
 from bench.cases.throughput import alternate
+from bench.peers.programs import variant
 from bench.peers.servers import await_line, peers_python, run, running, running_postgres, running_redis, running_restate
 from bench.process import wait_until_idle
 from bench.server import Server, running_server
@@ -33,20 +34,21 @@ class Application:
     worker_server: str | None
     server_process_ids: tuple[int, ...] = ()
     environment: Mapping[str, str] = field(default_factory=dict)
+    worker_processes: int = 1
 
     def measure(self, load: str, setting: Setting, *, with_single_runs: bool = False) -> dict[str, float]:
-        """Runs a load beside a new worker, and returns its figures once the server is idle. The load checks results."""
+        """Runs a load beside new workers, and returns its figures once the server is idle. The load checks results."""
         program = [str(self.python), "-m", f"bench.peers.programs.{self.program}_app"]
         options = [f"--server={self.server}", f"--warmup={setting.effort.warmup_s}"]
         options += [f"--seconds={setting.effort.window_s}", *(["--single-runs"] if with_single_runs else [])]
         processes = {"server": self.server_process_ids}
         with contextlib.ExitStack() as stack:
-            if self.worker_server:
+            for number in range(self.worker_processes if self.worker_server else 0):
                 command = [*program, "work", f"--server={self.worker_server}"]
-                log = setting.out / f"{self.program}-worker.log"
+                log = setting.out / f"{self.program}-worker-{number}.log"
                 worker = stack.enter_context(running(command, log, self.environment))
                 await_line(worker, log, "^ready$")
-                processes["worker"] = (worker.pid,)
+                processes["worker"] = (*processes.get("worker", ()), worker.pid)
             output = run([*program, load, *options, f"--processes={json.dumps(processes)}"], self.environment)
         for process_id in self.server_process_ids:
             wait_until_idle(process_id)
@@ -63,6 +65,20 @@ def workflow(load: str, setting: Setting) -> Summary:
     ):
         dbos = Application("dbos", python, postgres, None, (process_id,))
         return compare(load, {"restate": restate, "own": own, "dbos": dbos}, setting, with_single_runs=True)
+
+
+def order_variant(name: str, setting: Setting) -> Summary:
+    """Compares a variant of the order (`programs/variant.py`) with Restate."""
+    with _restate_application(peers_python(setting.out), setting) as restate, own_application(setting) as own:
+        sides = {"own": own, "restate": restate}
+        environment = {variant.VARIABLE: name}
+        return compare("order", {side: replace(it, environment=environment) for side, it in sides.items()}, setting)
+
+
+def three_workers(setting: Setting) -> Summary:
+    """Compares the order on three worker processes with the order on one."""
+    with own_application(setting) as own:
+        return compare("order", {"own": replace(own, worker_processes=3), "one": own}, setting)
 
 
 def alone(load: str, setting: Setting) -> Summary:
@@ -122,7 +138,8 @@ def compare(
         for key in rounds[name][0]:
             median = round(statistics.median(it[key] for it in rounds[name]), 2)
             summary[key if name == "own" else f"{name}_{key}"] = median
-            if name != "own" and (compared := re.fullmatch(r"(\w+)_per_s|(p\d+)_ms", key)):
+            compared = re.fullmatch(r"(\w+)_per_s|(p\d+|worker_cpu)_ms", key)
+            if name != "own" and compared and key in rounds["own"][0]:
                 ratios = [ours[key] / theirs[key] for ours, theirs in zip(rounds["own"], rounds[name], strict=True)]
                 summary[f"{compared[1] or compared[2]}_ratio_to_{name}"] = round(statistics.median(ratios), 2)
     return summary | single_server(setting.shards).as_keys() | {"errors": 0, "problems": []}

@@ -1,8 +1,12 @@
 """Defines the types and the steps of the realistic workflows, so that every system executes the same functions."""
 
+import asyncio
 from decimal import Decimal
+from typing import TYPE_CHECKING
 
 from pydantic import BaseModel
+
+from bench.peers.programs.variant import HAS_RICH_MODELS, HAS_WAITING_TASKS, WAIT_SECONDS
 
 AGENT_TURNS = 10
 """An agent calls this many tools, and its model once more."""
@@ -25,6 +29,10 @@ class Order(BaseModel):
     customer: str
     lines: list[Line]
     discount: Decimal
+
+
+if HAS_RICH_MODELS and not TYPE_CHECKING:
+    from bench.peers.programs.rich_models import Line, Order
 
 
 class Message(BaseModel):
@@ -61,6 +69,8 @@ def new_order(number: int) -> Order:
 
 async def reserve(order: Order) -> str:
     """Reserves the goods."""
+    if HAS_WAITING_TASKS:
+        await asyncio.sleep(WAIT_SECONDS)
     return f"reservation-{order.number}"
 
 
@@ -70,20 +80,28 @@ async def release(reservation: str) -> None:
 
 async def charge(customer: str, amount: Decimal) -> str:
     """Takes the payment."""
+    if HAS_WAITING_TASKS:
+        await asyncio.sleep(WAIT_SECONDS)
     return f"receipt of {amount:.2f} for {customer}"
 
 
 async def ship(order: Order, reservation: str) -> str:
     """Returns a tracking number."""
+    if HAS_WAITING_TASKS:
+        await asyncio.sleep(WAIT_SECONDS)
     return f"parcel-{order.number}"
 
 
 async def send_mail(customer: str, receipt: str) -> None:
     """Sends the receipt."""
+    if HAS_WAITING_TASKS:
+        await asyncio.sleep(WAIT_SECONDS)
 
 
 async def book(number: int, amount: Decimal) -> str:
     """Enters the sale in the ledger."""
+    if HAS_WAITING_TASKS:
+        await asyncio.sleep(WAIT_SECONDS)
     return f"entry-{number}"
 
 

@@ -12,12 +12,13 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from bench.peers.programs.business import AGENT_TURNS, BATCH_RECORDS, new_order
+from bench.peers.programs.variant import HAS_WAITING_TASKS, WAITING_IN_FLIGHT
 from bench.percentile import percentile
 from bench.process import family_cpu_seconds, wait_until_idle
 
 LENGTH = 10
 """Steps of a chain. Each adds 1 to the result of the previous one."""
-IN_FLIGHT = 64
+IN_FLIGHT = WAITING_IN_FLIGHT if HAS_WAITING_TASKS else 64
 PAUSE_SECONDS = 0.01
 """The system is idle for this long before each single run."""
 RESULT_SECONDS_MAX = 120

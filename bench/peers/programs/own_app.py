@@ -8,6 +8,7 @@ from typing import Any
 
 from bench.peers.programs.load import LENGTH, RESULT_SECONDS_MAX, measure_jobs, measure_runs, parse_arguments
 from bench.peers.programs.own_workflows import agent, batch, checkout
+from bench.peers.programs.variant import HAS_WAITING_TASKS, WAITING_CONCURRENCY
 from littlehorse.client import AsyncClient, Client
 from littlehorse.durable import deploy, task, workflow
 from littlehorse.worker import Workers
@@ -33,7 +34,8 @@ WORKFLOWS: dict[str, Any] = {"steps": chain, "order": checkout, "agent": agent, 
 async def work() -> None:
     """Executes tasks until SIGTERM. It then exits normally, which lets a build with counters write them."""
     stop = asyncio.Event()
-    async with Workers(list(WORKFLOWS.values())) as workers:
+    concurrency = WAITING_CONCURRENCY if HAS_WAITING_TASKS else None
+    async with Workers(list(WORKFLOWS.values()), concurrency=concurrency) as workers:
         await workers.ready()
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
         print("ready", flush=True)

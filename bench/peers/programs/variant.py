@@ -1,0 +1,15 @@
+"""Reads the variant of the order from the environment, which all processes of a measurement share."""
+
+import os
+
+VARIABLE = "BENCH_ORDER_VARIANT"
+
+HAS_RICH_MODELS = os.environ.get(VARIABLE) == "rich"
+"""Whether the order has the classes of `rich_models.py`."""
+
+HAS_WAITING_TASKS = os.environ.get(VARIABLE) == "waiting"
+"""Whether each task of the order waits for WAIT_SECONDS, as for a call to another service."""
+
+WAIT_SECONDS = 0.05
+WAITING_IN_FLIGHT = 256
+WAITING_CONCURRENCY = 64
