@@ -1,9 +1,12 @@
 """Stub of the Rust extension; compared with the built module by stubtest in `make verify`."""
 
-from collections.abc import Callable, Sequence
-from typing import Any, final
+from collections.abc import Callable, Mapping, Sequence
+from types import CellType
+from typing import Any, TypeAlias, TypeVar, final
 
 from littlehorse.server.ports import AuditRecord, ColdHandler, IdentityProvider, Store
+
+_T = TypeVar("_T")
 
 @final
 class EngineConfig:
@@ -425,56 +428,47 @@ def examine(data_dir: str, stores: list[Store | None], whole_log: str | None, /)
     or log lost.
     """
 
-@final
-class TaskWorkerClient:
-    """A worker's connection to one server. Polls and reports run outside the interpreter; no call blocks.
+_Status: TypeAlias = tuple[int, str, bytes, bool, bool]
+"""Code, message and details of an error, whether a server may have accepted the call, and whether this client has
+refused the server's certificate."""
 
-    Parameters: `server` is HOST:PORT; `poll` the serialized PollTaskRequest of every poll; `tenant` is sent with every
-    call (None = the server's default); `waits_when_exhausted`: a report that an overloaded server rejects is sent again
-    after the delay that the server requests (09/PY-14); `tls` has the trusted roots, and the client's key and
-    certificate, in PEM form (None = plain text). ValueError: server or tenant cannot be encoded in a request.
+@final
+class SessionClient:
+    """A worker's session with one server. Its messages and heartbeats move outside the interpreter; no call blocks.
+
+    Parameters: `server` is HOST:PORT; `tenant` is sent with every call (None = the server's default);
+    `waits_when_exhausted`: a call that an overloaded server rejects is sent again after the delay that the server
+    requests (09/PY-14); `tls` has the trusted roots, and the client's key and certificate, in PEM form (None = plain
+    text). ValueError: server or tenant cannot be encoded in a request.
     """
 
     def __new__(
         cls,
         server: str,
-        poll: bytes,
         *,
         tenant: str | None,
         keepalive_ms: int,
         keepalive_timeout_ms: int,
         waits_when_exhausted: bool,
         tls: tuple[bytes, tuple[bytes, bytes] | None] | None = None,
-    ) -> TaskWorkerClient: ...
+    ) -> SessionClient: ...
     def fileno(self, /) -> int:
         """Returns a descriptor that is readable while `take` has something to return."""
-    def open_stream(self, /) -> None:
-        """Opens a PollTask stream in place of the previous one, if any; connects if necessary."""
-    def open_session(
-        self, /, heartbeat_interval_ms: int, now_seconds: float, metadata: Sequence[tuple[str, str]] = ...
-    ) -> None:
-        """Opens a WorkerSession instead, with heartbeats on the clock of `now_seconds`, which is `time.monotonic()`."""
-    def send_message(self, /, message: bytes) -> None:
-        """Sends a serialized request in the session."""
-    def half_close(self, /) -> None:
-        """Sends no more polls; tasks of claims in progress still arrive."""
-    def cancel_stream(self, /) -> None:
-        """Cancels the stream; nothing more arrives from it."""
-    def send(self, polls: int, reports: list[tuple[int, bytes]], timeout_s: float, /) -> None:
-        """Sends this number of polls on the open stream, and reports.
-
-        A report is a number that is returned with the outcome, and the serialized ReportTaskRun; each attempt to
-        deliver it may take `timeout_s`. ValueError: the timeout is invalid.
-        """
-    def take(self, /) -> tuple[list[bytes], list[tuple[int, str | None]], str | None]:
-        """Returns serialized responses; outcomes of reports (None = success); how the stream ended ("" = no error)."""
+    def open(self, heartbeat_interval_ms: int, now_seconds: float, metadata: Sequence[tuple[str, str]], /) -> None:
+        """Opens the WorkerSession, with heartbeats on the clock of `now_seconds`, which is `time.monotonic()`."""
+    def send(self, message: bytes, /) -> None:
+        """Sends a serialized request."""
+    def take(self, /) -> tuple[bytes | None, _Status | None]:
+        """Returns the new responses, one after the other, and the status if the session has ended after them."""
+    def cancel(self, /) -> None:
+        """Cancels the session."""
 
 @final
 class UnaryClient:
-    """A client's connection to one server. The parameters are those of `TaskWorkerClient`.
+    """A client's connection to one server. The parameters are those of `SessionClient`.
 
-    The result of a call is its serialized response, or the code, message and details of its status and whether a server
-    may have accepted it. Each attempt may take `timeout_s`. ValueError: path, metadata or timeout is invalid.
+    The result of a call is its serialized response, or its status. Each attempt may take `timeout_s`. ValueError: path,
+    metadata or timeout is invalid.
     """
 
     def __new__(
@@ -489,7 +483,7 @@ class UnaryClient:
     ) -> UnaryClient: ...
     def call_all(
         self, path: str, messages: list[bytes], metadata: Sequence[tuple[str, str]], timeout_s: float, /
-    ) -> list[bytes | tuple[int, str, bytes, bool]]:
+    ) -> list[bytes | _Status]:
         """Makes concurrent calls and waits for their results. The exception of a signal handler cancels them."""
     def start(self, /, calls: list[tuple[int, str, bytes, Sequence[tuple[str, str]], float]]) -> None:
         """Starts all calls or none: number, path, message, metadata and timeout. `take` returns their results."""
@@ -497,34 +491,45 @@ class UnaryClient:
         """Cancels a call of `start`; its result may still arrive."""
     def fileno(self, /) -> int:
         """Returns a descriptor that is readable while `take` has something to return."""
-    def take(self, /) -> list[tuple[int, bytes | tuple[int, str, bytes, bool]]]:
+    def take(self, /) -> list[tuple[int, bytes | _Status]]:
         """Returns the results that have arrived."""
 
 @final
-class RowScanner:
-    """The counterpart of `littlehorse.durable.state.scanning.Scanner`, which describes the methods."""
+class HeapRules:
+    """The constants and functions that all heaps share; see `littlehorse.durable.state.heaps`."""
 
-    def __new__(
-        cls,
-        *,
-        instance_shape: object,
-        layout_of: Callable[[type], object],
-        unchanging_tags: frozenset[str],
-        is_same: Callable[[Any, Any], bool],
-        encode_json: Callable[[Any], str],
-        inline_limits: tuple[int, int, int],
-    ) -> RowScanner: ...
-    def patches(
-        self, entries: list[Any], postponed: dict[type, list[Any]], /
-    ) -> list[tuple[Any, int, int, list[Any]]]: ...
-    def parts(self, shape: tuple[Any, ...], value: Any, /) -> list[Any]: ...
-    def row(
-        self,
-        start: list[Any],
-        parts: list[Any],
-        by_id: dict[int, Any],
-        named: dict[int, Any],
-        reference: Callable[[Any], Any],
-        /,
-    ) -> list[Any]: ...
-    def json(self, data: Any, /) -> bytes: ...
+    def __new__(cls, given: Mapping[str, object], /) -> HeapRules: ...
+
+@final
+class NativeHeap:
+    """Implements `littlehorse.durable.state.heaps.RunHeap`, which describes the methods."""
+
+    count: int
+    has_absent: bool
+    def __new__(cls, rules: HeapRules, table: object, /) -> NativeHeap: ...
+    @property
+    def lost(self) -> dict[int, str]: ...
+    @property
+    def visited_parts(self) -> int: ...
+    def __len__(self) -> int: ...
+    def write_all(self, root: object, /) -> None: ...
+    def write_changes(self, reads: object, /) -> None: ...
+    def encode(self, header: object, /) -> bytes: ...
+    def load(self, rows: Mapping[int, Any], /) -> Any: ...
+    def update(self, change: Mapping[int, Any], /) -> bool: ...
+    def changed_cells(self, cells: Sequence[CellType | None], /) -> list[int]: ...
+    def is_written(self, value: object, /) -> bool: ...
+    def measure(self, cell: CellType, limit: int | None, /) -> int | None: ...
+    def parts_of(self, value: object, /) -> list[Any] | None: ...
+    def objects(self, /) -> dict[int, Any]: ...
+
+# The counterparts of the functions in `littlehorse.durable.machine.recorder`, which describes them.
+def set_recording(is_recording: bool, /) -> None: ...
+def recorded_ids() -> tuple[list[int], list[int]] | None: ...
+def touch(value: _T, /) -> _T: ...
+def mark_changed(value: _T, /) -> _T: ...
+
+@final
+class WhileRecording:
+    def __new__(cls, function: Callable[..., Any], /) -> WhileRecording: ...
+    def __call__(self, /, *arguments: Any) -> Any: ...

@@ -12,14 +12,23 @@ from __future__ import annotations
 import logging
 from collections.abc import Mapping, MutableMapping
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:
     from littlehorse.model.service_pb2 import ScheduledTask
 
 ROOT = logging.getLogger("littlehorse")
 
-current_task: ContextVar[ScheduledTask | None] = ContextVar("littlehorse_current_task", default=None)
+
+class HasTask(Protocol):
+    """An attempt or an activation. It builds its task only if a log record needs it."""
+
+    @property
+    def task(self) -> ScheduledTask:
+        """The task as the contract has it."""
+
+
+current_task: ContextVar[HasTask | None] = ContextVar("littlehorse_current_task", default=None)
 """The attempt that the running code belongs to, in the event loop and in the threads of tasks."""
 
 FAILURES = logging.getLogger("littlehorse.failures")
@@ -55,7 +64,8 @@ class TaskFields(logging.Filter):
     def filter(self, record: logging.LogRecord) -> bool:
         """Adds missing attributes. Returns True for every record."""
         if not hasattr(record, "wf_run_id"):
-            vars(record).update(fields_of(current_task.get()))
+            current = current_task.get()
+            vars(record).update(fields_of(None if current is None else current.task))
         return True
 
 

@@ -8,6 +8,7 @@ import re
 from collections.abc import MutableMapping
 from typing import Annotated, Any
 
+import grpc
 import pytest
 
 import littlehorse.worker
@@ -19,6 +20,7 @@ from littlehorse.client.run_events import FindRun
 from littlehorse.config import LHConfig
 from littlehorse.model import ScheduledTask
 from littlehorse.worker import LHType, WorkerContext, Workers
+from littlehorse.worker.transport import SessionError
 from littlehorse.workflow import SpawnedThreads, Workflow, WorkflowThread
 from tests.client.loop import with_client
 
@@ -203,10 +205,9 @@ async def test_a_browser_keeps_reconnecting_during_an_outage(client: AsyncClient
 @with_client
 async def test_steps_of_an_older_server_are_polled(client: AsyncClient) -> None:
     """It has no progress, and `follow` ends with the run all the same."""
-    from littlehorse.worker.extension_transport import ExtensionError as ServerError
 
     async def unimplemented(connection: AsyncConnection, *arguments: object) -> None:
-        raise ClientError("unknown method") from ServerError("Unimplemented: unknown method")
+        raise ClientError("unknown method") from SessionError(grpc.StatusCode.UNIMPLEMENTED, "unknown method")
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(AsyncConnection, "call_admin", unimplemented)

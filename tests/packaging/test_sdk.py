@@ -26,7 +26,7 @@ for module in pkgutil.walk_packages(littlehorse.__path__, "littlehorse.", onerro
         print(module.name)
 """
 # Modules that need the server, an extra or pytest.
-OPTIONAL = r"littlehorse\.(server|worker\.extension_transport|mcp_server\..*|pydantic_ai.*|testing\.plugin)"
+OPTIONAL = r"littlehorse\.(server|worker\.session\.extension_pipe|mcp_server\..*|pydantic_ai.*|testing\.plugin)"
 
 
 @pytest.fixture(scope="module")

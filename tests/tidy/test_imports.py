@@ -9,8 +9,8 @@ from tests.tidy.source import ROOT, python_imports, relative, rust_code, rust_us
 # What the package without the server lacks -> the only modules that may import it. `test_layers.py` has the rest.
 USERS = {
     "littlehorse._core": (
-        "littlehorse.server.engine", "littlehorse.worker.extension_transport", "littlehorse.client.direct",
-        "littlehorse.durable.state.scanning",
+        "littlehorse.server.engine", "littlehorse.worker.session.extension_pipe", "littlehorse.client.direct",
+        "littlehorse.durable.state.heaps", "littlehorse.durable.machine.recorder",
     ),
     "littlehorse.server": (
         "littlehorse.server", "littlehorse.cli.commands.server", "littlehorse.cli.commands.backup",

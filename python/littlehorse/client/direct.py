@@ -54,7 +54,7 @@ class _DirectChannel:
         self,
         server: str,
         settings: Callable[[], dict[str, Any]],
-        on_unavailable: Callable[[str], None] = lambda error: None,
+        on_unavailable: Callable[[str, bool], None] = lambda error, is_handshake_refused: None,
         tokens: OAuthCredentialsProvider | None = None,
     ) -> None:
         self.has_answered = False
@@ -101,14 +101,14 @@ class _DirectChannel:
 
         return UnaryClient(self._server, **self._settings())
 
-    def _outcome(self, result: bytes | tuple[int, str, bytes, bool]) -> WfRun | grpc.RpcError:
+    def _outcome(self, result: bytes | tuple[int, str, bytes, bool, bool]) -> WfRun | grpc.RpcError:
         if isinstance(result, bytes):
             return WfRun.FromString(result)
-        number, message, details, was_sent = result
+        number, message, details, was_sent, is_handshake_refused = result
         code = _CODES.get(number, grpc.StatusCode.UNKNOWN)
         if code is grpc.StatusCode.UNAVAILABLE:
             self.has_answered = False
-            self._on_unavailable(message)
+            self._on_unavailable(message, is_handshake_refused)
         elif self._is_token_refused(code):
             self.has_answered = False
         trailers = grpc.aio.Metadata((STATUS_DETAILS_HEADER, details)) if details else grpc.aio.Metadata()

@@ -17,7 +17,7 @@ from littlehorse.connection.admin.client import is_admin_rpc, rpc_on
 from littlehorse.connection.proxies import proxy_of
 from littlehorse.connection.server_choice import can_try_another
 from littlehorse.connection.trace_context import call_options
-from littlehorse.worker.transport import extension_settings, is_extension_allowed, pause_if_refused
+from littlehorse.worker.transport import extension_settings, is_extension_allowed, leave_to_grpc
 
 
 def direct_channel(config: LHConfig, rpc: str, is_async: bool) -> Any:
@@ -41,9 +41,10 @@ def _establish(config: LHConfig, server: str, is_async: bool) -> DirectChannel |
             raise ValueError("it needs a proxy")
         return extension_settings(owner)
 
-    def on_unavailable(error: str) -> None:
+    def on_unavailable(error: str, is_handshake_refused: bool) -> None:
         owner._choice.forget(server)
-        pause_if_refused(server, owner, error)
+        if is_handshake_refused:
+            leave_to_grpc(server, owner, error)
 
     return (AsyncDirectChannel if is_async else DirectChannel)(
         server, settings, on_unavailable, config._shared_tokens()

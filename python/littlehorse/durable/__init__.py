@@ -15,7 +15,8 @@
 | `direct.py` | runs a workflow as plain Python, for unit tests |
 | `deploying/` | registers a workflow with everything that it uses, and checks what that does to open runs |
 | `compiler/` | freezes a function with the code that it reaches, and builds its WfSpec |
-| `activation/` | executes frozen code for a run, on a worker |
+| `serving/` | gets the code and the state of a run on a worker, and returns the result of its activation |
+| `activation/` | executes frozen code for a run |
 | `library/`, `machine/` | asyncio, frames and operations in a form that can be stored |
 | `state/` | stores objects as rows |
 | `migration/` | moves a run to another version |

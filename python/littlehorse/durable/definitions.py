@@ -66,10 +66,10 @@ from littlehorse.values.passing.direct_calls import (
     check_task_result,
     check_workflow_result,
 )
-from littlehorse.values.passing.passage import Passage, is_checked
 from littlehorse.values.schemas import function_schemas
 from littlehorse.worker.calling.heartbeat_timeout import checked_heartbeat_timeout
 from littlehorse.worker.calling.task_function import is_coroutine_function
+from littlehorse.worker.calling.traits import TaskTraits, set_traits
 from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.task_definition import (
     DeclaredTask,
@@ -276,11 +276,15 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
         """The function for workers and for the registration of the TaskDef."""
         implementation = _Implementation(self.function)
         update_wrapper(implementation, self.function, updated=())
-        result = self.signature.return_annotation
-        writer = Passage(result, f"the result of {self.__name__}").result_writer if is_checked(result) else None
-        vars(implementation).update(definition=self, __signature__=self.__signature__, _lh_result_writer=writer)
-        vars(implementation).update(_lh_heartbeat_timeout=self._heartbeat_timeout, _lh_schemas=self.schemas)
-        vars(implementation).update(_lh_is_final=self._is_final, _lh_store_options=self._store_options)
+        vars(implementation).update(definition=self, __signature__=self.__signature__)
+        traits = TaskTraits(
+            schemas=self.schemas,
+            result_name=f"the result of {self.__name__}",
+            heartbeat_timeout=self._heartbeat_timeout,
+            is_final=self._is_final,
+            store_options=self._store_options,
+        )
+        set_traits(implementation, traits)
         return implementation
 
     def _store_options(self, config: LHConfig) -> None:

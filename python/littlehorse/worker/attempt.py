@@ -8,15 +8,18 @@ import math
 import time
 from collections.abc import Mapping
 from contextvars import ContextVar
+from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.logs import Log, fields_of, log_failure
-from littlehorse.model.service_pb2 import ScheduledTask
+from littlehorse.model.service_pb2 import ReportTaskRun, ScheduledTask
 
 if TYPE_CHECKING:
+    from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
     from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub
     from littlehorse.worker.attempt_watch import AttemptWatch
+    from littlehorse.worker.calling.activations import ActivationCall
     from littlehorse.worker.progress import ProgressSender, TaskProgressStream
 
 _log = Log("worker.connection", former="LHConnection")
@@ -53,40 +56,66 @@ class AttemptCancelled(Exception):
 
 
 class RunningAttempt:
-    """An attempt from its arrival until its function has ended. Times are those of `time.monotonic`.
+    """An attempt from its arrival until it is reported. Times are those of `time.monotonic`.
 
     Parameters: `progress_sender` and `watch` are those of its connection; unit tests of task functions have none.
 
     Attributes:
         claimed_after, received: The server has assigned the attempt between these times.
-        lease_end: Time at which the function must have stopped; an estimate until `has_lease` is true.
-        heartbeat_end: The same for lack of confirmed heartbeats; infinite if the attempt needs none.
-        ended: Time at which its function returned, or at which it was cancelled as ENDED; infinite until then.
-        work: The asyncio task that a cancellation interrupts; None while the function cannot be interrupted.
-        is_interrupted: Whether a cancellation has reached the function. Only then is its exception no failure.
-        arguments: Those of the function as hooks see them, if a hook or a handler of failures needs them.
-        sent_progress: The stream of its progress; None if the function has reported none.
     """
 
-    __slots__ = (
-        "_has_failed", "_progress_sender", "_watch", "arguments", "cancellation", "claimed_after", "ended", "has_begun",
-        "has_lease", "heartbeat_end", "is_in_thread", "is_interrupted", "lease_end", "received", "sent_progress",
-        "task", "work",
-    )  # fmt: skip
+    # ---- its time
+    lease_end = math.inf
+    """Time at which the function must have stopped; an estimate until `has_lease` is true."""
+    has_lease = False
+    heartbeat_end = math.inf
+    """The same for lack of confirmed heartbeats; infinite if the attempt needs none."""
+    is_extra = False
+    """Whether it has arrived in excess of the concurrency of its function."""
+    turn_began: float | None = None
+    ended = math.inf
+    """Time at which its function returned, or at which it was cancelled as ENDED."""
+
+    # ---- its function
+    has_begun = False
+    is_in_thread = False
+    work: asyncio.Task[Any] | None = None
+    """The asyncio task that a cancellation interrupts; None while the function cannot be interrupted."""
+    cancellation: Cancellation | None = None
+    is_interrupted = False
+    """Whether a cancellation has reached the function. Only then is its exception no failure."""
+    arguments: Mapping[str, Any] = MappingProxyType({})
+    """Those of the function as hooks see them, if a hook or a handler of failures needs them."""
+    sent_progress: TaskProgressStream | None = None
+
+    # ---- its outcome
+    output: bytes | None = None
+    """The serialized result, after a success."""
+    report: ReportTaskRun | None = None
+    """The whole report of any other outcome. After a success, it has only the rare fields, such as the log."""
+    activation: ActivationCall | None = None
+    """The activation that the attempt consists of, or the preview of the activation that follows it."""
+
+    _has_failed = False
+    _task: ScheduledTask | None = None
 
     def __init__(
-        self, task: ScheduledTask, progress_sender: ProgressSender | None = None, watch: AttemptWatch | None = None
+        self,
+        delivered: DeliveredTask | ScheduledTask,
+        progress_sender: ProgressSender | None = None,
+        watch: AttemptWatch | None = None,
     ) -> None:
-        self.task = task
-        self.cancellation: Cancellation | None = None
+        self.delivered: DeliveredTask = delivered  # type: ignore[assignment]  # it has the fields that unit tests need
         self.claimed_after = self.received = time.monotonic()
-        self.lease_end = self.heartbeat_end = self.ended = math.inf
-        self.has_lease = self.has_begun = self.is_in_thread = self.is_interrupted = self._has_failed = False
-        self.arguments: Mapping[str, Any] = {}
-        self.work: asyncio.Task[Any] | None = None
         self._watch = watch
         self._progress_sender = progress_sender
-        self.sent_progress: TaskProgressStream | None = None
+
+    @property
+    def task(self) -> ScheduledTask:
+        """The task as the contract has it. A usual attempt needs only its view, `delivered`."""
+        if self._task is None:
+            self._task = ScheduledTask.FromString(self.delivered.SerializeToString())
+        return self._task
 
     def is_overdue(self) -> bool:
         """Returns whether the lease has ended, or the time of the last confirmed heartbeat is used up."""
@@ -117,7 +146,8 @@ class RunningAttempt:
     def on_heartbeat_confirmed(self, sent: float, timeout: float) -> None:
         """Lets the attempt continue for a heartbeat timeout from `sent`; 0 = it has none. May be called anywhere."""
         end = sent + timeout - settings.SESSION_MARGIN_SECONDS if timeout else math.inf
-        self.heartbeat_end = max(self.heartbeat_end, end) if self.needs_heartbeats else end
+        if end > self.heartbeat_end or self.heartbeat_end == math.inf:
+            self.heartbeat_end = end
 
     @property
     def is_draining(self) -> bool:

@@ -114,11 +114,16 @@ class AttemptWatch:
         if attempt.received - polled > settings.WATCH_INTERVAL_SECONDS:
             # The poll has waited, so the time of scheduling may be the better bound. A clock that differs in either
             # direction makes the attempt look older.
-            scheduled = attempt.task.created_at
+            scheduled = attempt.delivered.created_at
             age = abs(time.time() - scheduled.seconds - scheduled.nanos / 1e9)
             attempt.claimed_after = max(polled, attempt.received - age)
         attempt.lease_end = attempt.claimed_after + self.shortest_timeout - settings.LEASE_MARGIN_SECONDS
         if self._timer is None:
+            self._schedule_check()
+
+    def on_continued(self) -> None:
+        """Must be called when an attempt gets its asyncio task only some time after it has arrived."""
+        if self._timer is None and self._is_supported:
             self._schedule_check()
 
     def needs_confirmation(self, attempt: RunningAttempt) -> bool:

@@ -1,13 +1,13 @@
-"""Executes one task and reports its result to the server (PY-34 to PY-36)."""
+"""Executes one attempt, and gives it its outcome (PY-34 to PY-36)."""
 
 from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import contextlib
 import sys
 import traceback
-from collections.abc import Awaitable, Callable
-from concurrent.futures import Executor
+from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -17,29 +17,20 @@ import littlehorse.worker as settings  # read at use, so that tests can patch th
 from littlehorse.connection.trace_context import continue_trace, task_headers
 from littlehorse.exceptions import LHTaskException as BusinessException
 from littlehorse.logs import Log, current_task
-from littlehorse.model.common_enums_pb2 import TASK_SUCCESS, LHErrorType, TaskStatus
+from littlehorse.model.common_enums_pb2 import LHErrorType, TaskStatus
 from littlehorse.model.service_pb2 import ReportTaskRun, ScheduledTask
-from littlehorse.model.task_run_pb2 import LHTaskException
-from littlehorse.model.type_definition_pb2 import TypeDefinition
+from littlehorse.model.task_run_pb2 import LHTaskException, VarNameAndVal
+from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 from littlehorse.utils import sendable
 from littlehorse.values.converter.type_hints import to_typed_value
-from littlehorse.worker.attempt import Cancellation, RunningAttempt
-from littlehorse.worker.calling.activations import ActivationHost, ActivationPreview, CallFailed, CannotExecute
+from littlehorse.worker.attempt import RunningAttempt
+from littlehorse.worker.calling.activations import ActivationCall, ActivationPreview, CallFailed, CannotExecute
 from littlehorse.worker.calling.exception_details import describe, masked_details
 from littlehorse.worker.calling.masked_texts import MaskedTexts
 from littlehorse.worker.calling.processes import RemoteTraceback
 from littlehorse.worker.calling.task_log import TaskLog, current_log
 from littlehorse.worker.context import WorkerContext
-from littlehorse.worker.failover import UNREACHABLE_CODES
-from littlehorse.worker.reports import (
-    ReportTooLarge,
-    is_refused_for_its_size,
-    new_report,
-    set_error,
-    text_limit,
-    truncate_text,
-    without_result,
-)
+from littlehorse.worker.reports import ReportTooLarge, new_report, set_error, text_limit, truncate_text
 from littlehorse.worker.task import LHTask
 
 if TYPE_CHECKING:
@@ -55,92 +46,105 @@ CallAdmin = Callable[[ScheduledTask, str, Any], Awaitable[Any]]
 
 
 async def run_task(
-    task: LHTask,
-    attempt: RunningAttempt,
-    client: LittleHorseAsyncStub,
-    threads: Callable[[], Executor],
-    call_admin: CallAdmin | None = None,
-) -> ReportTaskRun:
-    """Executes an attempt and returns its report.
+    task: LHTask, attempt: RunningAttempt, client: LittleHorseAsyncStub, call_admin: CallAdmin | None = None
+) -> None:
+    """Executes an attempt, and sets its `output` or its `report`.
 
     Raises CannotExecute before the function is called. Otherwise it raises only if the surrounding asyncio task or the
     attempt is cancelled: the exception that ended the function.
     """
-    scheduled_task = attempt.task
-    current_task.set(scheduled_task)
-    if caller := task.schemas and task.schemas.caller_of(scheduled_task):
-        caller.adapt_inputs(scheduled_task)
+    current_task.set(attempt)
+    delivered = attempt.delivered
+    variables = delivered.variables[:]
+    caller = None
+    if delivered.expected_schemas and task.schemas is not None:
+        caller = task.schemas.caller_with(delivered.expected_schemas)
+        caller.adapt_inputs(attempt.task)
+        variables = attempt.task.variables[:]
         call_admin = None if caller.renames_inputs else call_admin  # the stored inputs must keep the caller's names
-    if task.inputs.may_need_newer_function(variables := scheduled_task.variables):
-        await task.inputs.require_parameters(scheduled_task, client)
-    context = WorkerContext(scheduled_task, client, attempt, task.resources) if task.has_context() else None
+    if task.inputs.may_need_newer_function(variables):
+        await task.inputs.require_parameters(attempt.task, client)
+    context = WorkerContext(attempt.task, client, attempt, task.resources) if task.takes_context else None
     log = TaskLog(variables) if context is None else context._log
     if task.log_level is not None:
-        log.level, log.package, log.owner = task.log_level, task.package, asyncio.current_task()
+        log.level, log.package, log.owner = task.log_level, task.package, attempt.work
         current_log.set(log)
-    if headers := task_headers(scheduled_task):
-        with continue_trace(headers):
-            report = await _execute(task, attempt, context, threads, call_admin)
+    if delivered.traceparent:
+        with continue_trace(task_headers(attempt.task)):
+            attempt.report = await _execute(task, attempt, variables, context, call_admin)
     else:
-        report = await _execute(task, attempt, context, threads, call_admin)
-    if caller and report.HasField("output"):
-        caller.adapt_result(report.output)
+        attempt.report = await _execute(task, attempt, variables, context, call_admin)
+    if caller is not None and attempt.output is not None:
+        output = VariableValue.FromString(attempt.output)
+        caller.adapt_result(output)
+        attempt.output = output.SerializeToString()
     if not log.is_empty:
-        report.log_output.str = log.text(text_limit(settings.LOG_MAX_BYTES, scheduled_task.attempt_number))
-    if context is not None:
-        report.total_checkpoints = context.checkpoints
-    return report
+        attempt.report = attempt.report or ReportTaskRun()
+        attempt.report.log_output.str = log.text(text_limit(settings.LOG_MAX_BYTES, delivered.attempt_number))
+    if context is not None and context.checkpoints:
+        attempt.report = attempt.report or ReportTaskRun()
+        attempt.report.total_checkpoints = context.checkpoints
 
 
-async def run_activation(attempt: RunningAttempt, host: ActivationHost) -> ReportTaskRun:
-    """Does the same for an activation. After an error, the server offers it to workers again (03/E-1108)."""
-    scheduled_task, report = attempt.task, new_report(attempt.task)
-    current_task.set(scheduled_task)
-    attempt.begin()
+async def await_activation(attempt: RunningAttempt, call: ActivationCall) -> None:
+    """Waits for the activation that an attempt consists of. After an error, it sets `report` instead of `activation`.
+
+    The server then offers it to workers again (03/E-1108). Raises as `run_task` does.
+    """
+    current_task.set(attempt)
+    attempt.activation = None
+    await call.wait()
     try:
-        report.output.bytes = await host.function(host.call_for(scheduled_task))
-        report.status = TASK_SUCCESS
+        if call.error is not None:
+            raise call.error
+        attempt.activation = call
     except CallFailed as error:
-        _log.about(scheduled_task).warning("%s", error)
+        _log.about(attempt.task).warning("%s", error)
         attempt.on_failure(error)
-        text = truncate_text(sendable(str(error)), text_limit(settings.ERROR_MAX_BYTES, scheduled_task.attempt_number))
-        set_error(report, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR, text)
+        text = truncate_text(sendable(str(error)), text_limit(settings.ERROR_MAX_BYTES, attempt.task.attempt_number))
+        attempt.report = new_report(attempt.task)
+        set_error(attempt.report, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR, text)
     except CannotExecute:
         raise
-    except Exception:  # every error must be reported
-        return _failure(attempt, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR, has_inputs=False)
-    return report
+    except BaseException:  # every error must be reported
+        attempt.report = _failure(attempt, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR, has_inputs=False)
 
 
-async def add_activation(attempt: RunningAttempt, report: ReportTaskRun, preview: ActivationPreview) -> None:
-    """Adds the activation that follows an attempt to its report, if possible."""
-    try:
-        await preview.add_to(report)
-    except Exception:  # nothing must keep the result of a task from the server
-        _log.about(attempt.task).exception("its workflow cannot continue early")
+async def await_preview(attempt: RunningAttempt, preview: ActivationPreview) -> None:
+    """Waits a moment for the activation that follows an attempt. Takes it out of the report unless it succeeds."""
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(settings.EARLY_WAIT_SECONDS):
+            await preview.wait()
+    if preview.is_done and preview.error is None:
+        return
+    if preview.error is not None:  # nothing must keep the result of a task from the server
+        _log.about(attempt.task).error("its workflow cannot continue early", exc_info=preview.error)
+    preview.abandon()
+    attempt.activation = None
 
 
 async def _execute(
     task: LHTask,
     attempt: RunningAttempt,
+    variables: Sequence[VarNameAndVal],
     context: WorkerContext | None,
-    threads: Callable[[], Executor],
     call_admin: CallAdmin | None,
-) -> ReportTaskRun:
-    """Returns the report with status and result (PY-34)."""
-    scheduled_task = attempt.task
+) -> ReportTaskRun | None:
+    """Sets the attempt's `output`, or returns the report of another outcome (PY-34)."""
     try:
-        arguments = task.arguments(scheduled_task, context)
+        arguments = task.inputs.read(variables)
     except Exception:  # conversions can raise anything, and every error must be reported
         return _failure(attempt, TaskStatus.TASK_INPUT_VAR_SUB_ERROR, LHErrorType.VAR_SUB_ERROR)
+    if context is not None:
+        arguments.append(context)
     if task.inputs.with_factories and call_admin:
-        await _store_defaults(task, scheduled_task, arguments, call_admin)
+        await _store_defaults(task, attempt.task, arguments, call_admin)
 
     try:
-        result = await task.call(arguments, threads, attempt)
+        result = await task.call_for(attempt, arguments)
     except BusinessException as exception:
-        _log.about(scheduled_task).info("it raised the business exception %s", exception.exception_name)
-        return _with_details(scheduled_task, _report_exception(attempt, exception), exception)
+        _log.about(attempt.task).info("it raised the business exception %s", exception.exception_name)
+        return _with_details(attempt.task, _report_exception(attempt, exception), exception)
     except ReportTooLarge:  # the result of a checkpoint; a retry would only repeat its work
         return _failure(attempt, TaskStatus.TASK_OUTPUT_SERDE_ERROR, LHErrorType.VAR_SUB_ERROR)
     except GeneratorExit:
@@ -151,15 +155,13 @@ async def _execute(
         is_cancelled = current is not None and current.cancelling() and not isinstance(error, BaseExceptionGroup)
         if attempt.is_interrupted or is_cancelled:
             raise
-        return _with_details(scheduled_task, _failure(attempt, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR), error)
+        return _with_details(attempt.task, _failure(attempt, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR), error)
 
-    report = new_report(scheduled_task)
     try:
-        report.output.CopyFrom(task.output(result))
+        attempt.output = task.write_result(result)
     except Exception:  # conversions execute code of the function's author
         return _failure(attempt, TaskStatus.TASK_OUTPUT_SERDE_ERROR, LHErrorType.VAR_SUB_ERROR)
-    report.status = TASK_SUCCESS
-    return report
+    return None
 
 
 async def _store_defaults(task: LHTask, scheduled: ScheduledTask, arguments: list[Any], call_admin: CallAdmin) -> None:
@@ -234,33 +236,3 @@ def _failure(
     _log.about(scheduled_task).error("%s\n%s", TaskStatus.Name(status), truncate_text(text, limit))
     set_error(report, status, error_type, truncate_text(masked.mask(text), limit))
     return report
-
-
-async def send_report(
-    attempt: RunningAttempt, report: ReportTaskRun, send: Callable[[ReportTaskRun], Awaitable[None]]
-) -> None:
-    """Sends a report with `send` and retries after errors, at most REPORT_TASK_FAIL_RETRIES times (PY-36).
-
-    A report that is too large for the server is sent without its result. During an outage, a report is repeated for as
-    long as a server that returns would accept it (03/E-1334). A refusal is final if the attempt has ended.
-    """
-    attempts_left = settings.REPORT_TASK_FAIL_RETRIES
-    while True:
-        try:
-            await send(report)
-            return
-        except Exception as error:  # an error of the network or the server, or a report that cannot be encoded
-            log = _log.about(attempt.task)
-            if is_refused_for_its_size(report.ByteSize(), error):
-                report = without_result(report)
-                log.error("%s", report.error.message)
-                attempt.on_failure(RuntimeError(report.error.message))
-                continue
-            is_outage = isinstance(error, grpc.RpcError) and error.code() in UNREACHABLE_CODES
-            if not (is_outage and attempt.may_be_open()):
-                attempts_left -= 1
-            if attempts_left <= 0 or (attempt.cancellation is Cancellation.ENDED and not is_outage):
-                log.error("the server did not accept the report: %s", error)
-                return
-            log.warning("sending the report failed, trying again: %s", error)
-        await asyncio.sleep(settings.REPORT_TASK_RETRIES_INTERVAL_SECONDS)

@@ -7,13 +7,19 @@ that the server rejects would be sent repeatedly until the task times out, and t
 from __future__ import annotations
 
 import time
+from typing import TYPE_CHECKING
 
 import grpc
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
-from littlehorse.model.common_enums_pb2 import LHErrorType, TaskStatus
+from littlehorse.connection.admin.worker_views_pb2 import EncodedReport
+from littlehorse.model.common_enums_pb2 import TASK_SUCCESS, LHErrorType, TaskStatus
 from littlehorse.model.service_pb2 import ReportTaskRun, ScheduledTask
 from littlehorse.model.task_run_pb2 import LHTaskError
+from littlehorse.model.type_definition_pb2 import VariableValue
+
+if TYPE_CHECKING:
+    from littlehorse.worker.attempt import RunningAttempt
 
 STORED_VALUE_MAX_BYTES = 3 * 1024 * 1024
 """Limit of the server for a value (01/SIZ-1). Servers of LittleHorse have another one, so the server decides."""
@@ -69,6 +75,27 @@ def truncate_bytes(data: bytes | bytearray, most_bytes: int, omitted: int = 0) -
 def text_limit(most_bytes: int, attempt_number: int) -> int:
     """Returns the maximum text length for an attempt. It decreases, so that the record has space for all attempts."""
     return max(most_bytes >> max(0, attempt_number + 1 - _FULL_LENGTH_ATTEMPTS), _TEXT_BYTES_MIN)
+
+
+def encode_report(attempt: RunningAttempt, timestamp: bytes) -> bytes:
+    """Returns the serialized report of an attempt whose activation, if it has one, is done."""
+    report = EncodedReport()
+    if attempt.output is not None:
+        report.output = attempt.output
+        if attempt.activation is not None:
+            report.early_activation = attempt.activation.output
+    elif attempt.activation is not None:
+        report.output = VariableValue(bytes=attempt.activation.output).SerializeToString()
+    else:
+        assert attempt.report is not None
+        return attempt.report.SerializeToString()
+    report.task_run_id = attempt.delivered.task_run_id
+    report.attempt_number = attempt.delivered.attempt_number
+    report.time = timestamp
+    report.status = TASK_SUCCESS
+    if attempt.report is None:
+        return report.SerializeToString()
+    return report.SerializeToString() + attempt.report.SerializeToString()
 
 
 def new_report(task: ScheduledTask) -> ReportTaskRun:

@@ -1,48 +1,212 @@
-"""Limits the number of concurrent tasks."""
+"""Limits the number of the tasks that a function has at a time, across all of its servers.
+
+A *slot* is taken before a poll is sent, and released when the task that answers the poll is reported. So a worker only
+gets tasks that it can begin, and all others stay at the server for other workers.
+
+In a cluster, the free slots go to the streams with the fewest polls. A server that has no tasks for its polls forwards
+them to the servers that do, so even a single slot serves all shards.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import math
+import time
+from abc import ABC, abstractmethod
+from collections import deque
+
+import littlehorse.worker as settings  # read at use, so that tests can patch them
+from littlehorse.config import LHConfig
+from littlehorse.connection.client_settings import WORKER_THREADS_DEFAULT
+from littlehorse.worker.attempt import AttemptCancelled, Cancellation, RunningAttempt
+from littlehorse.worker.session.prefetch import Prefetch
+
+_UNCONFIRMED_CHECKS_MAX = 2
+"""Number of checks after which a server that has not confirmed the withdrawal of polls counts as frozen."""
+
+
+class PollStream(ABC):
+    """An open stream of polls to one server.
+
+    Attributes:
+        is_in_session: Whether the server offers sessions. Only such a server forwards polls and gives them back.
+        pending: The times at which the unanswered polls were sent, oldest first.
+    """
+
+    is_in_session = False
+
+    def __init__(self) -> None:
+        self.pending: deque[float] = deque()
+        self.is_withdrawn = False
+        self.last_polled = 0.0
+        self.unconfirmed_checks = 0
+
+    @abstractmethod
+    def send_polls(self, count: int) -> None:
+        """Requests this many tasks."""
+
+    @abstractmethod
+    def withdraw(self) -> None:
+        """Withdraws the polls, and sets `is_withdrawn`. The stream ends after the tasks that are already claimed."""
+
+    @abstractmethod
+    def abort(self) -> None:
+        """Ends the stream at once. Tasks that are claimed for it and not delivered yet are lost."""
 
 
 class Slots:
-    """A semaphore that can be closed. Waiting callers return when it is closed."""
+    """The slots of one function. With `may_prefetch`, it gets further ones while its tasks are very short.
 
-    def __init__(self, count: int) -> None:
-        self._free = count
-        self.is_closed = False
-        self._waiting: list[asyncio.Future[None]] = []
+    However many slots there are, at most `concurrency` attempts have a *turn*, which they need to call the function.
 
-    async def acquire(self) -> bool:
-        """Acquires a slot, after waiting for one if necessary. Returns False if the slots are closed."""
-        while self._free <= 0 and not self.is_closed:
-            waiter = asyncio.get_running_loop().create_future()
-            self._waiting.append(waiter)
-            await waiter
-        if self.is_closed:
-            return False
-        self._free -= 1
-        return True
+    Attributes:
+        unfinished: Number of the attempts that have arrived, and have not ended their turns.
+    """
 
-    def acquire_free(self) -> int:
-        """Acquires all free slots without waiting; returns their number."""
-        count = 0 if self.is_closed else max(self._free, 0)
-        self._free -= count
-        return count
+    def __init__(self, concurrency: int, may_prefetch: bool = False) -> None:
+        self._concurrency = concurrency
+        self._streams: list[PollStream] = []
+        self._taken = 0
+        self._turns = 0
+        self._waiting: deque[asyncio.Future[None]] = deque()
+        self._timer: asyncio.TimerHandle | None = None
+        self.limit = concurrency
+        """The number of turns."""
+        self.unfinished = 0
+        self.prefetch = Prefetch(self._on_prefetch_changed) if may_prefetch and settings.PREFETCH_TASKS else None
+
+    @classmethod
+    def of(cls, config: LHConfig, concurrency: int | None) -> Slots:
+        """Returns the slots for a given concurrency, or for that of the configuration. Only the default is exceeded."""
+        if concurrency is not None:
+            return cls(concurrency)
+        return cls(config.num_worker_threads, may_prefetch=config.num_worker_threads == WORKER_THREADS_DEFAULT)
+
+    # ---- polls
+
+    def add(self, stream: PollStream, replaced: PollStream | None = None) -> None:
+        """Sends polls on a new stream. It may take the place of one to the same server, which has ended."""
+        self._streams.append(stream)
+        if replaced is not None:
+            self.remove(replaced)
+            return
+        self._on_streams_changed()
+        share = math.ceil(self._capacity() / len(self._streams))
+        for other in self._streams:
+            if other.is_in_session and len(other.pending) > share:
+                other.withdraw()
+
+    def remove(self, stream: PollStream) -> None:
+        """Takes back the slots of a stream that has ended."""
+        self._streams.remove(stream)
+        self._taken -= len(stream.pending)
+        stream.pending.clear()
+        self._on_streams_changed()
 
     def release(self, count: int = 1) -> None:
-        """Releases slots. A negative number removes slots, as soon as they are free."""
-        self._free += count
-        if self._waiting:
-            self._wake()
+        """Releases the slots of attempts, and sends a poll for each free slot."""
+        self._taken -= count
+        free = self.limit + (self.prefetch.extra_polls if self.prefetch else 0) - self._taken
+        if free <= 0:
+            return
+        now = time.monotonic()
+        is_single = len(self._streams) == 1 and not self._streams[0].is_withdrawn
+        for stream, polls in [(self._streams[0], free)] if is_single else self._deal(free):
+            self._taken += polls
+            stream.pending.extend([now] * polls)
+            stream.last_polled = now
+            stream.send_polls(polls)
 
-    def close(self) -> None:
-        """Prevents further acquisitions."""
-        self.is_closed = True
-        self._wake()
+    def _capacity(self) -> int:
+        return self.limit + (self.prefetch.extra_polls if self.prefetch else 0)
 
-    def _wake(self) -> None:
-        waiting, self._waiting = self._waiting, []
-        for waiter in waiting:
-            if not waiter.done():
-                waiter.set_result(None)
+    def _deal(self, free: int) -> list[tuple[PollStream, int]]:
+        """Distributes free slots so that the streams have equal numbers of polls. On a tie, they take turns."""
+        streams = [stream for stream in self._streams if not stream.is_withdrawn]
+        streams.sort(key=lambda stream: stream.last_polled)
+        totals = [len(stream.pending) for stream in streams]
+        for _ in range(free if streams else 0):
+            totals[totals.index(min(totals))] += 1
+        dealt = [(stream, total - len(stream.pending)) for stream, total in zip(streams, totals, strict=True)]
+        return [(stream, polls) for stream, polls in dealt if polls]
+
+    def _on_streams_changed(self) -> None:
+        # A server without sessions may have tasks that no other server can hand out, so it needs slots of its own.
+        without_session = sum(not stream.is_in_session for stream in self._streams)
+        has_session = len(self._streams) > without_session
+        self.limit = self._concurrency * max(1, without_session + has_session)
+        if self.prefetch is not None:
+            self.prefetch.is_possible = has_session and not without_session
+        if len(self._streams) > 1 and self._timer is None:
+            self._timer = asyncio.get_running_loop().call_later(settings.FAILOVER_SECONDS, self._move_idle_polls)
+        self.release(0)
+
+    def _move_idle_polls(self) -> None:
+        """Moves polls on while some server has none, because the server that has them may be frozen or cut off."""
+        self._timer = None
+        in_session = [stream for stream in self._streams if stream.is_in_session]
+        is_short = not all(stream.pending for stream in in_session)
+        for stream in in_session:
+            if stream.is_withdrawn:
+                stream.unconfirmed_checks += 1
+                if stream.unconfirmed_checks == _UNCONFIRMED_CHECKS_MAX:
+                    stream.abort()
+            elif is_short and stream.pending and stream.last_polled < time.monotonic() - settings.FAILOVER_SECONDS:
+                stream.withdraw()
+        if len(self._streams) > 1:
+            self._timer = asyncio.get_running_loop().call_later(settings.FAILOVER_SECONDS, self._move_idle_polls)
+
+    def _on_prefetch_changed(self) -> None:
+        if self._taken > self._capacity():
+            for stream in self._streams:
+                if stream.is_in_session:
+                    stream.withdraw()
+        self.release(0)
+
+    # ---- turns
+
+    def take_turn(self, attempt: RunningAttempt) -> bool:
+        """Gives an attempt a turn if it can begin at once. Otherwise, `wait_for_turn` must follow."""
+        now = attempt.turn_began = time.monotonic()
+        is_late = attempt.is_extra and now - attempt.received >= settings.PREFETCH_WAIT_SECONDS
+        if self._turns >= self.limit or is_late:
+            attempt.turn_began = None
+            return False
+        self._turns += 1
+        return True
+
+    async def wait_for_turn(self, attempt: RunningAttempt) -> None:
+        """Returns when an attempt has a turn.
+
+        An attempt that has arrived in excess of the concurrency is cancelled if it is late, even by a blocked event
+        loop, because another worker may be free.
+        """
+        left = attempt.received + settings.PREFETCH_WAIT_SECONDS - time.monotonic()
+        if attempt.is_extra and (left <= 0 or attempt.cancellation is not None):
+            attempt.cancellation = attempt.cancellation or Cancellation.BUSY
+            attempt.is_interrupted = True
+            raise AttemptCancelled
+        loop = asyncio.get_running_loop()
+        timer = loop.call_later(left, attempt.cancel, Cancellation.BUSY) if attempt.is_extra else None
+        turn = loop.create_future()
+        self._waiting.append(turn)
+        try:
+            await turn
+        finally:
+            if timer is not None:
+                timer.cancel()
+            if turn.done() and not turn.cancelled():  # it has the turn, even if it was cancelled in that moment
+                attempt.turn_began = time.monotonic()
+
+    def end_turn(self, attempt: RunningAttempt) -> None:
+        """Must be called when the function of an attempt has ended, or will not be called."""
+        self.unfinished -= 1
+        if attempt.turn_began is None:
+            return
+        if self.prefetch is not None:
+            self.prefetch.count(time.monotonic() - attempt.turn_began)
+        while self._waiting:
+            if not (turn := self._waiting.popleft()).done():
+                turn.set_result(None)
+                return
+        self._turns -= 1

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from concurrent.futures import Executor
-from functools import partial
 from inspect import Parameter, Signature
 from types import NoneType
 from typing import Any
@@ -18,14 +17,15 @@ from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 from littlehorse.utils import to_type, unwrap_annotation
-from littlehorse.values.converter.type_hints import type_definition, value_writer
+from littlehorse.values.compiled import Writer, converter_for
+from littlehorse.values.converter.type_hints import type_definition
 from littlehorse.worker.attempt import RunningAttempt
-from littlehorse.worker.calling.activations import ActivationFunction
 from littlehorse.worker.calling.expected_schemas import OwnSchemas
 from littlehorse.worker.calling.hooks import Hook
 from littlehorse.worker.calling.processes import ProcessPool
 from littlehorse.worker.calling.task_function import TaskFunction
 from littlehorse.worker.calling.task_log import collect_records
+from littlehorse.worker.calling.traits import traits_of
 from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.task_arguments import TaskArguments, in_order_of
 from littlehorse.worker.task_definition import (
@@ -76,23 +76,25 @@ class LHTask:
         reason = unsupported_reason(callable)
         if reason is not None:
             raise TaskSchemaMismatchException(f"{function_name(callable)} cannot be a task: {reason}")
-        self._has_context = bool(parameters) and parameters[-1].annotation is WorkerContext
-        inputs = parameters[:-1] if self._has_context else parameters
-        schemas = getattr(callable, "_lh_schemas", None)
-        _check_inputs(task_def, in_order_of(task_def, inputs), converts_numbers=schemas is not None)
+        self.takes_context = bool(parameters) and parameters[-1].annotation is WorkerContext
+        inputs = parameters[:-1] if self.takes_context else parameters
+        traits = traits_of(callable)
+        is_decorated = traits.schemas is not None
+        _check_inputs(task_def, in_order_of(task_def, inputs), converts_numbers=is_decorated)
         _check_result(task_def, signature.return_annotation)
-        self.inputs = TaskArguments(inputs, task_def, checks_conditions=schemas is not None)
-        self.schemas = None if schemas is None else OwnSchemas(schemas(), self.inputs.names)
+        self.inputs = TaskArguments(inputs, task_def, is_decorated)
+        self.schemas = None if traits.schemas is None else OwnSchemas(traits.schemas(), self.inputs.names)
         """Those of a function with the decorator `littlehorse.durable.task`."""
-        # `littlehorse.durable.task` sets a writer that also checks each result.
-        writer = getattr(callable, "_lh_result_writer", None) or partial(value_writer, signature.return_annotation)
-        self._write_result: Callable[[Any], VariableValue] = writer(task_def.return_type.return_type)
-        self.activate: ActivationFunction | None = getattr(callable, "_lh_activate", None)
-        """Executes an activation of a Python workflow, whose task has a further input (03/E-1102)."""
-        self.has_checked_result = hasattr(callable, "_lh_result_writer") and not _has_struct(
-            task_def.return_type.return_type
-        )
+        declared = task_def.return_type.return_type
+        converter = converter_for(signature.return_annotation)
+        write = converter.task_result_writer(traits.result_name, declared) if is_decorated else None
+        write = write or converter.plain_writer(declared)
+        self.write_result: Writer = _without_quoting(write) if declared.masked else write
+        """Like `output`, but returns the value serialized."""
+        self.has_checked_result = is_decorated and not _has_struct(declared)
         """Whether its results are certain to fit the TaskDef, and the server completes nothing in them."""
+        self.activate = traits.activations
+        """Executes an activation of a Python workflow, whose task has a further input (03/E-1102)."""
         self.hooks = hooks
         self._function = TaskFunction(callable, parameters, hooks, processes)
         remember_task(task_def.id.name, KnownTask(callable, min(len(inputs), len(task_def.input_vars))))
@@ -104,7 +106,7 @@ class LHTask:
 
     def has_context(self) -> bool:
         """Returns whether the function takes a WorkerContext."""
-        return self._has_context
+        return self.takes_context
 
     def can_be_interrupted(self) -> bool:
         """Returns whether the function runs in the event loop from its start, where a cancellation interrupts it."""
@@ -116,7 +118,7 @@ class LHTask:
         Raises SerdeException for a value that cannot be converted, and ValueError if their number is wrong.
         """
         arguments = self.inputs.read(scheduled_task.variables)
-        if self._has_context:
+        if self.takes_context:
             arguments.append(context)
         return arguments
 
@@ -125,23 +127,37 @@ class LHTask:
 
         Raises SerdeException, TypeError or ValueError if it cannot be converted.
         """
-        try:
-            return self._write_result(result)
-        except Exception as error:
-            if not self.task_def.return_type.return_type.masked:
-                raise
-            kind = type(error).__name__  # the message may quote the value
-            texts = (f"The masked result cannot be converted ({kind})", getattr(error, "consequence", ""))
-            raise SerdeException(". ".join(filter(None, texts))) from None
+        return VariableValue.FromString(self.write_result(result))
 
     async def call(
         self, arguments: list[Any], threads: Callable[[], Executor], attempt: RunningAttempt | None = None
     ) -> Any:
         """Calls the function: a coroutine function in the event loop, all others from a thread of `threads`."""
-        attempt = attempt or RunningAttempt(ScheduledTask())
+        return await self.call_for(attempt or RunningAttempt(ScheduledTask()), arguments, threads)
+
+    def call_for(
+        self, attempt: RunningAttempt, arguments: list[Any], threads: Callable[[], Executor] | None = None
+    ) -> Coroutine[Any, Any, Any]:
+        """Does the same for an attempt, by default with the pool of the process."""
         if self.hooks or FAILURES.handlers:
             attempt.arguments = self.inputs.by_name(arguments, attempt.task.variables)
-        return await self._function.call(arguments, threads, attempt, attempt.arguments)
+        return self._function.call(arguments, threads, attempt)
+
+
+def _without_quoting(write: Writer) -> Writer:
+    """Returns a writer for a masked result. The message of an error may quote the value."""
+
+    def write_masked(result: Any) -> bytes:
+        try:
+            return write(result)
+        except Exception as error:
+            texts = (
+                f"The masked result cannot be converted ({type(error).__name__})",
+                getattr(error, "consequence", ""),
+            )
+            raise SerdeException(". ".join(filter(None, texts))) from None
+
+    return write_masked
 
 
 def check_declaration(function: Callable[..., Any], task_def: TaskDef) -> None:

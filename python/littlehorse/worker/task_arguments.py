@@ -17,8 +17,8 @@ from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.model.task_run_pb2 import VarNameAndVal
 from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.utils import extract_value
+from littlehorse.values.compiled import converter_for
 from littlehorse.values.converter import ValueMismatch, codec_for
-from littlehorse.values.converter.type_hints import value_reader
 from littlehorse.values.passing.conditions import has_conditions, require_conditions
 from littlehorse.values.passing.factories import with_varying_defaults
 from littlehorse.values.schemas.builder import is_completed_by_reader
@@ -51,12 +51,15 @@ def in_order_of(task_def: TaskDef, parameters: Sequence[Parameter]) -> list[Para
 
 
 class TaskArguments:
-    """The parameters of a function, without its context, for the tasks of a TaskDef that matches them (PY-33a)."""
+    """The parameters of a function, without its context, for the tasks of a TaskDef that matches them (PY-33a).
 
-    def __init__(self, parameters: Sequence[Parameter], task_def: TaskDef, checks_conditions: bool = False) -> None:
+    `is_decorated` says whether the function has `@task`, so that the bounds of its parameters are checked.
+    """
+
+    def __init__(self, parameters: Sequence[Parameter], task_def: TaskDef, is_decorated: bool = False) -> None:
         self._parameters = ordered = in_order_of(task_def, parameters)
         self._positions = None if ordered == list(parameters) else [ordered.index(each) for each in parameters]
-        self._readers = [_reader(parameter, checks_conditions) for parameter in ordered]
+        self._readers = [_reader(parameter, is_decorated) for parameter in ordered]
         self.names = {input_name(each): it.name for each, it in zip(ordered, task_def.input_vars, strict=False)}
         """The TaskDef's names of the inputs, by those of the function."""
         self.with_factories = [at for at, each in enumerate(ordered) if is_completed_by_reader(each.annotation)]
@@ -158,8 +161,9 @@ class TaskArguments:
         return self._readers[position](declared[0].default_value)
 
 
-def _reader(parameter: Parameter, checks_conditions: bool) -> Callable[[VariableValue], Any]:
-    read = value_reader(parameter.annotation)
+def _reader(parameter: Parameter, is_decorated: bool) -> Callable[[VariableValue], Any]:
+    converter = converter_for(parameter.annotation)
+    read = converter.read if is_decorated else converter.read_plain
 
     def read_checked(value: VariableValue) -> Any:
         try:
@@ -168,7 +172,7 @@ def _reader(parameter: Parameter, checks_conditions: bool) -> Callable[[Variable
             raise SerdeException(f"Invalid value of {mismatch}") from mismatch
         return argument
 
-    return read_checked if checks_conditions and has_conditions(parameter) else read
+    return read_checked if is_decorated and has_conditions(parameter) else read
 
 
 def _is_default(variable: VarNameAndVal, declared: VariableDef) -> bool:

@@ -19,6 +19,7 @@ from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.model.type_definition_pb2 import ReturnType, TypeDefinition, VariableValue
 from littlehorse.utils import unwrap_annotation
 from littlehorse.values.converter.type_hints import has_type, type_definition, value_writer
+from littlehorse.worker.calling.traits import traits_of
 from littlehorse.worker.context import WorkerContext
 
 
@@ -85,7 +86,7 @@ def warn_of_hidden_options(function: Callable[..., Any]) -> None:
     """Warns of a wrapper or a `partial` around a task with options, which do not apply to it (09/E-1887)."""
 
     def is_task(it: object) -> bool:
-        return isinstance(it, DeclaredTask) or hasattr(it, "_lh_schemas")  # the latter is an `implementation`
+        return isinstance(it, DeclaredTask) or bool(traits_of(it).schemas)  # the latter is an `implementation`
 
     inner = inspect.unwrap(function, stop=is_task)
     while isinstance(inner, partial) and not is_task(inner):

@@ -23,6 +23,7 @@ from littlehorse.worker.calling.task_threads import stuck_calls
 from littlehorse.worker.connection import LHConnection, describe
 from littlehorse.worker.failover import first_response
 from littlehorse.worker.health import LHLivenessController, LHTaskWorkerHealth, TaskWorkerHealthReason
+from littlehorse.worker.slots import Slots
 from littlehorse.worker.step_workers import for_workflow
 from littlehorse.worker.task import LHTask
 from littlehorse.worker.task_registration import register_task_def
@@ -57,7 +58,7 @@ class LHTaskWorker:
         self._wake_up = asyncio.Event()
         self._connections: dict[str, LHConnection] = {}
         self._connection_tasks: dict[asyncio.Task[None], LHConnection] = {}
-        # Maximum number of concurrent tasks for each server; None = that of the config.
+        # Maximum number of concurrent tasks; None = that of the config.
         self._concurrency: int | None = None
         self._heartbeat_timeout: float = 0
 
@@ -227,6 +228,11 @@ class LHTaskWorker:
         configured = self._config.bootstrap_servers
         return dict.fromkeys(configured if len(configured) > 1 else ())
 
+    @cached_property
+    def _slots(self) -> Slots:
+        """The slots that the connections to all servers share."""
+        return Slots.of(self._config, self._concurrency)
+
     async def _register(self, server: str | None, request: RegisterTaskWorkerRequest) -> RegisterTaskWorkerResponse:
         """Sends one heartbeat; `server` None = the server of the configuration."""
         client = self._config.stub(server, name=HEARTBEAT_CHANNEL, async_channel=True)
@@ -248,8 +254,8 @@ class LHTaskWorker:
                     task,
                     on_lost=self._wake_up.set,
                     others=self._servers,
-                    concurrency=self._concurrency,
                     heartbeat_timeout=self._heartbeat_timeout,
+                    slots=self._slots,
                 )
                 self._connections[host] = connection
                 connection_task = asyncio.create_task(connection.start())

@@ -15,6 +15,7 @@ from littlehorse.worker.calling.event_loop import require_real_threads
 from littlehorse.worker.calling.heartbeat_timeout import checked_heartbeat_timeout, heartbeat_timeout_of
 from littlehorse.worker.calling.hooks import Hook, check_hooks, check_manager_function
 from littlehorse.worker.calling.processes import ProcessPool
+from littlehorse.worker.calling.traits import traits_of
 from littlehorse.worker.health import LHTaskWorkerHealth, TaskWorkerHealthReason
 from littlehorse.worker.serving.former_children import FormerChildren
 from littlehorse.worker.serving.retrying_workers import (
@@ -114,8 +115,8 @@ class Workers:
     `config` defaults to that of the environment. With `registers`, TaskDefs are registered or extended. `drain_seconds`
     is the time for running tasks to finish; containers are usually killed 10 seconds after the request to stop.
     `concurrency` is the maximum number of concurrent tasks, for all functions or by name; other functions use
-    LHW_NUM_WORKER_THREADS, which is 8 by default, and in processes at most the number of processors. In a cluster, it
-    applies to each server that has tasks for this program. Each of `hooks` takes a TaskInfo and returns a context
+    LHW_NUM_WORKER_THREADS, which is 8 by default, and in processes at most the number of processors. It applies to
+    all servers of a cluster together. Each of `hooks` takes a TaskInfo and returns a context
     manager, which wraps the function in its thread or process; the first is the outermost. `heartbeat_timeout` is the
     number of seconds after which the attempts of a dead worker time out, or 0 for none. A single number replaces the
     default of 15 for functions that can be cancelled. By name, it replaces the option of `@task`, and may be given to a
@@ -183,7 +184,7 @@ class Workers:
         self._running: list[asyncio.Task[None]] = []
         self._former_children = FormerChildren(steps, effective_config)
         # The function of any workflow can execute the stored code of another one.
-        activating = next((name for name in owners if hasattr(functions.get(name), "_lh_activate")), None)
+        activating = next((name for name in owners if traits_of(functions.get(name)).activations), None)
 
         def create_for_child(child: str, is_resumable: bool) -> Iterator[RetryingWorker]:
             yield create(FormerChildWorker, COMPUTING_TASK, next(iter(steps.values())), child)

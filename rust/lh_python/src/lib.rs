@@ -6,8 +6,8 @@
 //! statuses · `logging` = the format of log lines · `groups` = status and members of shard groups · `worker_client` = a
 //! worker's connection · `identity_provider` = finds the owners of tokens ·
 //! `certificates` = properties of certificate files · `tracer` = the spans that Python exports ·
-//! `row_scanner` = a worker's loops over the objects of a run
-#![allow(unsafe_code, reason = "the macros of pyo3 expand to unsafe code; no line here is unsafe itself")]
+//! `heap` = the objects of a Python workflow's run
+#![allow(unsafe_code, reason = "the macros of pyo3 expand to unsafe code; only `heap/attributes.rs` has its own")]
 
 mod certificates;
 mod checks;
@@ -16,11 +16,11 @@ mod doctor;
 mod engine;
 mod errors;
 mod groups;
+mod heap;
 mod identity_provider;
 mod keys;
 mod log_copy;
 mod logging;
-mod row_scanner;
 mod store;
 mod tracer;
 mod worker_client;
@@ -34,6 +34,10 @@ mod _core {
         doctor::examine,
         engine::{Engine, EngineConfig, available_processors},
         groups::machine_version,
+        heap::{
+            HeapRules, NativeHeap,
+            recorder::{WhileRecording, mark_changed, recorded_ids, set_recording, touch},
+        },
         keys::{
             archived_part_keys, change_key, change_retention_key, counts_prefix, current_minute_key, index_prefix,
             index_value, insert_large_values, is_masked_in, join_run_record, large_value_keys, message_in, meta_key,
@@ -46,8 +50,7 @@ mod _core {
             logged_shards, restore_until, salvage, stored_identity, stored_member, write_member_identity,
         },
         logging::{flush_log, init_logging},
-        row_scanner::RowScanner,
         tracer::Tracer,
-        worker_client::{TaskWorkerClient, UnaryClient},
+        worker_client::{SessionClient, UnaryClient},
     };
 }

@@ -1,13 +1,11 @@
-//! Provides `TaskWorkerClient` and `UnaryClient`, the connections of Python workers and clients.
+//! Provides `SessionClient` and `UnaryClient`, the connections of Python workers and clients.
 
 use std::{io, time::Duration};
 
 use bytes::Bytes;
 use pyo3::{exceptions::PyValueError, prelude::*, types::PyBytes};
 
-use lh_core::worker_client::{
-    self, CallError, CallHeaders, ClientCertificates, ConnectionSettings, OutgoingReport, UnaryCall, WorkerClient,
-};
+use lh_core::worker_client::{self, CallError, CallHeaders, ClientCertificates, ConnectionSettings, UnaryCall};
 
 /// Interval at which a thread that waits for calls lets Python handle signals, such as Ctrl-C.
 const SIGNAL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -21,29 +19,29 @@ type TlsTuple<'py> = (Bound<'py, PyBytes>, Option<(Bound<'py, PyBytes>, Bound<'p
 /// Number, path, serialized request, metadata and timeout in seconds.
 type CallTuple<'py> = (u64, String, Bound<'py, PyBytes>, Metadata, f64);
 
-/// A serialized response, or code, message and details of a status, and whether the call may have reached the server.
+/// Code, message and details of a status, whether the call may have reached the server, and whether this client has
+/// refused the TLS handshake.
+type ErrorTuple<'py> = (i32, String, Bound<'py, PyBytes>, bool, bool);
+
+/// A serialized response, or an error.
 #[derive(IntoPyObject)]
 enum CallResult<'py> {
     Response(Bound<'py, PyBytes>),
-    Error(i32, String, Bound<'py, PyBytes>, bool),
+    Error(ErrorTuple<'py>),
 }
 
-/// Serialized responses; completed reports, each with its error; how the stream ended.
-type ReceivedTuple<'py> = (Vec<Bound<'py, PyBytes>>, Vec<(u64, Option<String>)>, Option<String>);
-
-/// One connection of a worker to one server.
+/// The session of a worker with one server.
 #[pyclass(frozen, module = "littlehorse._core")]
-pub struct TaskWorkerClient {
-    client: WorkerClient,
+pub struct SessionClient {
+    client: worker_client::SessionClient,
 }
 
 #[pymethods]
-impl TaskWorkerClient {
+impl SessionClient {
     #[new]
-    #[pyo3(signature = (server, poll, *, tenant, keepalive_ms, keepalive_timeout_ms, waits_when_exhausted, tls=None))]
+    #[pyo3(signature = (server, *, tenant, keepalive_ms, keepalive_timeout_ms, waits_when_exhausted, tls=None))]
     fn new(
         server: String,
-        poll: &[u8],
         tenant: Option<String>,
         keepalive_ms: u64,
         keepalive_timeout_ms: u64,
@@ -51,53 +49,36 @@ impl TaskWorkerClient {
         tls: Option<TlsTuple<'_>>,
     ) -> PyResult<Self> {
         let settings = to_settings(server, tenant, [keepalive_ms, keepalive_timeout_ms], waits_when_exhausted, tls);
-        let client = WorkerClient::new(settings, Bytes::copy_from_slice(poll));
-        Ok(Self { client: client.map_err(to_python_error)? })
+        Ok(Self { client: worker_client::SessionClient::new(settings).map_err(to_python_error)? })
     }
 
     fn fileno(&self) -> i32 {
         self.client.descriptor()
     }
 
-    fn open_stream(&self) -> PyResult<()> {
-        Ok(self.client.open_stream()?)
-    }
-
-    #[pyo3(signature = (heartbeat_interval_ms, now_seconds, metadata=Vec::new()))]
-    fn open_session(&self, heartbeat_interval_ms: u64, now_seconds: f64, metadata: Metadata) -> PyResult<()> {
+    #[pyo3(signature = (heartbeat_interval_ms, now_seconds, metadata, /))]
+    fn open(&self, heartbeat_interval_ms: u64, now_seconds: f64, metadata: Metadata) -> PyResult<()> {
         let interval = Duration::from_millis(heartbeat_interval_ms);
-        Ok(self.client.open_session(interval, now_seconds, to_headers(&metadata)?)?)
+        Ok(self.client.open(interval, now_seconds, &to_headers(&metadata)?)?)
     }
 
-    fn send_message(&self, message: &[u8]) {
-        self.client.send_message(Bytes::copy_from_slice(message));
+    #[pyo3(signature = (message, /))]
+    fn send(&self, message: &[u8]) {
+        self.client.send(Bytes::copy_from_slice(message));
     }
 
-    fn half_close(&self) {
-        self.client.half_close();
-    }
-
-    fn cancel_stream(&self) {
-        self.client.cancel_stream();
-    }
-
-    #[pyo3(signature = (polls, reports, timeout_s, /))]
-    fn send(&self, polls: usize, reports: Vec<(u64, Bound<'_, PyBytes>)>, timeout_s: f64) -> PyResult<()> {
-        let timeout = Duration::try_from_secs_f64(timeout_s).map_err(invalid)?;
-        let reports = reports.into_iter().map(|(number, message)| {
-            let message = Bytes::copy_from_slice(message.as_bytes());
-            OutgoingReport { number, message, timeout }
-        });
-        self.client.send(polls, reports.collect());
-        Ok(())
-    }
-
-    fn take<'py>(&self, py: Python<'py>) -> ReceivedTuple<'py> {
+    fn take<'py>(&self, py: Python<'py>) -> (Option<Bound<'py, PyBytes>>, Option<ErrorTuple<'py>>) {
         let received = self.client.take();
-        let responses = received.responses.iter().map(|response| PyBytes::new(py, response)).collect();
-        let outcomes = received.outcomes.into_iter();
-        let outcomes = outcomes.map(|it| (it.number, it.result.err().map(|error| error.to_string()))).collect();
-        (responses, outcomes, received.stream_end)
+        let responses = match received.responses.as_slice() {
+            [] => None,
+            [only] => Some(PyBytes::new(py, only)),
+            several => Some(PyBytes::new(py, &several.concat())),
+        };
+        (responses, received.end.map(|error| to_error(py, error)))
+    }
+
+    fn cancel(&self) {
+        self.client.cancel();
     }
 }
 
@@ -196,10 +177,13 @@ fn to_call(path: &str, message: &[u8], metadata: &Metadata, timeout_s: f64) -> P
 fn to_result(py: Python<'_>, result: Result<Bytes, CallError>) -> CallResult<'_> {
     match result {
         Ok(response) => CallResult::Response(PyBytes::new(py, &response)),
-        Err(CallError { code, message, details, was_sent }) => {
-            CallResult::Error(code as i32, message, PyBytes::new(py, &details), was_sent)
-        }
+        Err(error) => CallResult::Error(to_error(py, error)),
     }
+}
+
+fn to_error(py: Python<'_>, error: CallError) -> ErrorTuple<'_> {
+    let CallError { code, message, details, was_sent, is_handshake_refused } = error;
+    (code as i32, message, PyBytes::new(py, &details), was_sent, is_handshake_refused)
 }
 
 fn to_python_error(error: io::Error) -> PyErr {

@@ -125,7 +125,6 @@ async def order(number: int) -> str:
 @workflow
 async def interrupted(factor: int) -> int:
     number = await held(7)
-    see(factor)
     return await double(number * factor)
 
 

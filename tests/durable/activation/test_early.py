@@ -17,6 +17,7 @@ from google.protobuf.unknown_fields import UnknownFieldSet
 from littlehorse.cli.commands.identity import _acls
 from littlehorse.client import Client, Run
 from littlehorse.config import LHConfig
+from littlehorse.connection.admin.worker_views_pb2 import EncodedReport
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, EarlyActivation
 from littlehorse.definitions.spec_extensions import RETURN_NODE
 from littlehorse.durable.activation import run_state
@@ -34,7 +35,6 @@ from littlehorse.model import (
     WfRunId,
 )
 from littlehorse.worker import Workers
-from littlehorse.worker.calling.activations import add_early_activation
 from littlehorse.worker.task_definition import put_task_def_request
 from tests.durable.activation import early_programs as programs
 from tests.durable.activation.early_programs import SECONDS, has_begun, may_end, seen
@@ -255,9 +255,8 @@ def test_the_server_checks_the_right_and_the_assumptions(server: ServerProcess) 
         last = {"branch": 1, "node_name": RETURN_NODE, "arguments": Node(exit={}).SerializeToString()}
         result = ActivationResult(steps=[last]).SerializeToString()
         report = ReportTaskRun(task_run_id=task.task_run_id, status=TaskStatus.TASK_SUCCESS, output={"int": 2})
-        add_early_activation(
-            report, EarlyActivation(task_def_name=step, request=request, result=result).SerializeToString()
-        )
+        early = EarlyActivation(task_def_name=step, request=request, result=result).SerializeToString()
+        report.MergeFromString(EncodedReport(early_activation=early).SerializeToString())
         for _ in range(2):  # a repetition has no effect
             callers.call(reporter or caller, "ReportTask", report)
         return bool(callers.call("anonymous", "GetWfRun", run.id).HasField("end_time"))

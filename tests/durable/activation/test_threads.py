@@ -1,36 +1,57 @@
 """Activations share a thread, unless one of them blocks."""
 
-import asyncio
 import threading
+from collections.abc import Callable
 
 import pytest
 
+from littlehorse.worker.calling import activation_threads
 from littlehorse.worker.calling.activation_threads import ActivationThreads
-
-pytestmark = pytest.mark.anyio
+from tests.support.driver import eventually
 
 SECONDS = 30
 
 
-async def test_the_calls_of_one_turn_take_one_thread(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("littlehorse.worker.calling.activation_threads._WAIT_SECONDS", SECONDS)
-    threads = ActivationThreads()
-    failing, cancelled = threads.start(lambda: 1 / 0), threads.start(int)
-    calls = [threads.start(threading.get_ident) for _ in range(20)]
-    cancelled.cancel()
-    await asyncio.sleep(0)
-    assert len({it.result() for it in calls} - {threading.get_ident()}) == 1
-    assert isinstance(failing.exception(), ZeroDivisionError)
-    unstarted = threads.start(int)
-    threads.close()
-    assert unstarted.cancelled()
+class Call:
+    """Notes the thread that has run it, or the error with which it was given up."""
+
+    def __init__(self, function: Callable[[], object] = int) -> None:
+        self._function = function
+        self.thread: int | None = None
+        self.error: BaseException | None = None
+
+    def run(self) -> None:
+        self._function()
+        self.thread = threading.get_ident()
+
+    def fail(self, error: BaseException) -> None:
+        self.error = error
 
 
-async def test_a_call_that_blocks_holds_up_no_other() -> None:
-    threads, may_end = ActivationThreads(), threading.Event()
-    calls = [threads.start(it) for it in (int, lambda: may_end.wait(SECONDS), str) * 2]
-    assert await asyncio.gather(calls[0], calls[2], calls[3], calls[5]) == [0, "", 0, ""]
-    assert [calls[1].done(), calls[4].done()] == [False, False]
+def test_the_calls_of_a_batch_take_one_thread(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(activation_threads, "_WAIT_SECONDS", SECONDS)
+    calls = [Call() for _ in range(20)]
+    ActivationThreads().execute(calls)
+    (thread,) = {call.thread for call in calls}
+    assert thread not in (None, threading.get_ident())
+
+
+def test_a_call_that_blocks_holds_up_no_other() -> None:
+    may_end = threading.Event()
+    blocking = [Call(lambda: may_end.wait(SECONDS)) for _ in range(2)]
+    quick = [Call() for _ in range(3)]
+    ActivationThreads().execute([quick[0], blocking[0], quick[1], blocking[1], quick[2]])
+    eventually(lambda: all(call.thread for call in quick), "the quick calls have ended")
+    assert [call.thread for call in blocking] == [None, None]
     may_end.set()
-    assert await asyncio.gather(calls[1], calls[4]) == [True, True]
-    threads.close()
+    eventually(lambda: all(call.thread for call in blocking), "the blocking calls have ended")
+
+
+def test_calls_fail_if_the_process_gets_no_thread(monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(_: object) -> None:
+        raise RuntimeError("can't start new thread")
+
+    monkeypatch.setattr(activation_threads, "start_in_thread", refuse)
+    calls = [Call(), Call()]
+    ActivationThreads().execute(calls)
+    assert [str(call.error) for call in calls] == ["can't start new thread"] * 2

@@ -25,7 +25,7 @@ from littlehorse.definitions.spec_extensions import class_name
 from littlehorse.durable.compiler import shortcuts
 from littlehorse.durable.deploying.deployment import Deployment
 from littlehorse.durable.deploying.task_schemas import put_with_schemas
-from littlehorse.durable.state.scanning import Scanner
+from littlehorse.durable.state.heap import Heap
 from littlehorse.worker import Workers
 from tests.durable.generated import comparison
 from tests.durable.generated.comparison import Calls, Finding, Verdict
@@ -54,7 +54,7 @@ def _without_shortcuts_of_worker() -> Iterator[None]:
     """Has garbage stored, rows written without the extension, and models written by the converter."""
     with (
         mock.patch("littlehorse.durable.state.heap.SHORT_LIVED", ()),
-        mock.patch("littlehorse.durable.state.heap.new_scanner", Scanner),
+        mock.patch("littlehorse.durable.activation.run_state.new_heap", Heap),
         mock.patch("littlehorse.values.passing.exactness._model_test", return_value=lambda _: False),
     ):
         yield

@@ -17,7 +17,6 @@ from littlehorse.durable.machine.futures import Task
 from littlehorse.durable.machine.loop import Loop
 from littlehorse.durable.machine.scope import scope
 from littlehorse.durable.machine.tracking import touch
-from littlehorse.durable.state import loading
 from littlehorse.durable.state.heap import Heap
 from tests.durable.generated.comparison import imported
 from tests.durable.simulated.runs import SimulatedRun
@@ -132,7 +131,7 @@ def _reload(program: Any) -> None:
     }
     with mock.patch.dict(vars(program), names):
         rows = json.loads(json.dumps(Heap(program).write_all(root)))
-        slots, scope.ready, scope.moved = loading.load(Heap(program), {int(at): row for at, row in rows.items()})
+        slots, scope.ready, scope.moved = Heap(program).load({int(at): row for at, row in rows.items()})
     scope.generators.clear()
     for name, value in slots.items():
         setattr(touch(loop), name, value)

@@ -1,17 +1,13 @@
 """The work of an activation follows its change, and not the size of the run's state."""
 
 import asyncio
-from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
-from unittest import mock
 
 import pytest
 from pydantic import BaseModel
 
 from littlehorse.durable import task, workflow
-from littlehorse.durable.state.heap import Heap
 from littlehorse.model import VariableValue
 from tests.durable.simulated.runs import SimulatedRun, simulate
 from tests.durable.simulated.workers import Mode
@@ -121,30 +117,18 @@ WORKFLOWS = (
 )
 
 
-@contextmanager
-def counted_parts() -> Iterator[list[int]]:
-    """Yields a list with the number of the parts that were compared or encoded."""
-    total, compare, encode = [0], Heap._write_patches, Heap._row
-
-    def comparing(heap: Heap, entries: list[Any], *others: Any) -> None:
-        total[0] += sum(len(entry.parts) for entry in entries)
-        compare(heap, entries, *others)
-
-    def encoding(heap: Heap, start: Any, parts: list[Any]) -> Any:
-        total[0] += len(parts)
-        return encode(heap, start, parts)
-
-    with mock.patch.object(Heap, "_write_patches", comparing), mock.patch.object(Heap, "_row", encoding):
-        yield total
-
-
+@pytest.mark.parametrize("uses_extension", [True, False], ids=["native", "python"])
 @pytest.mark.parametrize("definition", WORKFLOWS, ids=lambda it: it.name)
-def test_the_work_for_an_item_does_not_grow_with_their_number(definition: Any) -> None:
+def test_the_work_for_an_item_does_not_grow_with_their_number(
+    definition: Any, uses_extension: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("littlehorse.worker.USE_EXTENSION", uses_extension)
+    monkeypatch.setattr("littlehorse.durable.activation.execution.COMPARED_ROWS_MAX", 0)
     per_item = []
     for count in (100, 400):
-        with counted_parts() as total, mock.patch("littlehorse.durable.state.heap.CHECKED_ROWS_MAX", 0):
-            assert simulate(definition, count) == count
-        per_item.append(total[0] / count)
+        run = SimulatedRun(definition)
+        assert run.run({"count": VariableValue(int=count)}).int == count
+        per_item.append(run.fleet.latest.heap.visited_parts / count)
     assert per_item[1] < 1.2 * per_item[0]
 
 

@@ -9,12 +9,14 @@ from types import SimpleNamespace
 from unittest import mock
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, StateChange
-from littlehorse.durable.activation.execution import activate
+from littlehorse.durable.activation import execution
 from littlehorse.durable.activation.program import OwnCode, Program
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.machine import clock, tracking
 from littlehorse.durable.machine.scope import scope
-from littlehorse.durable.state import heap, scanning
+from littlehorse.durable.state import heap
+from littlehorse.durable.state.parts import describe_row, is_same
+from littlehorse.durable.state.shapes import NotStorable
 
 
 class Mode(enum.Enum):
@@ -52,20 +54,22 @@ class Fleet:
             if self._mode is not Mode.TRACKED:
                 yield
                 return
-            with mock.patch.object(heap, "CHECKED_ROWS_MAX", 0), mock.patch.object(tracking, "VIEWED_LENGTH_MIN", 0):
+            with (
+                mock.patch.object(execution, "COMPARED_ROWS_MAX", 0),
+                mock.patch.object(tracking, "VIEWED_LENGTH_MIN", 0),
+            ):
                 yield
 
     def activate(self, request: ActivationRequest) -> ActivationResult:
         """Executes an activation, and stores its change."""
         self._count += 1
         worker = self._count % len(self.programs)
-        state = self.latest = self._states[worker] = self._state(worker)
+        with mock.patch("littlehorse.worker.USE_EXTENSION", False) if worker else nullcontext():
+            state = self.latest = self._states[worker] = self._state(worker)
         request.state = state.id
-        if worker:
-            state.heap.scanner = scanning.Scanner()
         is_older = self._mode is Mode.ALTERNATING and self._count % 3 == 0  # earlier releases store garbage
         with mock.patch.object(heap, "SHORT_LIVED", ()) if is_older else nullcontext():
-            result = activate(state, request)
+            result = execution.activate(state, request)
         if result.HasField("change"):
             self.changes = self.changes if result.change.base else []
             self.changes.append(result.change)
@@ -85,14 +89,31 @@ class Fleet:
         return RunState.load(program, self.changes)
 
 
+def _stored_objects(state: RunState) -> Iterator[tuple[object, list[object]]]:
+    """Yields the objects that loading the run would build, each with its stored parts."""
+    pending: list[object] = [state.loop]
+    seen = set()
+    while pending:
+        value = pending.pop()
+        if id(value) not in seen and (parts := state.heap.parts_of(value)) is not None:
+            seen.add(id(value))
+            pending += parts
+            yield value, parts
+
+
 def _require_stored(state: RunState) -> None:
-    for entry in state.heap.reached([id(state.loop)], lambda entry: entry.parts):
-        old, new = entry.parts, [] if entry.shape.tag == scanning.LOST else entry.shape.parts(entry.value)
-        if isinstance(entry.value, set):  # its order depends on its history
-            is_stored = entry.value == set(old)
-        elif entry.shape.tag == "iterator":  # an exhausted one has several forms
-            is_stored = list(entry.shape.make(*old)) == list(entry.shape.make(*new))
+    for value, old in _stored_objects(state):
+        if isinstance(value, str):
+            continue
+        try:
+            shape, new = describe_row(state.program, value)
+        except NotStorable:  # its row says that it is lost
+            continue
+        if isinstance(value, set):  # its order depends on its history
+            is_stored = value == set(old)
+        elif shape.tag == "iterator":  # an exhausted one has several forms
+            is_stored = list(shape.make(*old)) == list(shape.make(*new))
         else:
-            is_stored = scanning.is_same(tuple(old), tuple(new))
+            is_stored = is_same(tuple(old), tuple(new))
         if not is_stored:
-            raise MissedChange(f"the {type(entry.value).__name__} {old} has become {new}")
+            raise MissedChange(f"the {type(value).__name__} {old} has become {new}")

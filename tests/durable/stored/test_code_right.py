@@ -1,6 +1,6 @@
 """Only authenticated principals with the right `code` give workers code to execute."""
 
-import asyncio
+from functools import partial
 from types import SimpleNamespace
 from typing import Any
 
@@ -8,11 +8,10 @@ import pytest
 
 from littlehorse.cli.commands.identity import _acls
 from littlehorse.cli.input.acls import describe
-from littlehorse.config import LHConfig
 from littlehorse.connection.admin.workflow_activation_pb2 import ReadRowsRequest, StageRowsRequest
 from littlehorse.connection.admin.workflow_code_pb2 import PutWfSpecWithCodeRequest
 from littlehorse.durable import workflow
-from littlehorse.durable.activation.versions import Versions
+from littlehorse.durable.serving.versions import Versions
 from littlehorse.model import ListTaskRunsRequest, RunWfRequest, ServerACLs, WfSpecId
 from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.task_definition import put_task_def_request
@@ -62,11 +61,9 @@ def test_the_right_to_deploy_code(server: ServerProcess) -> None:
             return str(callers.call(ADMIN, "GetWfSpecCode", id).deployer)
 
         def load() -> Any:
-            def rpc(name: str, request: Any) -> Any:
-                return asyncio.to_thread(callers.call, "worker", name, request)
-
-            call: Any = SimpleNamespace(config=LHConfig(), rpc=rpc, in_thread=asyncio.to_thread)
-            return asyncio.run(Versions(own).program(call, id, bundle.header))
+            host = SimpleNamespace(tenant="default", code_keys=())
+            call: Any = SimpleNamespace(host=host, rpc=partial(callers.call, "worker"))
+            return Versions(own).get(call, id, bundle.header).program
 
         for name, function in compiled.steps.items():
             callers.call("anonymous", "PutTaskDef", put_task_def_request(function, name))

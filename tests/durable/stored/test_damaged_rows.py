@@ -22,14 +22,13 @@ from typing import Any
 
 import pytest
 
-from littlehorse.connection.admin.workflow_activation_pb2 import StateChange
+from littlehorse.connection.admin.workflow_activation_pb2 import ActivationResult, StateChange
 from littlehorse.durable import task, workflow
 from littlehorse.durable.activation import run_state
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.run_state import RunState
-from littlehorse.durable.state import loading
-from littlehorse.durable.state.heap import Heap
-from littlehorse.durable.state.loading import DamagedRows
+from littlehorse.durable.state.heaps import new_heap
+from littlehorse.durable.state.loading import DamagedRows, reading_rows
 from littlehorse.worker.calling.activations import CannotExecute
 from tests.durable.simulated.runs import SimulatedRun, compiled
 
@@ -48,6 +47,11 @@ ODD: list[Any] = [
 ]  # fmt: skip
 # Audit events of Python by which code would act beyond the objects of the run.
 FORBIDDEN = ("os.", "subprocess.", "socket.", "ctypes.", "shutil.", "webbrowser.", "pickle.")
+
+
+@pytest.fixture(autouse=True, params=[True, False], ids=["native", "python"])
+def each_heap(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("littlehorse.worker.USE_EXTENSION", request.param)
 
 
 class Colour(enum.Enum):
@@ -124,7 +128,7 @@ def load_mutated_rows() -> None:
     code = compiled(varied).code
     assert code is not None
     program, outcomes = Program(code.bundle, code, shares_classes=False), collections.Counter[str]()
-    tags, events, is_watching = sorted(program._tags), list[str](), [True]
+    tags, events, is_watching = sorted(program.shapes_by_tag), list[str](), [True]
     sys.addaudithook(lambda event, _: is_watching and event.startswith(FORBIDDEN) and events.append(event))
     modules = set(sys.modules)
     peak = peak_kib()
@@ -177,9 +181,9 @@ def test_a_row_chooses_neither_code_nor_a_size(row: list[Any]) -> None:
     code = compiled(varied).code
     assert code is not None
     program = Program(code.bundle, code)
-    assert next(loading.load(Heap(program), {1: ["iterator", ["range", 0, 10**18, 1], False, 10**17]})) == 10**17
-    with pytest.raises(DamagedRows):
-        loading.load(Heap(program), {1: row})
+    assert next(new_heap(program).load({1: ["iterator", ["range", 0, 10**18, 1], False, 10**17]})) == 10**17
+    with pytest.raises(DamagedRows), reading_rows():
+        new_heap(program).load({1: row})
 
 
 def test_a_worker_hands_back_only_what_is_too_new(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -190,7 +194,10 @@ def test_a_worker_hands_back_only_what_is_too_new(monkeypatch: pytest.MonkeyPatc
     def stored(*event: str) -> list[StateChange]:
         state = RunState(program)
         state.loop.unread = (event,)
-        return [state.change(state.write())]
+        result = ActivationResult()
+        state.write()
+        state.add_change(result)
+        return [result.change]
 
     without_id, with_id = stored("paid", "key", "content"), stored("paid", "key", "content", "paid/guid")
     assert RunState.load(program, with_id).loop.unread[0][3] == "paid/guid"

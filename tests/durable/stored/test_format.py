@@ -110,7 +110,7 @@ def test_everything_that_released_runs_have_is_declared() -> None:
 
 
 def test_the_state_has_a_form_for_exactly_the_declared_tags() -> None:
-    assert {*Table()._tags, "lost"} == rows.TAGS.keys()
+    assert {*Table().shapes_by_tag, "lost"} == rows.TAGS.keys()
 
 
 def members(protocol: type) -> set[str]:

@@ -13,8 +13,9 @@ from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.connection.admin.workflow_activation_pb2 import ReadRowsRequest, StageRowsRequest
 from littlehorse.durable import deploy, receive, task, workflow
-from littlehorse.durable.activation import run_state, transfer
+from littlehorse.durable.activation import run_state
 from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.serving import transfer
 from littlehorse.model import ListTaskRunsRequest, TaskStatus, WfRunId
 from littlehorse.worker import Workers
 from tests.support.driver import DEADLINE_SECONDS, eventually

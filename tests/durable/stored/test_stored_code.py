@@ -18,13 +18,16 @@ from littlehorse.client import AsyncClient, AsyncRun
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import GetWfSpecSourceRequest, ReadChangesRequest
 from littlehorse.connection.admin.client import rpc_on
-from littlehorse.connection.admin.workflow_activation_pb2 import StateChange
+from littlehorse.connection.admin.workflow_activation_pb2 import ActivationResult, StateChange
 from littlehorse.connection.admin.workflow_code_pb2 import WfSpecCode
 from littlehorse.durable import deploy
 from littlehorse.durable.activation.program import Program
-from littlehorse.durable.activation.trust import KEY_FILE, Trust
+from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.deploying.stored_code import put_with_code
 from littlehorse.durable.format.bundle import Bundle
+from littlehorse.durable.serving.states import keep
+from littlehorse.durable.serving.trust import KEY_FILE, Trust
+from littlehorse.durable.serving.versions import Version
 from littlehorse.model import (
     DeleteWfSpecRequest,
     ListNodeRunsRequest,
@@ -200,6 +203,25 @@ async def test_a_key_is_introduced_and_replaced(
     assert NEW_KEY not in str(LHConfig())
 
 
+async def test_a_key_covers_computed_constants(
+    load: Load, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    """03/E-1125: somebody without the key deploys the same code in another environment."""
+    async with AsyncClient() as client:
+        monkeypatch.setenv("BILLING_RATE", "99")
+        deploy(load().bill)
+        unsigned = await client.start("bill")
+        monkeypatch.setenv("LHC_CODE_KEY", NEW_KEY)
+        monkeypatch.setenv("BILLING_RATE", "30")
+        deploy(load().bill)
+        assert "1 open run of version 0.0 will wait" in caplog.text
+        signed = await client.start("bill")
+        monkeypatch.setenv("BILLING_RATE", "10")
+        async with Workers([(own := load()).bill]):
+            assert "not signed with LHC_CODE_KEY" in await refusal(unsigned)
+        assert await finish(signed, own) == 300
+
+
 def test_a_signature_fits_one_tenant_workflow_and_digest() -> None:
     """03/E-1126"""
     trust = Trust("acme", "bill", (OLD_KEY,))
@@ -289,7 +311,12 @@ async def test_a_run_waits_for_a_worker_that_has_its_live_objects(load: Load) ->
 async def test_only_workers_see_rows_and_code(load: Load, monkeypatch: pytest.MonkeyPatch) -> None:
     """03/E-1120, E-1124"""
     hidden: list[bytes] = []
-    monkeypatch.setattr(Trust, "sign_rows", lambda _, __, change: hidden.extend((change.id, change.rows[:40])))
+
+    def keep_and_note(version: Version, state: RunState, run_id: str, result: ActivationResult) -> None:
+        hidden.extend((result.change.id, result.change.rows[:40]))
+        keep(version, state, run_id, result)
+
+    monkeypatch.setattr("littlehorse.durable.serving.worker.keep", keep_and_note)
     with LHConfig() as config:
         stub, channel = config.stub(), config.channel()
         stub.PutTenant(PutTenantRequest(id="default", output_topic_config={}))

@@ -54,21 +54,6 @@ def test_registers_and_polls_as_configured() -> None:
     asyncio.run(scenario())
 
 
-def test_transport_in_use(transport: str) -> None:
-    """09/PY-31: polls and reports use the extension unless that is disabled."""
-
-    async def scenario() -> None:
-        async with working(greet, task_def(TEXT)) as (server, _):
-            await server.until(lambda: bool(server.waiting))
-            server.deliver(scheduled(1, text("x")))
-            await server.until(lambda: bool(server.reports))
-            sender = "tonic/" if transport == "extension" else "grpc-python-asyncio/"
-            assert server.streams[0].metadata["user-agent"].startswith(sender)
-            assert server.report_metadata["user-agent"].startswith(sender)
-
-    asyncio.run(scenario())
-
-
 def test_waits_for_its_task_def(monkeypatch: pytest.MonkeyPatch) -> None:
     """09/PY-29: a missing TaskDef is requested repeatedly; if it never appears, the error is raised to the caller."""
     monkeypatch.setattr(littlehorse.worker, "TASK_DEF_RETRY_SECONDS", 0.001)

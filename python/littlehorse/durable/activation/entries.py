@@ -25,7 +25,6 @@ from littlehorse.durable.format.trees import codes_of
 from littlehorse.durable.machine import runtime
 from littlehorse.durable.machine.operations import Definition
 from littlehorse.durable.machine.scope import Fault
-from littlehorse.durable.state import loading
 from littlehorse.durable.state.heap import Heap
 from littlehorse.durable.state.table import Table
 from littlehorse.worker.calling.activations import CannotExecute
@@ -74,6 +73,8 @@ class Entries(Table):
         self._live = LiveVariables(units, own.variables if is_own else _live_places(units, own))
         self._entries: dict[str, Any] = dict(own.classes) if is_own and shares_classes else {}
         self._codes: dict[int, tuple[CodeType, dict[str, Any]]] = {}
+        self.await_places: dict[tuple[int, int | None], int] = {}
+        """The places of the awaits in the user's code, by the id of the code object and the block that follows."""
         self._loading: set[str] = set()
         self._constants: list[Any] = []
         """The containers that all runs share."""
@@ -132,6 +133,8 @@ class Entries(Table):
             if type(value) is FunctionType and self.function(value.__code__).get("kind") == "Coroutine":
                 defaults = (*(value.__defaults__ or ()), *(value.__kwdefaults__ or {}).values())
                 self._share({f"{entry}.{at}": it for at, it in enumerate(defaults) if isinstance(it, _CONTAINERS)})
+        self.has_constants = bool(self._constants or self._class_attributes)
+        """Whether all runs share objects that they could change."""
         self._unchanged = self._shared_parts()
         self._originals = [
             (it[0], gc.get_referents(now)) for it, now in zip(self._originals, self._constants, strict=True)
@@ -225,9 +228,9 @@ class Entries(Table):
 
     def _value(self, rows: list[Any], entry: str) -> Any:
         heap = Heap(self)
-        (value,) = loading.load(heap, dict(enumerate(rows, 1)))
-        objects = (each for each in heap.by_number.values() if each.number > 1 and not isinstance(each.value, ATOMS))
-        self._share({f"{entry}.{each.number}": each.value for each in objects})
+        (value,) = heap.load(dict(enumerate(rows, 1)))
+        parts = {number: part for number, part in heap.objects().items() if number > 1 and not isinstance(part, ATOMS)}
+        self._share({f"{entry}.{number}": part for number, part in parts.items()})
         return value
 
     def _executed(self, entry: str, unit: dict[str, Any]) -> Any:
@@ -277,8 +280,20 @@ class Entries(Table):
             and code.co_name not in ("__annotate__", "<module>")
             and not code.co_name.startswith("<generic")
         ):
-            self._codes.setdefault(code.co_firstlineno - FUNCTION_LINE, (code, namespace))
+            self._add_function(code.co_firstlineno - FUNCTION_LINE, code, namespace)
         return code
+
+    def _add_function(self, number: int, code: CodeType, namespace: dict[str, Any]) -> None:
+        if number in self._codes:
+            return
+        self._codes[number] = code, namespace
+        self.code_numbers[id(code)] = number
+        function = self.facts["functions"][number]
+        if function.get("is_tracked"):
+            self.tracked_codes.add(id(code))
+        for pc, site in function.get("sites", {}).items():
+            if (place := site.get("place")) is not None:
+                self.await_places[id(code), int(pc)] = place
 
     def _error_class(self, entry: str) -> type:
         name, base_names, replaced = json.loads(entry.removeprefix("error:"))
@@ -291,11 +306,6 @@ class Entries(Table):
         cls = self._entries.setdefault(entry, type(name.rpartition(".")[2], bases, members))
         self.names[id(cls)] = entry
         return cls  # type: ignore[no-any-return]
-
-    def code_number(self, code: CodeType) -> int | None:
-        """Returns the number of a function of the frozen code."""
-        number = code.co_firstlineno - FUNCTION_LINE
-        return number if number in self._codes and self._codes[number][0] is code else None
 
     def code(self, number: int) -> tuple[CodeType, dict[str, Any]]:
         """Returns a function of the frozen code with its globals. Raises LookupError."""

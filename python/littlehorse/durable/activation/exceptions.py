@@ -15,7 +15,6 @@ from typing import Any
 from google.protobuf.json_format import ParseDict
 
 from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, class_name
-from littlehorse.durable.activation.borders import json_value
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.format.bundle import RELIED_ON
 from littlehorse.durable.machine.copies import Copy
@@ -25,6 +24,7 @@ from littlehorse.durable.state.instances import INSTANCE, new_exception
 from littlehorse.durable.state.shapes import flat, pairs
 from littlehorse.exceptions import LHTaskException
 from littlehorse.model import VariableValue
+from littlehorse.values.converter.type_hints import json_value
 from littlehorse.worker.calling.exception_data import (
     CONTAINERS,
     MISSING,

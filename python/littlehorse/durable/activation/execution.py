@@ -1,4 +1,12 @@
-"""Executes one activation: binds variables, has the outcomes delivered, and returns what has changed."""
+"""Executes one activation: binds variables, has the outcomes delivered, and returns what has changed.
+
+    request ──► variables ──► outcomes ──► the workflow runs until every branch waits
+                                                          │
+    result ◄── rows ◄── shortcuts ◄── Variables ◄── steps ┘
+
+The usual activation delivers the result of one task, and starts the next task. Whatever else can happen (a failure, a
+mask, a repair, an event) branches off that path behind a cheap test.
+"""
 
 from __future__ import annotations
 
@@ -9,42 +17,38 @@ import logging
 import time
 from collections.abc import Sequence
 from inspect import Parameter
-from types import CellType, NoneType
 
-from littlehorse.connection.admin.workflow_activation_pb2 import (
-    ActivationFailure,
-    ActivationRequest,
-    ActivationResult,
-    BranchStep,
-    UnreadEvent,
-)
+from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult
 from littlehorse.definitions.spec_extensions import RAISE, RETURN_NODE
 from littlehorse.durable.activation import failures
-from littlehorse.durable.activation.borders import Borders, json_value, result_argument, validate_inputs
+from littlehorse.durable.activation.borders import raise_conversion_fault, validate_inputs
+from littlehorse.durable.activation.host import RunHost
 from littlehorse.durable.activation.live import MissingVariable
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.outcomes import Delivery
-from littlehorse.durable.activation.repairs import Repairs
 from littlehorse.durable.activation.run_state import RESULT_BYTES_MAX, RunState
 from littlehorse.durable.activation.shortcuts import HIDDEN, Shortcuts
-from littlehorse.durable.activation.steps import MAIN_BRANCH, Steps, frames_of
+from littlehorse.durable.activation.steps import MAIN_BRANCH, Steps, call_path, frames_of
 from littlehorse.durable.activation.unstorable import require_no_shared_effect, require_present, require_storable
 from littlehorse.durable.activation.variables import Variables
-from littlehorse.durable.machine.futures import Task
-from littlehorse.durable.machine.operations import (
-    TASK,
-)
+from littlehorse.durable.machine.futures import PENDING, Task
+from littlehorse.durable.machine.operations import Operation
+from littlehorse.durable.machine.recorder import mark_changed, set_recording
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.statements import leave_contexts
 from littlehorse.durable.state import tracebacks
 from littlehorse.durable.values.assignments import argument
 from littlehorse.logs import fields_of, log_failure
 from littlehorse.model import VariableValue
-from littlehorse.model.wf_spec_pb2 import ExitNode, Node
+from littlehorse.model.wf_spec_pb2 import Node
+from littlehorse.values.converter.type_hints import json_value
 from littlehorse.worker.calling.activations import CannotExecute
 
+COMPARED_ROWS_MAX = 200
+"""Number of rows up to which the heap compares all of them after an activation, so that nothing is tracked."""
+
 _INSPECTED_MAX = 64
-"""Number of branches or operations up to which an activation looks at each one. Beyond it, it assumes the worst."""
+"""Number of branches up to which an activation looks at each one. Beyond it, it assumes the worst."""
 
 _log = logging.getLogger("littlehorse.workflow")
 
@@ -55,10 +59,12 @@ def activate(state: RunState, request: ActivationRequest, validated: Sequence[Pa
     `validated` has the parameters whose validators the inputs must pass first.
     """
     scope.reset()
+    set_recording(len(state.heap) > COMPARED_ROWS_MAX)
     activation = _Activation(state, request)
     try:
         result = contextvars.copy_context().run(activation.run, validated)
     finally:
+        set_recording(False)
         scope.reset()
     if activation.own_error is not None:
         log_failure(activation.own_error, fields_of(None) | {"wf_run_id": request.run_id.rpartition("_")[2]}, {})
@@ -73,148 +79,204 @@ def catch_up(state: RunState, request: ActivationRequest) -> None:
 
 class _Activation:
     def __init__(self, state: RunState, request: ActivationRequest) -> None:
-        self._state, self._request, self._program, self._loop = state, request, state.program, state.loop
+        self._state = state
+        self._request = request
+        self._program = state.program
+        self._loop = state.loop
         self._masks = Masks(state.program, state.notes)
-        self._borders = Borders(state.program, self._masks)
+        self._host = RunHost(state.program, request, self._masks)
         self._variables = Variables(state, self._masks)
-        self._steps = Steps(state.loop, state.program, self._borders, self._masks)
         self._shortcuts = Shortcuts(state, request, self._variables, self._masks)
-        self._repairs = Repairs(state, request)
-        self._delivery = Delivery(state, self._masks, self._repairs)
+        self._delivery = Delivery(state, request, self._masks)
         self.own_error: BaseException | None = None
         """The exception of the workflow's own code that ends the run in ERROR."""
 
     def _enter(self) -> None:
-        scope.host, scope.loop, self._borders.run_id = self._borders, self._loop, self._request.run_id
-        self._borders.key = self._request.key
-        self._borders.scheduled = self._request.scheduled if self._request.HasField("scheduled") else None
-        scope.now, scope.began = self._state.time_of(self._request.now_ms) / 1000, time.monotonic()
+        scope.host = self._host
+        scope.loop = self._loop
+        scope.now = self._state.time_of(self._request.now_ms) / 1000
+        scope.began = time.monotonic()
         decimal.setcontext(self._program.decimal_context.copy())
 
     def catch_up(self) -> None:
         self._enter()
         self._bind_variables()
         self._shortcuts.catch_up(self._delivery.start)
-        self._repairs.still_postponed()
+        if self._delivery.repairs is not None:
+            self._delivery.repairs.still_postponed()
 
     def run(self, validated: Sequence[Parameter]) -> ActivationResult:
         self._enter()
         try:
-            result = self._attempt(validated)
-            if result.HasField("change"):
-                scope.entered.clear()
-            return result
-        finally:
-            leave_contexts()
-
-    def _attempt(self, validated: Sequence[Parameter]) -> ActivationResult:
-        try:
-            require_present(self._state)
-            if validated:
-                validate_inputs(self._request.variables, validated)
-            self._bind_variables()
-            self._repairs.restart_timeouts()
-            self._delivery.deliver_all(self._shortcuts.outcomes(self._delivery.start))
-            if name := self._program.changed_constant():
-                self._state.is_program_changed = True
-                raise Fault(f"The workflow has changed an object of {name}, which all runs share: change a copy")
-            return self._result()
+            return self._attempt(validated)
         except MissingVariable as missing:
             raise CannotExecute(str(missing)) from None
         except Fault as fault:
             return self._failed(fault)
+        finally:
+            if scope.entered:
+                leave_contexts()
 
-    def _cells(self) -> dict[str, CellType]:
-        return self._loop.frame.cells() if self._loop.frame is not None else {}
-
-    def _bind_variables(self) -> None:
-        if not (variables := self._request.variables):
-            return
-        loop, cells = self._loop, self._cells()
-        for variable in (each for each in variables if not each.name.startswith(HIDDEN)):
-            name = self._program.facts["variables"][variable.name]
-            value = self._variables.read(variable, cells.get(name))
-            if loop.inputs is not None:
-                loop.inputs[name] = value
-                scope.changed.add(id(loop.inputs))
-            elif name in cells:
-                cells[name].cell_contents = value
-                scope.changed.add(id(cells[name]))
-            if variable.is_corrected and name in self._request.assignments:
-                scope.pinned[name, self._request.assignments[name]] = value
-
-    def _result(self) -> ActivationResult:
-        loop, main, error = self._loop, self._loop.main, self._delivery.error
-        if error is not None and self._delivery.is_halted:
-            return self._failed(error)
-        is_over, result = main is not None and main.done() and not loop.tasks, ActivationResult()
-        self._delivery.report_events(result)
-        steps = self._steps.build(self._delivery.idle | {self._request.branch} - {0}) if main else []
-        if main is not None and is_over:
-            steps = [each for each in steps if each.branch != MAIN_BRANCH] + [self._last_step(main, error)]
-        elif main is not None and not (loop.operations or loop.conditions):
-            self._report_deadlock(main)
-        postponed, rows = self._repairs.still_postponed(), self._state.write()
-        if not is_over:
-            require_no_shared_effect(self._state)
-        if self._state.heap.lost and not is_over:
-            require_storable(self._state)
-        is_resting = len(loop.operations) < _INSPECTED_MAX and all(
-            each.kind != TASK for each in loop.operations.values()
-        )
-        shown = None if self._request.is_rescued else rows
-        if steps:
-            result.steps.extend(steps)
-        if postponed:
-            result.postponed.extend(postponed)
-        result.has_conditions, result.needs_cleanup = bool(loop.conditions), self._needs_cleanup()
-        if variables := self._variables.changed(self._cells(), shown, is_resting, is_over):
-            result.variables.extend(variables)
-        if not is_over:
-            self._shortcuts.allow(result, steps)
-            result.change.CopyFrom(self._state.change(rows))
+    def _attempt(self, validated: Sequence[Parameter]) -> ActivationResult:
+        """Raises Fault."""
+        delivery = self._delivery
+        if self._state.heap.has_absent:
+            require_present(self._state)
+        if validated:
+            validate_inputs(self._request.variables, validated)
+        if self._request.variables:
+            self._bind_variables()
+        if delivery.repairs is not None:
+            delivery.repairs.restart_timeouts()
+        delivery.deliver_all(self._shortcuts.outcomes(delivery.outcomes, delivery.start))
+        if self._program.has_constants and (name := self._program.changed_constant()):
+            self._state.is_program_changed = True
+            raise Fault(f"The workflow has changed an object of {name}, which all runs share: change a copy")
+        if delivery.halting_error is not None:
+            return self._failed(delivery.halting_error)
+        main = self._loop.main
+        if main is not None and main.state != PENDING and not self._loop.tasks:
+            result = self._ended(main)
+        else:
+            result = self._suspended(main)
         if result.ByteSize() > RESULT_BYTES_MAX:
             raise Fault(
                 "The compressed variables of this run and the arguments of the calls that start here take more than "
                 f"{RESULT_BYTES_MAX >> 20} MiB: have tasks store the data, or start fewer calls at once"
             )
-        return self._repairs.complete(result)
+        if scope.entered and result.HasField("change"):  # the run is still inside these `with` statements
+            scope.entered.clear()
+        if scope.assignments and not (main is not None and isinstance(main.waiter, Operation)):
+            result.assignments.update(
+                scope.assignments
+            )  # a rerun from a step of another branch repeats this activation
+        # A rescue needs a savepoint after a timeout, and after an event that the workflow could not read.
+        if self._host.has_unreadable_event or (delivery.repairs is not None and delivery.repairs.has_timed_out):
+            result.has_timed_out = True
+        return result
+
+    def _bind_variables(self) -> None:
+        """Gives the workflow its inputs, and the values that shortcuts and corrections have written."""
+        inputs = self._loop.inputs
+        cells = self._state.cells()
+        assignments = self._request.assignments
+        for written in self._request.variables[:]:
+            if written.name.startswith(HIDDEN):
+                continue
+            variable = self._program.plan.variables[written.name]
+            cell = cells.get(variable.name)
+            value = self._variables.read(variable, written, cell)
+            if inputs is not None:
+                mark_changed(inputs)[variable.name] = value
+            elif cell is not None:
+                mark_changed(cell).cell_contents = value
+            if written.is_corrected and variable.name in assignments:
+                scope.pinned[variable.name, assignments[variable.name]] = value
+
+    def _suspended(self, main: Task | None) -> ActivationResult:
+        """Returns the result of a run that continues."""
+        loop = self._loop
+        state = self._state
+        result = ActivationResult()
+        steps = Steps(result, self._program, self._masks)
+        self._delivery.report_events(result)
+        if main is not None:
+            steps.add(self._delivery.idle)
+            if not (loop.operations or loop.conditions):
+                self._report_deadlock(main)
+        if self._delivery.repairs is not None:
+            result.postponed.extend(self._delivery.repairs.still_postponed())
+        state.write()
+        if scope.entered:
+            require_no_shared_effect(state)
+        if state.heap.lost:
+            require_storable(state)
+        if loop.conditions:
+            result.has_conditions = True
+        if self._needs_cleanup():
+            result.needs_cleanup = True
+        if self._request.is_rescued:
+            self._variables.add_all(result)
+        else:
+            self._variables.add_changed(result, is_last=False)
+        self._shortcuts.allow(result, steps.entered)
+        state.add_change(result)
+        return result
+
+    def _ended(self, main: Task) -> ActivationResult:
+        """Returns the result of a run whose branches have all ended."""
+        result = ActivationResult()
+        self._delivery.report_events(result)
+        Steps(result, self._program, self._masks, is_over=True).add(self._delivery.idle)
+        self._add_last_step(result, main)
+        self._state.write()
+        if self._request.is_rescued:
+            self._variables.add_all(result)
+        else:
+            self._variables.add_changed(result, is_last=True)
+        return result
 
     def _report_deadlock(self, main: Task) -> None:
         """Explains that only a cancellation can wake the run. That may be meant, unless its function has ended."""
-        frames = [it for task in self._loop.tasks.values() for it in frames_of(task) if self._program.site(it)]
-        shown = (scope.host.traceback(it.step.__code__, it.pc or 0, None) for it in frames[:_INSPECTED_MAX])
-        lines = dict.fromkeys(f"{file}:{line}" for each in shown for file, line, *_ in tracebacks.entries_of(each))
+        frames = [frame for task in self._loop.tasks.values() for frame in frames_of(task) if self._program.site(frame)]
+        lines: dict[str, None] = {}
+        for frame in frames[:_INSPECTED_MAX]:
+            traceback = self._host.traceback(frame.step.__code__, frame.pc or 0, None)
+            lines.update((f"{file}:{line}", None) for file, line, _ in tracebacks.entries_of(traceback))
         text = f"waits at {', '.join(lines)} for something that no branch can do any more"
         if main.done():
             raise Fault(f"The workflow function has ended, but a branch {text}")
         _log.warning("The run %s %s. Only a cancellation ends it", self._request.run_id, text)
 
     def _needs_cleanup(self) -> bool:
+        """Returns whether a cancellation of the run may execute code of the workflow."""
         tasks = self._loop.tasks
-        return (
-            len(tasks) > _INSPECTED_MAX
-            or bool(self._loop.neglected)
-            or any(frame.blocks for task in tasks.values() for frame in frames_of(task))
-            or any(task.callbacks for task in tasks.values())
-        )
+        if len(tasks) > _INSPECTED_MAX or self._loop.neglected:
+            return True
+        for task in tasks.values():
+            if task.callbacks:
+                return True
+            for frame in frames_of(task):
+                if frame.blocks:
+                    return True
+        return False
 
-    def _last_step(self, main: Task, error: BaseException | None) -> BranchStep:
-        if error is not None:
-            return BranchStep(branch=MAIN_BRANCH, node_name=RAISE, arguments=self._raising(error)[0])
-        if main.error is not None and self._loop.renewal is not None:
-            name, arguments = self._loop.renewal
-            unread = [
-                UnreadEvent(name=event, key=key, content=json_value(content), event="".join(id))
-                for event, key, content, *id in self._loop.unread
-            ]
-            return BranchStep(branch=MAIN_BRANCH, node_name=name, arguments=arguments, unread=unread)
-        value = main.result()
-        content = result_argument(value, self._program.signature, self._masks.hides_result(value))
-        has_result = value is not None or self._program.signature.result not in (None, NoneType)
-        node = Node(exit=ExitNode(return_content=content if has_result else None))
-        unread = [UnreadEvent(name=event, key=key) for event, key, *_ in self._loop.unread]
-        return BranchStep(branch=MAIN_BRANCH, node_name=RETURN_NODE, arguments=node.SerializeToString(), unread=unread)
+    def _add_last_step(self, result: ActivationResult, main: Task) -> None:
+        """Adds the step with which the run fails, continues as new, or returns."""
+        step = result.steps.add(branch=MAIN_BRANCH)
+        if (error := self._delivery.error) is not None:
+            step.node_name = RAISE
+            step.arguments, _ = self._raising(error)
+        elif main.error is not None and self._loop.renewal is not None:
+            step.node_name, step.arguments = self._loop.renewal
+            for name, key, content, *event in self._loop.unread:
+                step.unread.add(name=name, key=key, content=json_value(content), event="".join(event))
+        else:
+            step.node_name = RETURN_NODE
+            step.arguments = self._returning(main.result())
+            for name, key, *_ in self._loop.unread:
+                step.unread.add(name=name, key=key)
+
+    def _returning(self, value: object) -> bytes:
+        """Returns the arguments of the node that completes the run. Raises Fault."""
+        plan = self._program.plan
+        node = Node()
+        if not plan.has_result and value is None:
+            node.exit.SetInParent()
+            return node.SerializeToString()
+        what = f"the result of {self._program.signature.__name__}"
+        if not plan.has_result:
+            raise Fault(f"{what} is declared as None, but is a {type(value).__qualname__}: change the annotation")
+        is_masked = self._masks.is_active and self._masks.hides_result(value)
+        try:
+            written = b"" if value is None else plan.write_result(value)
+        except Exception as error:
+            raise_conversion_fault(error, f"{what} cannot be stored", is_masked)
+        if is_masked:
+            node.exit.return_content.CopyFrom(argument(VariableValue.FromString(written), is_masked))
+        else:
+            node.exit.return_content.literal_value.MergeFromString(written)
+        return node.SerializeToString()
 
     def _raising(self, error: BaseException) -> tuple[bytes, list[int]]:
         """Returns the arguments of the node that fails the run, and the operations that a rescue retries."""
@@ -225,12 +287,16 @@ class _Activation:
 
     def _failed(self, error: BaseException) -> ActivationResult:
         """Returns a failure that can be rescued. The variables show the moment of the failure."""
-        arguments, operations = self._raising(error)
-        failure = ActivationFailure(
-            arguments=arguments, operations=operations, call_path=self._steps.call_path(scope.task)
-        )
+        result = ActivationResult()
+        result.failure.arguments, operations = self._raising(error)
+        result.failure.operations.extend(operations)
+        result.failure.call_path.extend(call_path(scope.task, self._program))
         scope.fault = None
-        is_complete = not isinstance(error, Fault) and not self._request.is_rescued
-        rows = self._state.write()
-        variables = self._variables.changed(self._cells(), rows if is_complete else None, True, True)
-        return self._repairs.complete(ActivationResult(failure=failure, variables=variables), error)
+        self._state.write()
+        if isinstance(error, Fault) or self._request.is_rescued:  # a Fault may come after an earlier write
+            self._variables.add_all(result)
+        else:
+            self._variables.add_changed(result, is_last=True)
+        result.assignments.update(scope.assignments)
+        self._delivery.needed_repairs().describe_failure(result.failure, error)
+        return result

@@ -29,8 +29,8 @@ from typing import Any
 
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE, stable_module_name
 from littlehorse.durable.machine.scope import Fault, scope
-from littlehorse.durable.state.heap import Absent
 from littlehorse.durable.state.instances import described, is_plain_instance
+from littlehorse.durable.state.placeholders import Absent
 from littlehorse.durable.state.shapes import BY_CLASS, NotStorable
 
 PLACE = "live:"

@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import itertools
 import logging
 import re
@@ -23,8 +22,7 @@ from littlehorse.durable.state import tracebacks
 from littlehorse.model import VariableValue
 from littlehorse.values.converter import json_text
 from littlehorse.worker.calling.exception_data import text_of
-
-MASK = "*****"
+from littlehorse.worker.calling.masked_texts import MASK
 
 MASKED_FAILURE = "_lh_is_masked"
 """Attribute of an exception that an operation has raised: whether its failure was masked."""
@@ -42,15 +40,16 @@ _TEXT_LENGTHS = range(12, 4_096)
 """A shorter text may occur by chance, and a longer one is slow to find."""
 
 
-def _json(value: Any) -> str:
-    """Returns the JSON text of a value; nothing if it has none."""
+def _json(value: Any) -> str | None:
+    """Returns the JSON text of a value; None if it has none."""
     if isinstance(value, VariableValue):
         if value.json_obj or value.json_arr:
             return value.json_obj or value.json_arr
         value = value.str
-    with contextlib.suppress(Exception):  # a serializer of a model may raise anything
+    try:
         return json_text(value)
-    return ""
+    except Exception:  # a serializer of a model may raise anything; the callers assume the worst
+        return None
 
 
 def _fingerprint(text: str) -> list[Any]:
@@ -71,11 +70,17 @@ class Masks:
     """
 
     def __init__(self, program: Program, notes: dict[str, Any]) -> None:
-        self._program, self._notes, self._flows = program, notes, program.bundle.lines["flows"]
-        self._declared = set(program.facts["masked"])
-        self._sources = {*notes.get("masked", ()), *self._declared} - {RESULT}
-        if notes.get("masked_in", program.bundle.code_digest) != program.bundle.code_digest:
-            self._add(*(each.rstrip("0123456789") for each in self._sources if "#" in each))  # places have moved
+        self._program = program
+        self._notes = notes
+        self._flows = program.bundle.lines["flows"]
+        self._declared = program.facts["masked"]
+        self._sources: set[str] = set()
+        self.is_active = bool(self._declared) or "masked" in notes or "texts" in notes
+        """False while nothing is masked, so that the activation need not ask about each value."""
+        if self.is_active:
+            self._sources = {*notes.get("masked", ()), *self._declared} - {RESULT}
+            if notes.get("masked_in", program.bundle.code_digest) != program.bundle.code_digest:  # places have moved
+                self._add(*(source.rstrip("0123456789") for source in self._sources if "#" in source))
 
     @property
     def has_sources(self) -> bool:
@@ -83,11 +88,12 @@ class Masks:
         return bool(self._sources)
 
     def _add(self, *sources: str) -> None:
+        self.is_active = True
         self._sources.update(sources)
         self._notes |= {"masked": sorted(self._sources), "masked_in": self._program.bundle.code_digest}
 
     def _add_texts(self, value: Any) -> None:
-        texts = (it[1] for it in _TEXT.finditer(_json(value)) if len(it[1]) in _TEXT_LENGTHS and not it[2])
+        texts = (it[1] for it in _TEXT.finditer(_json(value) or "") if len(it[1]) in _TEXT_LENGTHS and not it[2])
         known = self._notes.setdefault("texts", [])
         new = (it for it in map(_fingerprint, texts) if it not in known)
         known += itertools.islice(new, _TEXTS_MAX - len(known))
@@ -101,7 +107,7 @@ class Masks:
     def on_public(self, value: Any) -> None:
         """Records that a value has arrived without a mask, so that its texts are no secrets."""
         if known := self._notes.get("texts"):
-            text = _json(value)
+            text = _json(value) or ""
             known[:] = [each for each in known if not _occurs(each, text)]
 
     def on_outcome(self, outcome: OperationOutcome) -> None:
@@ -123,15 +129,23 @@ class Masks:
         named = f"{facts['target']}#{place}"
         return named if named in self._flows["arguments"] else f"#{place}"
 
-    def _hides(self, sources: Iterable[str] | None, value: Any) -> bool:
-        """Returns whether a value with these sources is masked; None stands for any."""
+    def _hides(self, sources: Iterable[str] | None, value: Any, shown: bytes | None = None) -> bool:
+        """Returns whether a value with these sources is masked; None stands for any.
+
+        If the value has no JSON text, the serialized VariableValue that people are `shown` is searched. Without that,
+        the value is masked.
+        """
         masked = self._sources
         if not masked or sources is None or _EVERYTHING in masked:
             return bool(masked)
         if any(each in masked or ("#" in each and each.rstrip("0123456789") in masked) for each in sources):
             return True
-        text = _json(value) if self._notes.get("texts") else ""
-        return any(_occurs(each, text) for each in self._notes.get("texts", ()))
+        if not (fingerprints := self._notes.get("texts")):
+            return False
+        text = _json(value)
+        if text is None and shown is not None:
+            text = _json(VariableValue.FromString(shown))
+        return text is None or any(_occurs(fingerprint, text) for fingerprint in fingerprints)
 
     def hides_argument(self, node: str, name: str | int, value: Any) -> bool:
         """Returns whether an argument of an operation is masked."""
@@ -144,11 +158,11 @@ class Masks:
         sources = [it for call in calls for each in ([call[name]] if name in call else call.values()) for it in each]
         return self._hides(sources if by_line else None, value)
 
-    def hides_variable(self, name: str, value: Any) -> bool:
+    def hides_variable(self, name: str, value: Any, shown: bytes) -> bool:
         """Returns whether a variable of the workflow function is masked. It then stays so."""
         if name in self._sources:
             self._add_texts(value if name in self._declared else None)
-        elif self._hides(self._flows["variables"].get(name), value):
+        elif self._hides(self._flows["variables"].get(name), value, shown):
             self._add(name)
         return name in self._sources
 

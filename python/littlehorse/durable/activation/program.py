@@ -7,11 +7,12 @@ import gc
 import json
 import operator
 from collections.abc import Iterator
-from types import CodeType, FunctionType
+from types import CodeType, FunctionType, MethodType
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import class_name
 from littlehorse.durable.activation.entries import ATOMS, Entries, OwnCode
+from littlehorse.durable.activation.plan import VersionPlan
 from littlehorse.durable.machine.tracking import Tracked
 from littlehorse.durable.state.instances import is_local_class
 
@@ -32,13 +33,19 @@ def _strings(data: Any) -> Iterator[str]:
 class Program(Entries):
     """A version, executed. Raises CannotExecute."""
 
+    @functools.cached_property
+    def plan(self) -> VersionPlan:
+        """What its activations have in common."""
+        return VersionPlan(self.facts, self.signature, self.types)
+
     def own_name(self, value: Any) -> str | None:
         """Returns the name of an entry of the version's table."""
         name = self.names.get(id(value))
         if name is not None or issubclass(type(value), _NEVER_LIVE):
             return name
-        is_frozen = type(value) is FunctionType and self.code_number(value.__code__) is not None
-        return None if is_frozen else self._live.name_of(value)
+        is_frozen = type(value) is FunctionType and id(value.__code__) in self.code_numbers
+        is_of_machine = type(value) is MethodType and isinstance(value.__self__, Tracked)
+        return None if is_frozen or is_of_machine else self._live.name_of(value)
 
     def is_plain(self, cls: type) -> bool:
         """Returns whether all instances of a class that `names` lacks are stored by value, in the same form."""
@@ -84,7 +91,8 @@ class Program(Entries):
 
     def changed_constant(self) -> str | None:
         """Returns the name of an object that all runs share, if a run has changed one."""
-        if not (self._constants or self._class_attributes) or _are_same(now := self._shared_parts(), self._unchanged):
+        now = self._shared_parts()
+        if _are_same(now, self._unchanged):
             return None
         for (entry, before), value in zip(self._originals, self._constants, strict=True):
             if not _are_same(gc.get_referents(value), before):

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterator, Sequence
 from types import MethodType, NoneType
 from typing import Any
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, OperationOutcome
+from littlehorse.connection.admin.workflow_activation_pb2 import ActivationFailure, ActivationRequest, OperationOutcome
 from littlehorse.durable.activation.borders import UNREADABLE
 from littlehorse.durable.activation.failures import is_rescuable, related
 from littlehorse.durable.activation.run_state import RunState
@@ -21,9 +21,12 @@ from littlehorse.durable.machine.futures import Future, Task
 from littlehorse.durable.machine.loop import Handle
 from littlehorse.durable.machine.operations import CHILD, DEADLINE, HANDLE, RECEIVE, SLEEP, TASK, Call, Operation
 from littlehorse.durable.machine.scope import Fault, scope
-from littlehorse.durable.machine.tracking import touch
+from littlehorse.durable.machine.tracking import mark_changed, touch
 
 _FAILED = OperationOutcome.FAILED
+
+REPAIR_NOTES = frozenset(("postponed", "renewed"))
+"""The notes of a run for which its next activation needs `Repairs`."""
 
 _CLOCK_STEP = 0.001
 """Resolution of the server's clock, in seconds."""
@@ -80,21 +83,32 @@ def _may_handle(frame: Frame) -> bool:
     return len(frame.blocks) > 2 * locks
 
 
+def _is_of_timeout(error: BaseException) -> bool:
+    return type(error) is TimeoutError and isinstance(error.__cause__, CancelledError)
+
+
 def _request(operation: Operation, place: int | None = None) -> None:
     """Has the server wait for a timer or an event again."""
     call = Call(operation.kind, operation.target, operation.detail)
     call.place = place
-    touch(operation).arguments = scope.host.request(call).arguments
+    touch(operation).arguments = scope.host.request(call)[1]
     if operation.branch == operation.number:
         scope.moved[operation.branch] = operation
 
 
 class Repairs:
-    """Prepares one activation for a rescue, or continues after one. Create it before any outcome is delivered."""
+    """Prepares one activation for a rescue, or continues after one.
+
+    If the request has a failure or follows a rescue, it must be created before any outcome is delivered.
+    """
 
     def __init__(self, state: RunState, request: ActivationRequest) -> None:
-        self._loop, self._program, self._notes, self._request = state.loop, state.program, state.notes, request
-        self._has_timed_out = False
+        self._loop = state.loop
+        self._program = state.program
+        self._notes = state.notes
+        self._request = request
+        self.has_timed_out = False
+        """Whether a timeout has expired in this activation."""
         self._without_result: list[int] = []
         self._postponed: list[int] = self._notes.pop("postponed", [])
         if self._notes.pop("postponed_in", None) != request.run_id or request.is_rescued:
@@ -176,7 +190,8 @@ class Repairs:
     def on_expired(self, timer: Operation) -> None:
         """Records the end of a timer, which a rescue starts again if its TimeoutError ends the run."""
         if timer.kind == DEADLINE:
-            self._has_timed_out, self._notes["expired"] = True, timer.number
+            self.has_timed_out = True
+            self._notes["expired"] = timer.number
 
     def redirect(self, operation: Operation, outcome: OperationOutcome) -> None:
         """Continues after the statement of a skipped operation, or starts an outdated one again."""
@@ -213,8 +228,7 @@ class Repairs:
         cells, names = frame.cells(), self._program.facts["variables"]
         corrected = {names.get(it.name) for it in self._request.variables if it.is_corrected}
         for name in (cells.keys() & self._program.site(frame)["replaced"]) - corrected:
-            del cells[name].cell_contents
-            scope.changed.add(id(cells[name]))
+            del mark_changed(cells[name]).cell_contents
 
     def restart_timeouts(self) -> None:
         """Starts expired timers again that limit the work of a rescue, or race with it (03/E-1150, E-1417)."""
@@ -232,27 +246,22 @@ class Repairs:
             _request(timer)
         return is_renewed
 
-    def complete(self, result: ActivationResult, error: BaseException | None = None) -> ActivationResult:
-        """Adds what the server must know for a rescue or a rerun, and returns the result."""
-        waiter: Any = self._loop.main and self._loop.main.waiter
-        if scope.assignments and (error is not None or not isinstance(waiter, Operation)):
-            result.assignments.update(scope.assignments)
-        if error is None:
-            result.has_timed_out = self._has_timed_out or scope.host.has_unreadable_event  # both need a savepoint
-        elif self._without_result:
-            result.failure.operations.extend(self._without_result)
-        elif result.failure.operations:
-            result.failure.further_operations.extend(self._further(result.failure.operations))
-        elif unreadable := [vars(it)[UNREADABLE] for it in related(error, set()) if UNREADABLE in vars(it)]:
-            result.failure.operations.extend(unreadable)
-        elif any(type(it) is TimeoutError and isinstance(it.__cause__, CancelledError) for it in related(error, set())):
-            result.failure.operations.extend([self._notes["expired"]] if "expired" in self._notes else [])
-        if result.HasField("failure"):
-            # An earlier race does not concern operations that began later. Earlier releases noted only `has_rivals`.
-            is_rivalled = min(result.failure.operations, default=0) <= self._notes.get("rivalled", -1)
-            result.failure.has_rivals = is_rivalled or "has_rivals" in self._notes
-            result.failure.timeout_ms = self._notes.get("timeout_ms", 0) * is_rivalled
-        return result
+    def describe_failure(self, failure: ActivationFailure, error: BaseException) -> None:
+        """Adds what the server must know to rescue a run that fails with an error."""
+        causes = list(related(error, set()))
+        if self._without_result:
+            failure.operations.extend(self._without_result)
+        elif failure.operations:
+            failure.further_operations.extend(self._further(failure.operations))
+        elif unreadable := [vars(cause)[UNREADABLE] for cause in causes if UNREADABLE in vars(cause)]:
+            failure.operations.extend(unreadable)
+        elif "expired" in self._notes and any(map(_is_of_timeout, causes)):
+            failure.operations.append(self._notes["expired"])
+        # An earlier race does not concern operations that began later. Earlier releases noted only `has_rivals`.
+        is_rivalled = min(failure.operations, default=0) <= self._notes.get("rivalled", -1)
+        failure.has_rivals = is_rivalled or "has_rivals" in self._notes
+        if is_rivalled:
+            failure.timeout_ms = self._notes.get("timeout_ms", 0)
 
     def still_postponed(self) -> list[int]:
         """Returns the failures that the workflow must not get yet, and records them with the state."""

@@ -1,4 +1,17 @@
-"""Allows the server to take shortcuts, and moves the workflow function to where they have led (03/E-1132, E-1133)."""
+"""Allows the server to take shortcuts, and moves the workflow function to where they have led (03/E-1132, E-1133).
+
+A *shortcut* is an edge of the WfSpec that does what the workflow's code between two awaits would do. With
+
+    first = await fetch(key)
+    second = await parse(first)
+
+the server can assign `first` and start `parse` without a worker. The stored frame then still waits for `fetch`. The
+next activation gets the Variables that the server has written, and an outcome that `follows_shortcuts`. It sets the
+frame to the *point* of that outcome's node: the block, the open `try` statements and the cursors of the loops.
+
+The server computes with Variables, which are JSON. So an activation allows shortcuts only if each variable that they
+read gives exactly the workflow's value when it is read back.
+"""
 
 from __future__ import annotations
 
@@ -8,24 +21,24 @@ import functools
 import gc
 import hashlib
 import json
-from collections.abc import Callable
-from types import NoneType
+from collections.abc import Callable, Sequence
+from types import CellType, NoneType
 from typing import Any, cast
 
 from littlehorse.connection.admin.workflow_activation_pb2 import (
     ActivationRequest,
     ActivationResult,
     ActivationVariable,
-    BranchStep,
     OperationOutcome,
 )
 from littlehorse.definitions.spec_extensions import ACTION_VARIABLE, CANCELLING, ERROR_VARIABLE, OPERAND_VARIABLE
 from littlehorse.durable.activation import failures
-from littlehorse.durable.activation.borders import json_value, read_value
+from littlehorse.durable.activation.borders import read_value
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.steps import MAIN_BRANCH
 from littlehorse.durable.activation.variables import Variables
+from littlehorse.durable.format.shortcuts import StoredPoint
 from littlehorse.durable.machine.cursors import Cursor, iterate
 from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.futures import Task
@@ -40,10 +53,11 @@ from littlehorse.durable.machine.operations import (
     Definition,
     Operation,
 )
-from littlehorse.durable.machine.scope import Fault, Request, scope
-from littlehorse.durable.machine.tracking import touch
+from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.durable.machine.tracking import mark_changed, touch
 from littlehorse.model import VariableValue
 from littlehorse.values.converter.reflection import members_of
+from littlehorse.values.converter.type_hints import json_value
 from littlehorse.values.passing.differences import differences
 
 HIDDEN = "_@"
@@ -58,7 +72,8 @@ _BYTES_PER_ACTIVATION = 8 << 10
 _EARLIER_OPERATION = 2**64 - 1
 """Stands for an operation whose failure shortcuts have caught, so that no rescue can retry it."""
 
-_CANCELLATION = OperationOutcome(kind=OperationOutcome.RUN_CANCELLED, branch=MAIN_BRANCH)
+_RUN_CANCELLED = OperationOutcome.RUN_CANCELLED
+_CANCELLATION = OperationOutcome(kind=_RUN_CANCELLED, branch=MAIN_BRANCH)
 _SCALARS = (NoneType, bool, int, float, str)
 
 
@@ -66,45 +81,62 @@ class _Inexact(Exception):
     """The server cannot have a value as the workflow sees it."""
 
 
-def _digest(value: VariableValue) -> str:
-    return hashlib.blake2b(value.SerializeToString(), digest_size=8).hexdigest()
+def _digest(value: bytes) -> str:
+    return hashlib.blake2b(value, digest_size=8).hexdigest()
+
+
+_DIGEST_OF_NULL = _digest(b"")
 
 
 class Shortcuts:
     """The shortcuts around one activation. The run's notes have digests of what the server's variables hold."""
 
     def __init__(self, state: RunState, request: ActivationRequest, variables: Variables, masks: Masks) -> None:
-        self._state, self._request, self._variables, self._masks = state, request, variables, masks
-        self._loop, self._program, self._notes = state.loop, state.program, state.notes
+        self._state = state
+        self._request = request
+        self._variables = variables
+        self._masks = masks
+        self._loop = state.loop
+        self._program = state.program
+        self._notes = state.notes
         self._facts = state.program.facts["shortcuts"]
         self._exceptions: dict[str, BaseException] = {}
+        self._cells: dict[str, CellType] = {}
 
-    def outcomes(self, start: Callable[[], None]) -> list[OperationOutcome]:
+    def outcomes(self, requested: list[OperationOutcome], start: Callable[[], None]) -> list[OperationOutcome]:
         """Returns the outcomes to deliver, after moving the function. Named variables must have been bound.
 
         A request may lack the outcome that says where the function is. What depends on that is kept until then.
         """
-        request, notes = self._request, self._notes
-        hidden, is_due, own = [], False, None
-        for each in request.variables[:]:
-            hidden += [each] * each.name.startswith(HIDDEN)
-            is_due |= each.name == CANCELLING and each.value == VariableValue(int=0)
-        if "hidden" in notes:
-            hidden += [ActivationVariable.FromString(base64.b64decode(each)) for each in notes.pop("hidden")]
-        outcomes = [_CANCELLATION] * (notes.pop("is_cancelled", False) or is_due) + request.outcomes[:]
-        for outcome in reversed(outcomes):
-            own = outcome if outcome.branch == MAIN_BRANCH and outcome.kind != _CANCELLATION.kind else own
-        if own is None and request.branch == MAIN_BRANCH and (notes.get("is_behind") or self._loop.main is None):
-            notes |= {"hidden": [base64.b64encode(it.SerializeToString()).decode() for it in hidden]} if hidden else {}
-            notes |= {"is_cancelled": True} if _CANCELLATION in outcomes else {}
-            return [each for each in outcomes if each != _CANCELLATION]
-        if own is not None:
-            notes.pop("is_behind", None)
-        if own is not None and own.follows_shortcuts:
-            if self._loop.main is None:
-                self._begin(start)
-            self._move(own, {each.name: each for each in reversed(hidden)})
+        notes = self._notes
+        hidden: list[ActivationVariable] = []
+        is_cancelled = notes.pop("is_cancelled", False)
+        for variable in self._request.variables[:]:
+            if variable.name.startswith(HIDDEN):
+                hidden.append(variable)
+                is_cancelled |= variable.name == CANCELLING and variable.value == VariableValue(int=0)
+        for stored in notes.pop("hidden", ()):
+            hidden.append(ActivationVariable.FromString(base64.b64decode(stored)))
+        outcomes = [_CANCELLATION, *requested] if is_cancelled else requested
+        for outcome in requested:
+            if outcome.branch == MAIN_BRANCH and outcome.kind != _RUN_CANCELLED:
+                notes.pop("is_behind", None)
+                if outcome.follows_shortcuts:
+                    self._move(outcome, {variable.name: variable for variable in reversed(hidden)}, start)
+                return outcomes
+        if self._request.branch == MAIN_BRANCH and (notes.get("is_behind") or self._loop.main is None):
+            return self._keep_for_later(outcomes, hidden)
         return outcomes
+
+    def _keep_for_later(
+        self, outcomes: list[OperationOutcome], hidden: list[ActivationVariable]
+    ) -> list[OperationOutcome]:
+        """Notes the hidden variables and a cancellation of the run, and returns the other outcomes."""
+        if hidden:
+            self._notes["hidden"] = [base64.b64encode(variable.SerializeToString()).decode() for variable in hidden]
+        if _CANCELLATION in outcomes:
+            self._notes["is_cancelled"] = True
+        return [outcome for outcome in outcomes if outcome != _CANCELLATION]
 
     def catch_up(self, start: Callable[[], None]) -> None:
         """Moves the function to the node that a request for a migration names, and forgets the old version.
@@ -117,8 +149,7 @@ class Shortcuts:
         if shortcut.follows_shortcuts and (point := self._facts.get("points", {}).get(shortcut.node_name)):
             if point.get("is_timed"):
                 raise Fault("The server keeps the timeout of its step: migrate it again at a later step")
-            request.outcomes.append(shortcut)
-            self.outcomes(start)
+            self.outcomes([*request.outcomes, shortcut], start)
         elif has_moved and (self._loop.main is None or self._notes.get("is_behind")):
             raise Fault("Its worker cannot tell which step it has reached: migrate it again at a later step")
         for name in ("is_behind", "digests", "pause"):
@@ -130,13 +161,21 @@ class Shortcuts:
         if self._facts["has_definitions"] and (frame := self._loop.frame) is not None:
             frame.step(frame, None)
 
-    def _move(self, outcome: OperationOutcome, hidden: dict[str, ActivationVariable]) -> None:
-        loop, point = self._loop, self._facts["points"][outcome.node_name]
-        main, frame = touch(cast(Task, loop.main)), touch(cast(Frame, loop.frame))
+    def _move(
+        self, outcome: OperationOutcome, hidden: dict[str, ActivationVariable], start: Callable[[], None]
+    ) -> None:
+        """Has the workflow function wait for the operation of an outcome, as if it had got there by itself."""
+        loop = self._loop
+        if loop.main is None:
+            self._begin(start)
+        self._cells = self._state.cells()
+        point = self._facts["points"][outcome.node_name]
+        main = touch(cast(Task, loop.main))
+        frame = touch(cast(Frame, loop.frame))
         if isinstance(main.waiter, Operation):
             loop.remove_operation(main.waiter)
         call, frame.inner = self._call(outcome, point)
-        main.waiter = call.operation = operation = Operation(call, MAIN_BRANCH, Request(outcome.node_name, b""))
+        main.waiter = call.operation = operation = Operation(call, MAIN_BRANCH, (outcome.node_name, b""))
         loop.operations[outcome.operation] = loop.operations.pop(operation.number)
         operation.number, main.node = outcome.operation, outcome.node_name
         operation.add_done_callback(main)
@@ -176,7 +215,7 @@ class Shortcuts:
                 self._masks.on_variable(variable.name, variable.value)
         return self._exceptions[text]
 
-    def _call(self, outcome: OperationOutcome, point: dict[str, Any]) -> tuple[Call, Any]:
+    def _call(self, outcome: OperationOutcome, point: StoredPoint) -> tuple[Call, Any]:
         """Returns the call that a node has executed, and what the frame waits for."""
         node = self._program.facts["nodes"].get(outcome.node_name, {})
         annotation = self._program.types.get(f"_@output{point['pc']}")
@@ -205,13 +244,8 @@ class Shortcuts:
         """Returns a variable of the function; `_Inexact` itself if it has no value."""
         return next(iter(gc.get_referents(self._cells[name])), _Inexact)
 
-    @functools.cached_property
-    def _cells(self) -> dict[str, Any]:
-        return self._loop.frame.cells() if self._loop.frame is not None else {}
-
     def _bind(self, name: str, value: Any) -> None:
-        self._cells[name].cell_contents = value
-        scope.changed.add(id(self._cells[name]))
+        mark_changed(self._cells[name]).cell_contents = value
 
     def _advance(
         self, name: str, hidden: dict[str, Any], stored: str, step: int, origin: list[str], target: str
@@ -233,87 +267,101 @@ class Shortcuts:
         if target and target not in corrected and index:
             self._bind(target, end[index - 1])
 
-    def allow(self, result: ActivationResult, steps: list[BranchStep]) -> None:
-        """Allows shortcuts if they are exact, and adds the variables that they read and the server lacks."""
-        points, notes = self._facts.get("points", {}), self._notes
-        if not points:
-            return
-        digests = {} if self._request.is_rescued else notes.pop("digests", {})
-        if needed := _needed(self._program):
-            known = self._request.variables[:] + result.variables[:]
-            digests |= {it.name: _digest(it.value) for it in known if it.name in needed}
-        notes["digests"] = digests
-        point = points.get(self._awaited_node(steps))
-        if point is None or point["needs"] is None or notes.get("withheld"):
-            return
-        if point["needs"] and (pause := notes.pop("pause", 0)):
-            notes |= {"pause": pause - 1} if pause > 1 else {}
-            return
-        try:
-            variables = self._exact(point)
-        except _Inexact:
-            return
-        for each in (it for it in variables if digests.get(it.name, _digest(VariableValue())) != _digest(it.value)):
-            digests[each.name] = _digest(each.value)
-            others = [it for it in result.variables if it.name != each.name]
-            del result.variables[:]
-            result.variables.extend([*others, each])
-        result.allows_shortcuts = notes["is_behind"] = True
+    def allow(self, result: ActivationResult, entered: Sequence[Operation]) -> None:
+        """Allows shortcuts if they are exact, and adds the variables that they read and the server lacks.
 
-    def _awaited_node(self, steps: list[BranchStep]) -> str | None:
-        """Returns the node that the workflow function has just entered, if nothing else can happen while it waits."""
-        loop, main = self._loop, self._loop.main
-        if main is None or len(loop.tasks) != 1 or len(loop.operations) != 1 or loop.conditions or loop.unread:
-            return None
-        if (
-            loop.neglected
-            or main.callbacks
-            or main.cancels
-            or main.must_cancel
-            or main.deferral is not None
-            or not isinstance(main.waiter, Operation)
-        ):
-            return None
-        point = self._facts["points"].get(main.waiter.node, {})
-        is_new = any(it.operation == main.waiter.number and it.action == BranchStep.ENTER for it in steps)
-        return main.waiter.node if is_new and loop.frame is not None and loop.frame.pc == point.get("pc") else None
+        `entered` has the operations that the server gets with the result.
+        """
+        if self._program.plan.shortcut_operands:
+            self._note_digests(result)
+        if len(entered) != 1 or (point := self._point_of(entered[0])) is None or "withheld" in self._notes:
+            return
+        if point["needs"] and (pause := self._notes.pop("pause", 0)):
+            if pause > 1:
+                self._notes["pause"] = pause - 1
+            return
+        if point["needs"] or point["copies"] or point["loops"]:
+            try:
+                self._add_operands(result, self._exact(point))
+            except _Inexact:
+                return
+        result.allows_shortcuts = self._notes["is_behind"] = True
 
-    def _exact(self, point: dict[str, Any]) -> list[ActivationVariable]:
+    def _note_digests(self, result: ActivationResult) -> None:
+        """Records what the operands of shortcuts hold at the server after this result."""
+        digests = self._notes["digests"] = {} if self._request.is_rescued else self._notes.get("digests", {})
+        for variable in self._request.variables[:] + result.variables[:]:
+            if variable.name in self._program.plan.shortcut_operands:
+                digests[variable.name] = _digest(variable.value.SerializeToString())
+
+    def _add_operands(self, result: ActivationResult, operands: list[ActivationVariable]) -> None:
+        for operand in operands:
+            digests = self._notes["digests"]
+            digest = _digest(operand.value.SerializeToString())
+            if digests.get(operand.name, _DIGEST_OF_NULL) != digest:
+                digests[operand.name] = digest
+                others = [variable for variable in result.variables if variable.name != operand.name]
+                del result.variables[:]
+                result.variables.extend([*others, operand])
+
+    def _point_of(self, operation: Operation) -> StoredPoint | None:
+        """Returns the point at which the workflow awaits an operation, if nothing else can happen meanwhile."""
+        point = self._facts.get("points", {}).get(operation.node)
+        loop = self._loop
+        main = loop.main
+        if point is None or point["needs"] is None or main is None or main.waiter is not operation:
+            return None
+        is_alone = len(loop.tasks) == len(loop.operations) == 1 and not main.callbacks
+        has_duties = loop.conditions or loop.unread or loop.neglected
+        is_cancelled = main.cancels or main.must_cancel or main.deferral is not None
+        if not is_alone or has_duties or is_cancelled or loop.frame is None or loop.frame.pc != point["pc"]:
+            return None
+        return point
+
+    def _exact(self, point: StoredPoint) -> list[ActivationVariable]:
         """Returns the variables that the shortcuts from a point read. Raises _Inexact."""
+        self._cells = self._state.cells()
         for name, source in point["copies"].items():
-            copy, value = self._value(name), self._value(source)
+            copy = self._value(name)
+            value = self._value(source)
             if copy is not value and (type(copy) not in _SCALARS or differences(copy, value)):
                 raise _Inexact
         values = {hidden: self._value(name) for name, hidden in point["kept"].items()}
         for name, (stored, step, *_) in point["loops"].items():
             values[stored], values[f"{stored}-end"] = _position(self._value(name), step)
-        found, size = [], 0
-        for stored in point["needs"]:
+        operands = []
+        size = 0
+        for stored in point["needs"] or ():
             name = self._program.facts["variables"].get(stored, stored)
             if name.startswith(HIDDEN) and self._masks.has_sources:  # it is unknown what such a one derives from
                 raise _Inexact
             value = values[name] if name in values else self._value(name)
-            value = None if value is _Inexact and name in self._facts["unbound"] else value
+            if value is _Inexact and name in self._facts["unbound"]:
+                value = None
+            annotation = self._program.plan.annotations.get(name, Any)
             try:
-                written = self._written(name, value)
-                size += written.ByteSize()
-                again = read_value(written, annotation := self._variables.annotation_of(name), name)
+                written = self._written(stored, value)
+                again = read_value(VariableValue.FromString(written), annotation, name)
             except (Exception, Fault) as error:  # the code of a class may raise anything
                 raise _Inexact from error
-            self._notes |= {"pause": size // _BYTES_PER_ACTIVATION} if size >= _BYTES_PER_ACTIVATION else {}
-            is_scalar = any(each in _SCALARS[1:] for each in members_of(annotation))
+            size += len(written)
+            if size >= _BYTES_PER_ACTIVATION:
+                self._notes["pause"] = size // _BYTES_PER_ACTIVATION
+            is_scalar = any(member in _SCALARS[1:] for member in members_of(annotation))
             if size > _BYTES_MAX or differences(value, again) or (is_scalar and type(value) not in _SCALARS):
                 raise _Inexact
-            found.append(
-                ActivationVariable(name=stored, value=written, is_masked=self._masks.hides_variable(name, value))
-            )
-        return found
+            operand = ActivationVariable(name=stored, is_masked=self._masks.hides_variable(name, value, written))
+            operand.value.MergeFromString(written)
+            operands.append(operand)
+        return operands
 
-    def _written(self, name: str, value: Any) -> VariableValue:
-        if not name.startswith(HIDDEN):
-            return self._variables.value_of(name, value)
-        is_list = name.endswith("-end") and isinstance(value, list)  # reading an item of an Array takes constant time
-        return VariableValue(array={"items": [json_value(each) for each in value]}) if is_list else json_value(value)
+    def _written(self, stored: str, value: Any) -> bytes:
+        """Returns an operand as a serialized VariableValue."""
+        if not stored.startswith(HIDDEN):
+            return self._variables.serialized(self._program.plan.variables[stored], value)
+        if stored.endswith("-end") and isinstance(value, list):  # reading an item of an Array takes constant time
+            return VariableValue(array={"items": [json_value(item) for item in value]}).SerializeToString()
+        return json_value(value).SerializeToString()
 
 
 def _position(cursor: Any, step: int | None) -> tuple[int, Any]:
@@ -321,8 +369,3 @@ def _position(cursor: Any, step: int | None) -> tuple[int, Any]:
     if type(cursor) is not Cursor or type(items := cursor.items) not in ((range,) if step else (list, tuple)):
         raise _Inexact
     return (items.start + cursor.index * step, items.stop) if step else (cursor.index, list(items))
-
-
-@functools.lru_cache(maxsize=256)
-def _needed(program: Any) -> frozenset[str]:
-    return frozenset(name for point in program.facts["shortcuts"]["points"].values() for name in point["needs"] or ())

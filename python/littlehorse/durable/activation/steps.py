@@ -1,27 +1,30 @@
-"""Tells the threads of a run where their branches wait after an activation."""
+"""Tells the threads of a run where their branches wait after an activation.
+
+A *branch* is an asyncio task or a timer, and the server has a thread for each branch that waits for it. After
+`await gather(ship(), mail())`, there are three steps: the thread of the workflow function is *parked* at the node of
+the `gather`, and two new threads *enter* the nodes of the tasks. When their branches end, these threads end too.
+"""
 
 from __future__ import annotations
 
 import json
 import math
 from asyncio import CancelledError
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from typing import Any
 
-from littlehorse.connection.admin.workflow_activation_pb2 import BranchStep
+from littlehorse.connection.admin.workflow_activation_pb2 import ActivationResult, BranchStep
 from littlehorse.definitions.spec_extensions import END_NODE, EXCEPTION_TAG, WORKFLOW_FRAMES
-from littlehorse.durable.activation.borders import Borders
 from littlehorse.durable.activation.failures import failure_data
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.machine.async_generators import Advance
 from littlehorse.durable.machine.frames import Awaiting, Frame
-from littlehorse.durable.machine.futures import Future, Task
-from littlehorse.durable.machine.loop import Loop
+from littlehorse.durable.machine.futures import PENDING, Future, Task
 from littlehorse.durable.machine.operations import ASK, CHILD, DEADLINE, TASK, Operation
 from littlehorse.durable.machine.scope import Fault, scope
-from littlehorse.durable.machine.tracking import touch
+from littlehorse.durable.machine.tracking import mark_changed, touch
 from littlehorse.durable.values.assignments import literal
 from littlehorse.model import Node, VariableValue
 
@@ -42,6 +45,9 @@ WAITS_MAX = 30_000
 _ARGUMENTS_BYTES_MAX = 16 << 20
 """Size of the arguments of one activation from which further tasks and child runs begin later."""
 
+_UNLIMITED_OPERATIONS_MAX = 2
+"""Number of open operations up to which none of these limits is checked. The size of the result still is."""
+
 _NEW_THREADS_MAX = 20
 """Number of branches of one activation that get a thread only to show their exceptions."""
 
@@ -51,12 +57,27 @@ _SHOWN_TEXT_MAX = 1_000
 
 def frames_of(task: Task) -> list[Frame]:
     """Returns the calls in which a task waits, outermost first."""
-    frames, at = [], task.coroutine
-    while isinstance(at, (Frame, Awaiting, Advance)):
-        if isinstance(at, Frame):
-            frames.append(at)
-        at = at.generator if isinstance(at, Advance) else at.inner
-    return frames
+    frames = []
+    awaited = task.coroutine
+    while True:
+        if isinstance(awaited, Frame):
+            frames.append(awaited)
+            awaited = awaited.inner
+        elif isinstance(awaited, Awaiting):
+            awaited = awaited.inner
+        elif isinstance(awaited, Advance):
+            awaited = awaited.generator
+        else:
+            return frames
+
+
+def call_path(task: Task | None, program: Program) -> list[int]:
+    """Returns the places of the awaits of a task in the user's code."""
+    path = []
+    for frame in frames_of(task) if task is not None else ():
+        if (place := program.await_places.get((id(frame.step.__code__), frame.pc))) is not None:
+            path.append(place)
+    return path
 
 
 def _timed_task(timer: Operation) -> Any:
@@ -84,67 +105,74 @@ def _timers_above(operation: Operation, timers: dict[Any, list[int]]) -> Iterato
 
 
 class Steps:
-    """Builds the steps of one activation."""
+    """Adds the steps of the current activation to its result. If the run `is_over`, its function gets none here."""
 
-    def __init__(self, loop: Loop, program: Program, borders: Borders, masks: Masks) -> None:
-        self._loop, self._program, self._borders, self._masks = loop, program, borders, masks
+    def __init__(self, result: ActivationResult, program: Program, masks: Masks, is_over: bool = False) -> None:
+        self._steps = result.steps
+        self._loop = scope.loop
+        self._program = program
+        self._masks = masks
+        self._is_over = is_over
         self._new_threads = 0
         self._links: dict[int, list[int]] | None = None
-        self._steps: list[BranchStep] = []
+        self.entered: list[Operation] = []
+        """The operations that the server gets with this result."""
 
-    def call_path(self, task: Task | None) -> list[int]:
-        """Returns the places of the awaits of a task in the user's code."""
-        frames = frames_of(task) if task else ()
-        return [place for frame in frames if (place := self._program.site(frame).get("place")) is not None]
-
-    def build(self, idle: set[int]) -> list[BranchStep]:
-        """Returns the steps. The threads of the `idle` branches have left their nodes."""
+    def add(self, idle: set[int]) -> None:
+        """Adds the steps. The threads of the `idle` branches have left their nodes."""
         loop = self._loop
         for operation in scope.cancelled:
-            if not operation.done():
-                self._steps.append(
-                    BranchStep(action=BranchStep.CANCEL, branch=operation.branch, operation=operation.number)
-                )
-        moved = {branch: loop.main if branch == MAIN_BRANCH else loop.tasks.get(branch) for branch in sorted(idle)}
+            if operation.state == PENDING:
+                self._steps.add(action=BranchStep.CANCEL, branch=operation.branch, operation=operation.number)
+        moved: dict[int, Task | Operation | None] = {}
+        for branch in sorted(idle):
+            if branch:
+                moved[branch] = loop.main if branch == MAIN_BRANCH else loop.tasks.get(branch)
+        moved.update(scope.moved)
         new = []
-        for branch, each in (moved | scope.moved).items():
-            awaited = each.waiter if isinstance(each, Task) else each
-            if not isinstance(awaited, Operation) or awaited.branch != branch or awaited.done():
-                self._leave(branch, each, branch in idle)
+        for branch, owner in moved.items():
+            awaited = owner.waiter if isinstance(owner, Task) else owner
+            if not isinstance(awaited, Operation) or awaited.branch != branch or awaited.state != PENDING:
+                self._leave(branch, owner, branch in idle)
             elif awaited.arguments is not None:
                 new.append(awaited)
-        if loop.queued or len(new) > 1 or (new and len(loop.operations) > 1):
-            self._begin(new, idle)
-        elif new:  # no limit can apply
-            self._enter(new[0])
-        return self._steps
+        if loop.queued or (new and len(loop.operations) > _UNLIMITED_OPERATIONS_MAX):
+            self._begin_within_limits(new, idle)
+        else:
+            for operation in new:
+                self._enter(operation)
 
-    def _leave(self, branch: int, each: Task | Operation | None, is_idle: bool) -> None:
+    def _leave(self, branch: int, owner: Task | Operation | None, is_idle: bool) -> None:
         """Ends the thread of a branch without an operation, or shows where it waits."""
-        if not isinstance(each, Task):
-            if is_idle or each is None or each.arguments is None:  # otherwise the server has never had it
-                self._steps.append(BranchStep(branch=branch, node_name=END_NODE))
-        elif branch == MAIN_BRANCH or (each.node and not each.done()):
-            self._park(each, is_idle)
-        elif each.error or each.cancelled():
-            self._end_with_exception(branch, each)
-        elif each.node:
-            self._steps.append(BranchStep(branch=branch, node_name=END_NODE))
+        if not isinstance(owner, Task):
+            if is_idle or owner is None or owner.arguments is None:  # otherwise the server has never had it
+                self._steps.add(branch=branch, node_name=END_NODE)
+        elif branch == MAIN_BRANCH:
+            if not self._is_over:
+                self._park(owner, is_idle)
+        elif owner.node and owner.state == PENDING:
+            self._park(owner, is_idle)
+        elif owner.error or owner.cancelled():
+            self._end_with_exception(branch, owner)
+        elif owner.node:
+            self._steps.add(branch=branch, node_name=END_NODE)
 
     def _park(self, task: Task, is_idle: bool) -> None:
         """Moves a thread to the node of the `await` at which its branch waits for other branches."""
-        path = self.call_path(task)
-        node = self._borders.node_of("wait", None, path[-1] if path else None)
+        path = call_path(task, self._program)
+        node = self._program.plan.node_of("wait", None, path[-1] if path else None)
         if is_idle or node != task.node:
             touch(task).node = node
-            self._steps.append(BranchStep(branch=task.branch, node_name=node, call_path=path))
+            self._steps.add(branch=task.branch, node_name=node, call_path=path)
 
     def _end_with_exception(self, branch: int, task: Task) -> None:
         """Ends a thread with the exception of its branch as its output, for people (03/E-1142)."""
-        self._new_threads += not (task.node or task.cancelled())
-        if task.node or (not task.cancelled() and self._new_threads <= _NEW_THREADS_MAX):
-            node = Node(exit={"return_content": literal(self._shown(task.error or CancelledError()))})
-            self._steps.append(BranchStep(branch=branch, node_name=END_NODE, arguments=node.SerializeToString()))
+        if not task.node:
+            if task.cancelled() or self._new_threads == _NEW_THREADS_MAX:
+                return
+            self._new_threads += 1
+        node = Node(exit={"return_content": literal(self._shown(task.error or CancelledError()))})
+        self._steps.add(branch=branch, node_name=END_NODE, arguments=node.SerializeToString())
 
     def _shown(self, error: BaseException) -> VariableValue:
         failure = failure_data(error)[0]
@@ -156,32 +184,33 @@ class Steps:
         }
         return VariableValue(json_obj=json.dumps({EXCEPTION_TAG: shown}))
 
-    def _begin(self, new: list[Operation], idle: set[int]) -> None:
-        """Starts operations in their order, as far as the server may have them."""
+    def _begin_within_limits(self, new: list[Operation], idle: set[int]) -> None:
+        """Starts operations in their order, as far as the server may have them. The others are queued."""
         loop = self._loop
         if len(loop.operations) > OPERATIONS_MAX:
             raise Fault(f"A run can wait for {OPERATIONS_MAX:,} operations at a time: use each(), or child workflows")
-        begun: dict[str, int] = defaultdict(int)
         ended = set(scope.postponed)  # their failures may wait for the queued ones
-        for each in loop.operations.values():
-            begun[each.kind] += each.arguments is None and each.number not in ended
-        limits, queued, size = {TASK: OPEN_TASKS_MAX, CHILD: OPEN_CHILDREN_MAX}, [], 0
+        at_server = [operation for operation in loop.operations.values() if operation.arguments is None]
+        begun = Counter([operation.kind for operation in at_server if operation.number not in ended])
+        limits = {TASK: OPEN_TASKS_MAX, CHILD: OPEN_CHILDREN_MAX}
+        queued = []
+        size = 0
         for operation in dict.fromkeys((*loop.queued, *new)):
-            if operation.done() or operation.arguments is None:
+            if operation.state != PENDING or operation.arguments is None:
                 continue
-            can_wait = operation.kind in limits and operation.branch != MAIN_BRANCH
-            if can_wait and (begun[operation.kind] >= limits[operation.kind] or size > _ARGUMENTS_BYTES_MAX):
-                queued.append(operation)
-                continue
+            if operation.kind in limits:  # the end of such an operation starts the next ones
+                is_full = begun[operation.kind] >= limits[operation.kind] or size > _ARGUMENTS_BYTES_MAX
+                if is_full and operation.branch != MAIN_BRANCH:
+                    queued.append(operation)
+                    continue
+                size += len(operation.arguments)
             begun[operation.kind] += 1
-            size += len(operation.arguments) if operation.kind in limits else 0  # their end starts the next ones
             self._enter(operation)
-        if sum(begun.values()) - begun[TASK] - begun[CHILD] > WAITS_MAX:
+        if begun.total() - begun[TASK] - begun[CHILD] > WAITS_MAX:
             raise Fault(f"A run can wait for {WAITS_MAX:,} timers and events at a time: use each()")
         for operation in filter(set(queued).__contains__, new):
             self._leave(operation.branch, loop.tasks.get(operation.branch), operation.branch in idle)
-        loop.queued[:] = queued
-        scope.changed.add(id(loop.queued))
+        mark_changed(loop.queued)[:] = queued
 
     def _linked(self, operation: Operation) -> list[int]:
         """Returns the timers that cancel a user task, or the user tasks that a timer cancels (03/E-1226)."""
@@ -198,16 +227,16 @@ class Steps:
 
     def _enter(self, operation: Operation) -> None:
         task = self._loop.tasks.get(operation.branch)
-        step = BranchStep(
-            branch=operation.branch,
-            operation=operation.number,
-            node_name=operation.node,
-            arguments=operation.arguments,
-            call_path=self.call_path(task),
-        )
+        step = self._steps.add()
+        step.branch = operation.branch
+        step.operation = operation.number
+        step.node_name = operation.node
+        step.arguments = operation.arguments or b""
+        if path := call_path(task, self._program):
+            step.call_path.extend(path)
         if operation.kind in (ASK, DEADLINE):
             step.linked_operations.extend(self._linked(operation))
-        self._steps.append(step)
+        self.entered.append(operation)
         touch(operation).arguments = None
         if task is not None:
             touch(task).node = operation.node

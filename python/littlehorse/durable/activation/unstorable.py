@@ -10,8 +10,8 @@ from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.statements import affects_process
-from littlehorse.durable.state.heap import Absent
 from littlehorse.durable.state.instances import described
+from littlehorse.durable.state.placeholders import Absent
 
 
 class _Holder(NamedTuple):
@@ -23,14 +23,15 @@ class _Holder(NamedTuple):
 
 def require_storable(state: RunState) -> None:
     """Raises Fault, with the variable and the line, if the workflow may read an object that was just lost."""
+    lost = state.heap.lost
     for value, holder in _readable(state):
-        if id(value) in state.heap.lost:
-            raise _fault(state.heap.lost[id(value)], holder)
+        if id(value) in lost:
+            raise _fault(lost[id(value)], holder)
 
 
 def require_present(state: RunState) -> None:
     """Raises MissingVariable if the workflow may read an object of another worker's program that this one lacks."""
-    for value, _ in _readable(state) if state.heap.has_absent else ():
+    for value, _ in _readable(state):
         if type(value) is Absent:
             advice = "Create it when the module is imported, or get it again after each await"
             raise MissingVariable(f"The run holds {value.description}, which this worker does not have. {advice}")
@@ -46,10 +47,13 @@ def require_no_shared_effect(state: RunState) -> None:
 
 
 def _readable(state: RunState) -> Iterator[tuple[Any, _Holder]]:
-    seen, pending = {id(state.loop)}, [(state.loop, _Holder())]
+    """Yields the objects that the workflow may read again."""
+    seen = {id(state.loop)}
+    pending = [(state.loop, _Holder())]
     while pending:
-        yield (found := pending.pop())
-        for part, owner in _readable_parts(state, *found) if id(found[0]) in state.heap.by_id else ():
+        value, holder = pending.pop()
+        yield value, holder
+        for part, owner in _readable_parts(state, value, holder):
             if id(part) not in seen:
                 seen.add(id(part))
                 pending.append((part, owner))
@@ -57,10 +61,14 @@ def _readable(state: RunState) -> Iterator[tuple[Any, _Holder]]:
 
 def _readable_parts(state: RunState, value: Any, holder: _Holder) -> list[tuple[Any, _Holder]]:
     """Returns the parts of an object. Those of a call are only the variables that it may still read."""
+    if (stored := state.heap.parts_of(value)) is None:
+        return []
     if not isinstance(value, Frame):
-        return [(part, holder) for part in state.heap.by_id[id(value)].parts]
-    site, cells = state.program.site(value), value.cells()
-    is_shown, live = site.get("place") is not None, () if value.pc is None else site.get("live", cells)
+        return [(part, holder) for part in stored]
+    site = state.program.site(value)
+    cells = value.cells()
+    is_shown = site.get("place") is not None
+    live = () if value.pc is None else site.get("live", cells)
     parts = [(part, _Holder(value if is_shown else holder.frame)) for part in (value.inner, value.blocks)]
     return parts + [(cells[name], _Holder(value, name) if is_shown else holder) for name in cells if name in live]
 

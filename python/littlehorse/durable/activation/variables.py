@@ -1,37 +1,29 @@
-"""Shows the locals of the workflow function as the Variables of its run, and reads what the server has written."""
+"""Shows the locals of the workflow function as the Variables of its run, and reads what the server has written.
+
+The rows are the run's state, and the Variables only show it to people, searches and shortcuts. An activation sends the
+Variables whose data has a changed row. A large value that changes in place is *withheld*: it is only described until
+the run rests or ends, because writing it after each step would take quadratic time.
+"""
 
 from __future__ import annotations
 
-import collections
-import contextlib
-import enum
-import functools
 import gc
-import json
-import logging
-import math
-import sys
 from datetime import datetime
-from types import CellType, FunctionType, ModuleType
+from types import CellType
 from typing import Any
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable
-from littlehorse.definitions.spec_extensions import FROZEN_MODULE
-from littlehorse.durable.activation.borders import json_value, read_value, writer_of
+from littlehorse.connection.admin.workflow_activation_pb2 import ActivationResult, ActivationVariable
+from littlehorse.durable.activation.borders import CONVERSION_ERRORS, raise_reading_fault, read_value
 from littlehorse.durable.activation.masks import Masks
-from littlehorse.durable.activation.program import Program
+from littlehorse.durable.activation.plan import VariablePlan
+from littlehorse.durable.activation.rendering import rendered
 from littlehorse.durable.activation.run_state import RunState
-from littlehorse.durable.machine.scope import Fault, scope
-from littlehorse.durable.machine.tracking import Tracked
-from littlehorse.durable.state.heap import Lost, Rows
-from littlehorse.exceptions import SerdeException
+from littlehorse.durable.machine.operations import TASK
 from littlehorse.model import VariableValue
+from littlehorse.values.compiled import variable_form
 from littlehorse.values.converter import UnsupportedAnnotation
-from littlehorse.values.converter.json_values import to_json_step
 from littlehorse.values.passing.annotations import annotation_of, type_of_value
-from littlehorse.values.passing.exactness import exact_model_texts
 from littlehorse.values.passing.passage import is_checked
-from littlehorse.worker.calling.exception_data import is_record, text_of
 
 SMALL_PARTS_MAX = 1_000
 """Number of items and fields up to which a variable is shown after every change."""
@@ -42,93 +34,164 @@ _CREDIT = 2_000
 _DEBT_MAX = 300_000
 """Number of them that a run may show before it has paid for them."""
 
+_RESTING_OPERATIONS_MAX = 64
+"""Number of operations from which a run never counts as resting, because they would all have to be looked at."""
+
 _VALUE_BYTES_MAX = 3_000_000
 """Size from which a variable is only described. The server accepts 3 MiB."""
 
 _BYTES_MAX = 12 << 20
 """Size of the variables of one activation from which further ones are only described."""
 
-_DEPTH_MAX = 32
-_COLLECTIONS = (list, tuple, collections.deque, set, frozenset)
-_ERRORS = (SerdeException, TypeError, ValueError, RecursionError)
+
+class Variables:
+    """The Variables of a run during one activation."""
+
+    def __init__(self, state: RunState, masks: Masks) -> None:
+        self._state = state
+        self._masks = masks
+        self._received: dict[str, bytes | None] = {}
+        """The values that the server has written, by the names of the locals; None for a masked one."""
+        self._shown: dict[str, tuple[Any, bytes]] = {}
+        """What `serialized` has returned. No code of the workflow runs after that."""
+        self._withheld: set[str] | None = None
+        self._debt = 0
+        self._total_bytes = 0
+
+    def read(self, variable: VariablePlan, written: ActivationVariable, cell: CellType | None) -> Any:
+        """Returns what the server has written, as the type that the source shows, or else that of the present value."""
+        what = f"the variable {variable.name}"
+        if written.is_corrected and not variable.is_parameter:
+            value = read_value(written.value, _corrected_annotation(variable, cell), what, written.is_masked)
+        else:
+            try:
+                value = variable.read(written.value)
+            except Exception as error:
+                raise_reading_fault(error, what, variable.annotation, written.is_masked)
+        if written.is_masked:
+            self._masks.on_variable(variable.name, written.value)
+            self._received[variable.name] = None
+        else:
+            if self._masks.is_active:
+                self._masks.on_public(written.value)
+            self._received[variable.name] = written.value.SerializeToString()
+        return value
+
+    def add_changed(self, result: ActivationResult, is_last: bool) -> None:
+        """Adds the variables whose data the latest write of the heap has changed."""
+        state = self._state
+        notes = state.notes
+        variables, cells = state.shown_variables or state.find_shown_variables()
+        watched: tuple[CellType | None, ...] = cells
+        if "withheld" in notes:
+            self._withheld = set(notes.pop("withheld"))
+            watched = tuple(None if variables[at].name in self._withheld else cell for at, cell in enumerate(cells))
+        if "debt" in notes:
+            self._debt = max(notes.pop("debt") - _CREDIT, 0)
+        changed = state.heap.changed_cells(watched)
+        if self._received or self._withheld:
+            # The server has another value, even if the activation has restored the stored one.
+            outdated = self._received.keys() | (self._withheld or ())
+            changed = sorted({*changed, *(at for at, variable in enumerate(variables) if variable.name in outdated)})
+        skips_empty = not state.id and not self._masks.is_active  # a new run's Variables are null
+        for position in changed:
+            variable = variables[position]
+            contents = gc.get_referents(cells[position])
+            if contents or not skips_empty or variable.name in self._received:
+                value = contents[0] if contents else None
+                is_small = state.heap.measure(cells[position], SMALL_PARTS_MAX) is not None
+                if is_small and not self._withheld:
+                    self._add(result, variable, value, self.serialized(variable, value))
+                else:
+                    self._add_large(result, variable, cells[position], value, is_last)
+        if self._withheld:
+            notes["withheld"] = sorted(self._withheld)
+        if self._debt:
+            notes["debt"] = self._debt
+
+    def add_all(self, result: ActivationResult) -> None:
+        """Adds all variables, because the server may show those of another state."""
+        self._state.notes.pop("withheld", None)
+        variables, cells = self._state.find_shown_variables()
+        for variable, cell in zip(variables, cells, strict=True):
+            self._state.heap.measure(cell, None)  # so that the heap knows the rows of its present data
+            value = next(iter(gc.get_referents(cell)), None)
+            self._add(result, variable, value, self.serialized(variable, value), is_forced=True)
+
+    def _add_large(
+        self, result: ActivationResult, variable: VariablePlan, cell: CellType, value: Any, is_last: bool
+    ) -> None:
+        """Adds a variable that may be large, or withholds it. A run that has shown too much must pay for that first."""
+        heap = self._state.heap
+        withheld = self._withheld = self._withheld or set()
+        is_free = is_last or variable.is_searchable or heap.is_written(cell)
+        is_due = is_free or (self._debt < _DEBT_MAX and self._is_resting())
+        if variable.name in withheld and not is_due:
+            return
+        size = heap.measure(cell, None if is_due else SMALL_PARTS_MAX)
+        if size is None:
+            withheld.add(variable.name)
+            self._add(result, variable, value, _described(value, "shown when the run waits or ends"))
+            return
+        withheld.discard(variable.name)
+        if size > SMALL_PARTS_MAX and not is_free:
+            self._debt += size
+        self._add(result, variable, value, self.serialized(variable, value))
+
+    def _is_resting(self) -> bool:
+        """Returns whether the run waits for something else than tasks."""
+        operations = self._state.loop.operations
+        if len(operations) >= _RESTING_OPERATIONS_MAX:
+            return False
+        return all(operation.kind != TASK for operation in operations.values())
+
+    def _add(
+        self, result: ActivationResult, variable: VariablePlan, value: Any, shown: bytes, is_forced: bool = False
+    ) -> None:
+        """Adds a variable, unless the server has that value already."""
+        space = _VALUE_BYTES_MAX if variable.is_searchable else _BYTES_MAX - self._total_bytes
+        if len(shown) > space or len(shown) > _VALUE_BYTES_MAX:
+            shown = _described(value, "too large to show")
+        self._total_bytes += len(shown)
+        is_masked = self._masks.is_active and self._masks.hides_variable(variable.name, value, shown)
+        at_server = self._received.get(variable.name, None if self._state.id else b"")
+        if is_forced or is_masked or shown != at_server:
+            added = result.variables.add()
+            added.name = variable.stored_name
+            added.value.MergeFromString(shown)
+            if is_masked:
+                added.is_masked = True
+
+    def serialized(self, variable: VariablePlan, value: Any) -> bytes:
+        """Returns a variable as the serialized VariableValue that the server gets."""
+        known = self._shown.get(variable.name)
+        if known is not None and known[0] is value:
+            return known[1]
+        cls: type = type(value)
+        shown = None
+        # JSON would change these results of tasks.
+        is_native = cls is bytes or cls is datetime or (cls is dict and type(next(iter(value), "")) is int)
+        if value is not None and (variable.is_parameter or (is_native and variable.is_task_result)):
+            try:  # noqa: SIM105  # `suppress` would cost three calls for each input of each run
+                shown = variable.write_declared(value)
+            except CONVERSION_ERRORS:
+                pass  # the workflow has assigned something else
+        if shown is None:
+            shown = variable_form(cls)(value)
+        if shown is None:
+            shown = rendered(value).SerializeToString()
+        self._shown[variable.name] = value, shown
+        return shown
 
 
-_PARTS_MAX = 400_000
-"""Number of items and fields from which a value is cut off. An object counts once for each way to it."""
-
-_DESCRIBED = ("_littlehorse_library", "littlehorse.durable", "logging", "random", "asyncio", "contextlib")
-"""The packages whose objects are only named, because their attributes say nothing to people."""
-
-
-_encode = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, check_circular=False).encode
-"""Writes JSON as the server does, so that a value that it already has is recognised."""
-
-_log = logging.getLogger("littlehorse.workflow")
-
-
-@functools.lru_cache(maxsize=256)
-def _log_description(cls: str, error: str, is_data: bool) -> None:
-    """Logs once why variables show only the class of a value. The text of the error could quote a masked one."""
-    text = "Variables show a value only as <%s>, because its conversion to JSON has raised %s"
-    _log.log(logging.WARNING if is_data else logging.DEBUG, text, cls, error)
-
-
-@functools.lru_cache(maxsize=1024)
-def _is_described(cls: Any) -> bool:
-    module = getattr(sys.modules.get(cls.__module__), FROZEN_MODULE, cls.__module__)
-    return issubclass(cls, (Tracked, Lost, ModuleType)) or module.startswith(_DESCRIBED)
-
-
-class _Rendering:
-    """Turns one object into JSON data, with a description in place of what has no such form."""
-
-    def __init__(self) -> None:
-        self._remaining = _PARTS_MAX
-
-    def data(self, value: Any, around: tuple[int, ...] = ()) -> Any:
-        """Returns the data of a value inside those with some ids."""
-        self._remaining -= 1
-        cls = type(value)
-        if value is None or cls is str or cls is bool or (cls is float and math.isfinite(value)):
-            return value
-        if cls is int or cls is float:
-            bits = value.bit_length() if cls is int else 64
-            return value if bits < 64 else str(value) if bits < 4_000 else f"{value:#x}"
-        if id(value) in around or len(around) > _DEPTH_MAX or self._remaining < 0:
-            return "..."
-        around += (id(value),)
-        if issubclass(cls, dict):
-            return {
-                key if type(key) is str else str(self._key(key, around)): self.data(item, around)
-                for key, item in dict.items(value)
-            }
-        for base in _COLLECTIONS if issubclass(cls, _COLLECTIONS) else ():
-            if issubclass(cls, base):
-                items = [self.data(item, around) for item in base.__iter__(value)]
-                return sorted(items, key=repr) if base in (set, frozenset) else items
-        return self.data(self._simpler(value), around)
-
-    def _key(self, key: Any, around: tuple[int, ...]) -> str:
-        data = self.data(key, around)
-        return data if isinstance(data, str) else json.dumps(data)
-
-    def _simpler(self, value: Any) -> Any:
-        """Returns the fields, the text or the description of an object."""
-        cls: Any = type(value)
-        if issubclass(cls, BaseException):
-            return f"{cls.__name__}: {text_of(value)}"
-        if callable(value) or _is_described(cls):
-            return f"<function {value.__name__}>" if cls is FunctionType else f"<{cls.__name__}>"
-        for base in () if issubclass(cls, enum.Enum) else (str, int, float):
-            if issubclass(cls, base):
-                return base.__getnewargs__(value)[0]
-        try:
-            data = to_json_step(value)
-        except Exception as error:  # it has no attributes, or the serializer of a model has failed
-            _log_description(cls.__name__, type(error).__name__, is_record(cls))
-            return f"<{cls.__name__}>"
-        is_plain = isinstance(data, dict) and not is_record(cls)
-        return {name: each for name, each in data.items() if not name.startswith("_")} if is_plain else data
+def _corrected_annotation(variable: VariablePlan, cell: CellType | None) -> Any:
+    """Returns the annotation that reads a correction. The source may show a narrower type, as with `total = 0`."""
+    declared = variable.annotation
+    for present in gc.get_referents(cell):
+        is_other_scalar = declared in (bool, int, float, str) and type(present) is not declared
+        if is_other_scalar or declared in (Any, list, dict, set):
+            return _annotation_of(present)
+    return declared
 
 
 def _annotation_of(value: Any) -> Any:
@@ -140,143 +203,5 @@ def _annotation_of(value: Any) -> Any:
     return annotation if is_checked(annotation) and annotation not in (bool, int, str) else Any
 
 
-def _described(value: Any, reason: str) -> VariableValue:
-    return VariableValue(str=f"<{type(value).__name__}, {reason}>")
-
-
-@functools.lru_cache(maxsize=256)
-def _declarations(program: Program) -> tuple[dict[str, Any], frozenset[str]]:
-    """Returns the annotations of the variables, and the names of the parameters."""
-    parameters = {it[0]: it[3] for it in program.signature.parameters}
-    return program.types | parameters, frozenset(parameters)
-
-
-class Variables:
-    """The Variables of one run."""
-
-    def __init__(self, state: RunState, masks: Masks) -> None:
-        self._state, self._masks, self._facts = state, masks, state.program.facts
-        self._annotations, self._parameters = _declarations(state.program)
-        self._bound: set[str] = set()
-        self._received: dict[str, VariableValue] = {}
-        """The values that the server has, as far as this activation has got them without a mask."""
-        self._shown: dict[str, tuple[Any, VariableValue]] = {}
-        """What `value_of` has returned. No code of the workflow runs after that."""
-
-    def annotation_of(self, name: str) -> Any:
-        """Returns the annotation by which a variable is read."""
-        return self._annotations.get(name, Any)
-
-    def read(self, variable: ActivationVariable, cell: CellType | None) -> Any:
-        """Returns what the server has written, as the type that the source shows, or else that of the present value."""
-        name = self._facts["variables"][variable.name]
-        annotation = self.annotation_of(name)
-        self._bound.add(name)  # the server has another value, even if the activation restores the stored one
-        for present in gc.get_referents(cell) if variable.is_corrected and name not in self._parameters else ():
-            # The source may show a narrower type, as with `total = 0`.
-            is_other = annotation in (bool, int, float, str) and type(present) is not annotation
-            annotation = _annotation_of(present) if is_other or annotation in (Any, list, dict, set) else annotation
-        value = read_value(variable.value, annotation, f"the variable {name}", variable.is_masked)
-        if variable.is_masked:
-            self._masks.on_variable(name, variable.value)
-        else:
-            self._masks.on_public(variable.value)
-            self._received[name] = variable.value
-        return value
-
-    def changed(
-        self, cells: dict[str, CellType], rows: Rows | None, is_resting: bool, is_last: bool
-    ) -> list[ActivationVariable]:
-        """Returns the variables that changed rows belong to; all of them without rows.
-
-        A large value that changes in place is only described until the run rests or ends, and then too if the run has
-        shown too many of them: each is a copy in its history.
-        """
-        notes, found, total = self._state.notes, [], 0
-        by_id, is_first = self._state.heap.by_id, not self._state.id
-        withheld: set[str] = set(notes.pop("withheld", ()))
-        debt = max(notes.pop("debt", 0) - _CREDIT, 0)
-        skips_empty = is_first and rows is not None and not self._masks.has_sources
-        for stored, name in self._facts["variables"].items():
-            entry = by_id.get(id(cells.get(name)))
-            if skips_empty and entry is not None and not entry.parts and name not in self._bound:
-                continue
-            if entry is None or (name not in withheld and rows is not None and not self._is_changed(name, entry, rows)):
-                continue
-            is_searchable = name in self._facts["searchable"]
-            is_free = rows is None or entry.number in rows or is_last or is_searchable
-            is_due = is_free or (is_resting and debt < _DEBT_MAX)
-            if name in withheld and not is_due:
-                continue
-            size = self._measure(name, entry, None if is_due else SMALL_PARTS_MAX)
-            value = next(iter(gc.get_referents(entry.value)), None)
-            if size is None:
-                shown = _described(value, "shown when the run waits or ends")
-                withheld.add(name)
-            else:
-                shown = self.value_of(name, value)
-                withheld.discard(name)
-                debt += 0 if is_free or size <= SMALL_PARTS_MAX else size
-            if (length := shown.ByteSize()) > min(_VALUE_BYTES_MAX, _BYTES_MAX - total * (not is_searchable)):
-                length = (shown := _described(value, "too large to show")).ByteSize()
-            total += length
-            is_masked = self._masks.hides_variable(name, value)
-            is_still_null = is_first and not length and name not in self._bound
-            if is_masked or rows is None or not (is_still_null or shown == self._received.get(name)):
-                found.append(ActivationVariable(name=stored, value=shown, is_masked=is_masked))
-        if withheld or debt:
-            notes |= {key: each for key, each in (("withheld", sorted(withheld)), ("debt", debt)) if each}
-        return found
-
-    def _is_changed(self, name: str, entry: Any, rows: Rows) -> bool:
-        if entry.number in rows or name in self._bound:
-            return True
-        if name not in self._state.reach:
-            self._measure(name, entry, None)
-        return not rows.keys().isdisjoint(self._state.reach[name])
-
-    def _measure(self, name: str, entry: Any, limit: int | None) -> int | None:
-        """Records the rows of a variable, and returns the number of its parts; None if they are more than `limit`."""
-        if not entry.parts or id(entry.parts[0]) not in self._state.heap.by_id:  # the cell's row has the whole value
-            self._state.reach[name] = {entry.number}
-            return len(entry.parts)
-        size, numbers = 0, set()
-        for each in self._state.heap.reached(
-            [id(entry.value)], lambda it: [] if callable(it.value) or isinstance(it.value, Tracked) else it.parts
-        ):
-            size += len(each.parts)
-            numbers.add(each.number)
-            if limit is not None and size > limit:
-                self._state.reach.pop(name, None)
-                return None
-        self._state.reach[name] = numbers
-        return size
-
-    def value_of(self, name: str, value: Any) -> VariableValue:
-        """Returns a variable as the server gets it."""
-        shown = self._shown.get(name)
-        if shown is None or shown[0] is not value:
-            shown = self._shown[name] = value, self._render(name, value)
-        return shown[1]
-
-    def _render(self, name: str, value: Any) -> VariableValue:
-        annotation = self.annotation_of(name)
-        if texts := exact_model_texts([value], annotation):  # in the server's form, so an input is not sent back
-            return VariableValue(json_obj=texts[0])
-        # JSON would change these results of tasks.
-        is_native = type(value) in (bytes, datetime) or (type(value) is dict and type(next(iter(value), "")) is int)
-        if value is not None and (name in self._parameters or (is_native and name in self._facts["results"])):
-            with contextlib.suppress(*_ERRORS):  # the workflow has assigned something else
-                return writer_of(annotation)(value)
-        fault = scope.fault
-        try:
-            if type(value) is list and value and (texts := exact_model_texts(value, type(value[0]))):
-                return VariableValue(json_arr=f"[{','.join(texts)}]")
-            data = value if value is None or type(value) is str else _Rendering().data(value)
-            if type(data) is dict:
-                return VariableValue(json_obj=_encode(data))
-            return VariableValue(json_arr=_encode(data)) if type(data) is list else json_value(data)
-        except (*_ERRORS, Fault) as error:  # a text has surrogates, or code of the workflow has read what it lacks
-            _log_description(type(value).__name__, type(error).__name__, True)
-            scope.fault = fault
-            return VariableValue(str=f"<{type(value).__name__}>")
+def _described(value: Any, reason: str) -> bytes:
+    return VariableValue(str=f"<{type(value).__name__}, {reason}>").SerializeToString()

@@ -14,7 +14,6 @@ from littlehorse.connection.admin.admin_pb2 import WfSpecSource
 from littlehorse.definitions.spec_extensions import class_name, other_class_names
 from littlehorse.definitions.spec_schemas import set_schemas
 from littlehorse.durable.activation.program import OwnCode
-from littlehorse.durable.activation.worker import step_functions
 from littlehorse.durable.compiler.bundling import Bundling, shared_classes
 from littlehorse.durable.compiler.freezing.constants import ConstantTable, stand_in
 from littlehorse.durable.compiler.freezing.freezer import Freezer, Unit
@@ -44,6 +43,7 @@ from littlehorse.durable.compiler.spec.source_map import map_source
 from littlehorse.durable.compiler.syntax.names import UNKNOWN, local_names, own_nodes
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.format.outlines import HELPER_TYPES
+from littlehorse.durable.serving.worker import step_functions
 from littlehorse.model.service_pb2 import PutWfSpecRequest
 from littlehorse.values.passing.annotations import type_of
 from littlehorse.values.passing.conditions import has_own_code

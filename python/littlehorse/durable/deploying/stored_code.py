@@ -5,8 +5,8 @@ from __future__ import annotations
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.connection.admin.workflow_code_pb2 import PutWfSpecWithCodeRequest, WfSpecCode
-from littlehorse.durable.activation.trust import Trust
 from littlehorse.durable.format.bundle import Bundle
+from littlehorse.durable.serving.trust import Trust
 from littlehorse.model import PutWfSpecRequest, WfSpec
 
 

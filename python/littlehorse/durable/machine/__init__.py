@@ -3,7 +3,7 @@
 | File | Contents |
 |---|---|
 | `scope.py` | what one activation knows, and `Fault` |
-| `tracking.py` | records which stored objects the workflow may have changed |
+| `tracking.py`, `recorder.py` | record which stored objects the workflow may have changed |
 | `frames.py`, `async_generators.py` | execute the blocks of lowered functions |
 | `statements.py`, `cursors.py` | what lowered `with`, `except*` and `for` statements call |
 | `futures.py`, `loop.py` | asyncio's futures, tasks and event loop |

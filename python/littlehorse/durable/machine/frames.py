@@ -7,6 +7,9 @@ A lowered function returns a frame, whose `step` executes the block with the num
 | `("jump", pc, depth)` | continues at a block, after leaving all but `depth` of the open `try` statements |
 | `("await", value, pc)`, `("yieldfrom", value, pc)`, `("yield", value, pc)` | suspends; the block gets the result |
 | `("return", value)`, `("raise", error)` | ends the function, after leaving all `try` statements |
+
+The variables are the cells of `step`. So a suspended call is only a number, some cells and a list of open `try`
+statements, all of which a run can store. `format/README.md` shows the blocks of a small workflow.
 """
 
 from __future__ import annotations
@@ -53,7 +56,8 @@ class Frame(Tracked):
 
     def pin(self, name: str) -> None:
         """Counts an assignment. In a repeated activation, the last one gives a corrected variable its new value."""
-        count = scope.assignments[name] = scope.assignments.get(name, 0) + 1
+        assignments = scope.assignments
+        count = assignments[name] = assignments.get(name, 0) + 1
         if (name, count) in scope.pinned:
             self.cells()[name].cell_contents = scope.pinned[name, count]
 
@@ -74,10 +78,11 @@ class Frame(Tracked):
             return ("return", None) if error is None else throw(error)
         if self.pc == 0 and value is not None:
             raise TypeError(f"can't send non-None value to a just-started {self.noun}")
+        is_closing = isinstance(error, GeneratorExit)
         stack = [self._entered()]
-        while isinstance(stack[-1].inner, _Delegate) and not isinstance(error, GeneratorExit):
-            stack.append(stack[-1].inner._entered())
-        if stack[-1].inner is None or isinstance(error, GeneratorExit):
+        while isinstance(inner := stack[-1].inner, _Delegate) and not is_closing:
+            stack.append(inner._entered())
+        if inner is None or is_closing:
             _count_open_handlers(stack, 1)
         try:
             suspension = _run(stack, value, error)
@@ -89,29 +94,42 @@ class Frame(Tracked):
         return suspension
 
     def _entered(self) -> Frame:
-        self.is_running = True
-        scope.touched.update((id(self), id(self.blocks), id(self.inner), id(self.step)))
+        touch(self).is_running = True
+        touch(self.blocks)
+        touch(self.inner)
+        touch(self.step)
         return self
 
-    def _advance(self, value: Any, error: BaseException | None) -> Action:
-        """Gives a value to what it waits for, and executes one block unless that is suspended again."""
+    def _advance(self, value: Any, error: BaseException | None, is_in_handler: bool) -> Action:
+        """Gives a value to what it waits for, and executes blocks unless that is suspended again.
+
+        It follows the jumps that leave no `try` statement, except in a handler, which any block may end.
+        """
         if (inner := self.inner) is not None:
             self.inner = None
             try:
-                out = _send(inner, value, error)
+                if isinstance(inner, Resumable) and not isinstance(error, GeneratorExit):
+                    kind, value = inner.resume(value, error)
+                else:
+                    kind, value = "await", _send(inner, value, error)
             except StopIteration as stop:
                 value, error = stop.value, None
             except BaseException as raised:
                 error = raised.with_traceback(_without_machine(raised))
             else:
-                self.inner = inner
-                return "suspended", out
+                if kind != "return":
+                    self.inner = inner
+                    return "suspended", value
+                error = None
         if error is not None:
             host = getattr(scope, "host", None)
             frames = host.traceback(self.step.__code__, self.pc or 0, error.__traceback__) if host else None
             return "raise", error.with_traceback(frames)
         try:
             action: Action = self.step(self, value)
+            while action[0] == "jump" and len(self.blocks) <= action[2] and not is_in_handler and scope.fault is None:
+                self.pc = action[1]
+                action = self.step(self, None)
         except BaseException as raised:
             return "raise", self._as_in_cpython(raised.with_traceback(_without_machine(raised)))
         return action
@@ -180,45 +198,68 @@ def _handled(stack: list[Frame]) -> BaseException | None:
     return None
 
 
-def _advance_in_handler(stack: list[Frame], value: Any, error: BaseException | None) -> Action:
+def _advance_in_handler(frame: Frame, handled: BaseException, value: Any, error: BaseException | None) -> Action:
     """Advances with the exception that is being handled as the current one, for `raise` and `__context__`."""
-    if (handled := _handled(stack)) is None:
-        return stack[-1]._advance(value, error)
     before = handled.__traceback__, handled.__context__
     try:
         raise handled
     except BaseException:
         handled.__traceback__, handled.__context__ = before
-        return stack[-1]._advance(value, error)
+        return frame._advance(value, error, True)
 
 
 def _run(stack: list[Frame], value: Any, error: BaseException | None) -> tuple[str, Any]:
     """Executes frames that await each other, without recursion."""
     while True:
-        frame, action = stack[-1], _advance_in_handler(stack, value, error)
-        kind, value, error = action[0], None, None
-        if scope.fault is not None:
-            raise scope.fault.with_traceback(action[1].__traceback__) if action[1] is scope.fault else scope.fault
-        if kind == "yield":
-            frame.pc, frame.is_awaiting = action[2], False
-        if kind in ("yield", "suspended"):
+        frame = stack[-1]
+        handled = _handled(stack) if frame.blocks or len(stack) > 1 else None
+        if handled is None:
+            action = frame._advance(value, error, False)
+        else:
+            action = _advance_in_handler(frame, handled, value, error)
+        kind = action[0]
+        value = error = None
+        if (fault := scope.fault) is not None:
+            raise fault
+        if kind == "suspended":
             return "await" if stack[0].is_awaiting else "yield", action[1]
-        if kind in ("await", "yieldfrom"):
-            frame.pc, frame.is_awaiting = action[2], kind == "await"
-            try:
-                frame.inner = awaitable(action[1]) if frame.is_awaiting else iter(action[1])
-                if len(stack) > sys.getrecursionlimit():
-                    raise RecursionError("maximum recursion depth exceeded")
-            except BaseException as raised:
-                frame.inner, error = None, raised.with_traceback(None)
-            while isinstance(inner := stack[-1].inner, _Delegate) and inner.pc is not None and not inner.is_running:
-                stack.append(inner._entered())
+        if kind == "await" and isinstance(action[1], Resumable):  # such as the call of a task
+            frame.pc = action[2]
+            frame.is_awaiting = True
+            frame.inner = action[1]
+        elif kind in ("await", "yieldfrom"):
+            error = _delegate(stack, action)
+        elif kind == "yield":
+            frame.pc = action[2]
+            frame.is_awaiting = False
+            return "await" if stack[0].is_awaiting else "yield", action[1]
         elif not frame._unwind(action):
-            value, error = (action[1], None) if kind == "return" else (None, _leaving(frame, action[1]))
+            if kind == "return":
+                value = action[1]
+            else:
+                error = _leaving(frame, action[1])
             if len(stack) == 1:
                 return ("return", value) if error is None else throw(error)
             stack.pop().is_running = False
             stack[-1].inner = None
+
+
+def _delegate(stack: list[Frame], action: Action) -> BaseException | None:
+    """Has the innermost frame wait for the operand of `await` or `yield from`. Returns the error if it cannot."""
+    kind, operand, pc = action
+    frame = stack[-1]
+    frame.pc = pc
+    frame.is_awaiting = kind == "await"
+    try:
+        frame.inner = awaitable(operand) if frame.is_awaiting else iter(operand)
+        if len(stack) > sys.getrecursionlimit():
+            raise RecursionError("maximum recursion depth exceeded")
+    except BaseException as error:
+        frame.inner = None
+        return error.with_traceback(None)
+    while isinstance(inner := stack[-1].inner, _Delegate) and inner.pc is not None and not inner.is_running:
+        stack.append(inner._entered())
+    return None
 
 
 def _leaving(frame: Frame, error: BaseException) -> BaseException:

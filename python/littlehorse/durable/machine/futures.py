@@ -8,11 +8,14 @@ from collections import abc
 from types import CoroutineType, GenericAlias
 from typing import Any
 
-from littlehorse.durable.machine.frames import Resumable, awaitable, throw
+from littlehorse.durable.machine.frames import Coroutine, Resumable, awaitable, throw
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import Tracked, touch
 
 PENDING, CANCELLED, FINISHED = "pending", "cancelled", "finished"
+
+_OWN_COROUTINES = (Coroutine, Resumable)
+"""The coroutines that have `resume`, which ends without the cost of a StopIteration."""
 
 
 class Future(Tracked):
@@ -61,6 +64,8 @@ class Future(Tracked):
 
     def result(self) -> Any:
         """Returns its result, or raises its exception."""
+        if self.state == FINISHED and self.error is None:
+            return touch(self.value)
         if self.state == PENDING:
             raise InvalidStateError("Result is not set.")
         error = Future.exception(self)
@@ -70,7 +75,9 @@ class Future(Tracked):
         """Ends it, and schedules its callbacks."""
         if self.state != PENDING:
             raise InvalidStateError("invalid state")
-        touch(self).state, self.value, self.error = state, value, error
+        touch(self).state = state
+        self.value = value
+        self.error = error
         for callback in self.callbacks:
             scope.ready.append((callback, (self,)))
         self.callbacks = ()
@@ -129,8 +136,8 @@ class Task(Future):
 
     def __init__(self, coro: Any, *, loop: Any = None, name: Any = None, context: Any = None) -> None:
         if isinstance(coro, CoroutineType):
-            awaitable(coro)
-        if not isinstance(coro, abc.Coroutine):
+            awaitable(coro)  # raises a Fault that says what to do
+        if not isinstance(coro, _OWN_COROUTINES) and not isinstance(coro, abc.Coroutine):
             raise TypeError(f"a coroutine was expected, got {coro!r}")
         super().__init__()
         self.branch = scope.loop.add_task(self)
@@ -139,7 +146,9 @@ class Task(Future):
         self.context = context or (contextvars.copy_context() if scope.host.uses_context else None)
         self.waiter: Future | None = None
         self.deferral: int | None = None
-        self.must_cancel, self.cancels, self.node = False, 0, ""
+        self.must_cancel = False
+        self.cancels = 0
+        self.node = ""
         scope.ready.append((self, ()))
 
     def get_name(self) -> str:
@@ -206,33 +215,42 @@ class Task(Future):
         if self.deferral is not None and self.deferral <= handlers:
             self.must_cancel, self.deferral = True, None
 
-    def __call__(self, _: Any = None) -> None:
+    def __call__(self, _: Any = None, is_in_context: bool = False) -> None:
         """Runs it until it waits. The task itself is the callback, so that a wait stores no further object."""
-        if self.context is None:
-            self._step()
-        else:
-            touch(self.context).run(self._step)
-
-    def _step(self) -> None:
+        if self.context is not None and not is_in_context:
+            touch(self.context).run(self, None, True)
+            return
         scope.task = touch(self)
-        scope.moved.pop(self.branch, None)
-        scope.moved[self.branch] = self
+        moved = scope.moved
+        moved.pop(self.branch, None)  # the branches stay in the order of their latest steps
+        moved[self.branch] = self
         error = self.cancelled_error() if self.must_cancel else None
-        self.must_cancel, self.waiter = False, None
+        self.must_cancel = False
+        self.waiter = None
+        coroutine = touch(self.coroutine)
         try:
-            coroutine = touch(self.coroutine)
-            waiter = coroutine.send(None) if error is None else coroutine.throw(error)
+            if isinstance(coroutine, _OWN_COROUTINES):
+                kind, result = coroutine.resume(None, error)
+            else:
+                kind, result = "await", coroutine.send(None) if error is None else coroutine.throw(error)
         except StopIteration as stop:
-            is_cancelled = self.must_cancel or self.deferral is not None
-            self._end(*((CANCELLED, self.value) if is_cancelled else (FINISHED, stop.value)), None)
+            self._on_return(stop.value)
         except Fault:
             raise
         except BaseException as raised:
             self._end(CANCELLED if isinstance(raised, CancelledError) else FINISHED, None, raised)
         else:
-            self.end_deferral()
-            self._wait(waiter)
+            if kind == "return":
+                self._on_return(result)
+            else:
+                self._wait(result)
         scope.task = None
+
+    def _on_return(self, result: Any) -> None:
+        if self.must_cancel or self.deferral is not None:
+            self._end(CANCELLED, self.value, None)
+        else:
+            self._end(FINISHED, result, None)
 
     def _end(self, state: str, value: Any, error: BaseException | None) -> None:
         self.coroutine = self.context = None
@@ -242,6 +260,8 @@ class Task(Future):
             scope.loop.set_neglected(self, True)
 
     def _wait(self, waiter: Any) -> None:
+        if self.deferral is not None:
+            self.end_deferral()
         if waiter is None:
             scope.ready.append((self, ()))
         elif not isinstance(waiter, Future) or waiter is self:

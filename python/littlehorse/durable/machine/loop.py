@@ -25,7 +25,7 @@ from littlehorse.durable.machine.operations import (
     placed,
 )
 from littlehorse.durable.machine.scope import Fault, scope
-from littlehorse.durable.machine.tracking import Tracked, touch
+from littlehorse.durable.machine.tracking import Tracked, mark_changed, touch
 
 YIELDS_MAX = 10_000
 """Number of `sleep(0)` in one activation after which the next one waits for the server, so that polling ends."""
@@ -76,36 +76,32 @@ class Loop(Tracked):
         self.renewal: tuple[Any, ...] | None = None
         """The node and the arguments with which the run continues as new."""
 
-    def _changed(self, entries: dict[Any, Any]) -> dict[Any, Any]:
-        scope.changed.add(id(entries))
-        return entries
-
     def add_task(self, task: Task) -> int:
         """Registers a task, and returns its number."""
         touch(self).count += 1
-        self._changed(self.tasks)[self.count] = task
+        mark_changed(self.tasks)[self.count] = task
         return self.count
 
     def remove_task(self, task: Task) -> None:
         """Forgets a task that is done."""
-        del self._changed(self.tasks)[task.branch]
+        del mark_changed(self.tasks)[task.branch]
 
     def add_operation(self, operation: Operation) -> int:
         """Registers an operation, and returns its number."""
         touch(self).count += 1
-        self._changed(self.operations)[self.count] = operation
+        mark_changed(self.operations)[self.count] = operation
         return self.count
 
     def remove_operation(self, operation: Operation) -> None:
         """Forgets an operation that is done."""
-        del self._changed(self.operations)[operation.number]
+        del mark_changed(self.operations)[operation.number]
 
     def set_neglected(self, value: Any, is_neglected: bool) -> None:
         """Records whether the end of the run must close a generator, or log the exception of a task."""
         if is_neglected and value not in self.neglected:
-            self._changed(self.neglected)[value] = None
+            mark_changed(self.neglected)[value] = None
         elif not is_neglected and value in self.neglected:
-            del self._changed(self.neglected)[value]
+            del mark_changed(self.neglected)[value]
 
     def _finalize(self) -> None:
         """Does what CPython does when it destroys these objects."""
@@ -161,8 +157,8 @@ class Loop(Tracked):
     def run(self) -> None:
         """Executes callbacks until every task waits for the server."""
         while True:
-            while scope.ready:
-                callback, arguments = scope.ready.popleft()
+            while ready := scope.ready:
+                callback, arguments = ready.popleft()
                 try:
                     touch(callback)(*map(touch, arguments))
                 except Exception:
@@ -189,7 +185,7 @@ class Loop(Tracked):
 
         With `spares_work`, a task that waits for a worker or another run continues until it waits for something else.
         """
-        while True:
+        while self.tasks:
             # A cleanup that waits for other tasks may have started them.
             is_cleaning = any(it.cancels and not isinstance(it.waiter, Operation) for it in self.tasks.values())
             kinds = (TASK, CHILD, START, SEND, EMIT, REPLY) if spares_work or is_cleaning else (REPLY,)

@@ -7,7 +7,7 @@ from typing import Any, NoReturn
 
 from littlehorse.durable.direct import UNFINISHED_HANDLER
 from littlehorse.durable.machine.frames import Awaiting, Resumable, throw
-from littlehorse.durable.machine.futures import CANCELLED, Future
+from littlehorse.durable.machine.futures import CANCELLED, FINISHED, PENDING, Future
 from littlehorse.durable.machine.scope import Fault, Request, scope
 from littlehorse.durable.machine.tracking import T, Tracked, touch
 from littlehorse.durable.options import task_overrides, workflow_overrides
@@ -70,7 +70,7 @@ class Definition(Tracked):
             throw(main.cancelled_error())
         if scope.loop.busy_handlers:
             raise Fault(UNFINISHED_HANDLER)
-        touch(scope.loop).renewal = tuple(scope.host.request(Call(RENEW, self, args, kwargs or None)))
+        touch(scope.loop).renewal = scope.host.request(Call(RENEW, self, args, kwargs or None))
         raise Renewing
 
 
@@ -83,7 +83,9 @@ class Call(Resumable):
     __slots__ = ("args", "kind", "kwargs", "operation", "place", "target")
 
     def __init__(self, kind: str, target: Any, args: tuple[Any, ...], kwargs: dict[str, Any] | None = None) -> None:
-        self.kind, self.target, self.kwargs = kind, target, kwargs
+        self.kind = kind
+        self.target = target
+        self.kwargs = kwargs
         self.args: tuple[Any, ...] | None = args
         self.place: int | None = None
         self.operation: Operation | None = None
@@ -93,9 +95,13 @@ class Call(Resumable):
 
     def resume(self, value: Any, error: BaseException | None) -> tuple[str, Any]:
         """As `Frame.resume`."""
-        operation, touch(self).operation = self.operation, None
-        if operation is not None and operation.done():
-            return "return", operation.result_for_task(self, error)
+        operation = self.operation
+        touch(self).operation = None
+        if operation is not None and operation.state != PENDING:
+            has_succeeded = operation.state == FINISHED and operation.error is None
+            if has_succeeded and error is None and not (operation.is_stopping or operation.is_late):
+                return "return", touch(operation.value)
+            return "return", operation.result_after_trouble(error)
         if error is not None:
             self.args = None
             throw(error)
@@ -148,10 +154,13 @@ class Operation(Future):
         super().__init__()
         self.node, arguments = request or scope.host.request(call)
         self.arguments: bytes | None = None if request else arguments
-        self.kind, self.target = call.kind, call.target
-        self.detail: Any = call.args if call.kind in (SLEEP, DEADLINE, RECEIVE, HANDLE) else None
-        if call.kind in (SLEEP, DEADLINE):
+        self.kind = kind = call.kind
+        self.target = call.target
+        self.detail: Any = None
+        if kind in (SLEEP, DEADLINE):
             self.detail = (*(call.args or ()), scope.now)
+        elif kind in (RECEIVE, HANDLE):
+            self.detail = call.args
         self.is_stopping = self.is_late = False
         self.number = scope.loop.add_operation(self)
         self.branch = self.number if branch is None else branch
@@ -187,8 +196,8 @@ class Operation(Future):
         """Ends it after the server has stopped it."""
         self.settle(CANCELLED, self.value, None)
 
-    def result_for_task(self, call: Call, error: BaseException | None) -> Any:
-        """Returns the result for the current asyncio task, which may have been cancelled with `error` meanwhile.
+    def result_after_trouble(self, error: BaseException | None) -> Any:
+        """Returns or raises the outcome after a failure, or a cancellation of it or, with `error`, of its asyncio task.
 
         Work that was done counts, so that the workflow can undo it, and the next `await` that is no cleanup is
         cancelled instead. Only a timeout discards a result. An event that nothing takes is kept for the next `receive`.

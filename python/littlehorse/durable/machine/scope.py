@@ -5,7 +5,8 @@ from __future__ import annotations
 import sys
 import threading
 from collections import deque
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:
     from types import CodeType, TracebackType
@@ -24,11 +25,8 @@ class Fault(BaseException):
         scope.fault = scope.fault or self
 
 
-class Request(NamedTuple):
-    """The node of an operation, and its serialized arguments."""
-
-    node: str
-    arguments: bytes
+Request = tuple[str, bytes]
+"""The node of an operation, and its serialized arguments."""
 
 
 class Host(Protocol):
@@ -37,9 +35,20 @@ class Host(Protocol):
     uses_context: bool
     """Whether the code reads context variables, so that each asyncio task needs a context."""
 
-    run_id: str
-    key: str
-    scheduled: ScheduledTime | None
+    tracked_codes: set[int]
+    """The ids of the code objects that report by themselves which objects they read."""
+
+    @property
+    def run_id(self) -> str:
+        """The id of the run, with those of its parents."""
+
+    @property
+    def key(self) -> str:
+        """The key of a run that has followed an earlier one with this key; otherwise empty."""
+
+    @property
+    def scheduled(self) -> ScheduledTime | None:
+        """Set if a schedule has started the run."""
 
     received: list[tuple[int, Any]]
     """The operations that have received events in this activation, with the contents."""
@@ -60,68 +69,84 @@ class Host(Protocol):
     def parameter_annotations(self, function: Any) -> tuple[Any, ...]:
         """Returns the annotations of the parameters of a function; Any for one without."""
 
-    def is_tracked(self, code: CodeType) -> bool:
-        """Returns whether a function reports by itself which objects it reads."""
-
     def traceback(self, code: CodeType, pc: int, inner: TracebackType | None) -> TracebackType | None:
         """Returns a traceback with an entry for the place at which a lowered function waits."""
 
 
 class Scope(threading.local):
-    """The state of one activation."""
+    """The state of one activation. `host` and `loop` exist only during an activation."""
 
     host: Host
     loop: Loop
+    fault: Fault | None = None
+    task: Task | None = None
+    now = 0.0
+    """The server's time at the start of the activation, in seconds since the epoch."""
+    began = 0.0
+    """The value of `time.monotonic()` at that time."""
+
+    ready: deque[tuple[Any, tuple[Any, ...]]]
+    """Callbacks with their arguments."""
+    yields = 0
+    """Number of the calls of `sleep(0)`."""
+    moved: dict[int, Task | Operation]
+    """The branches whose threads may need a step."""
+    return_line = 0
+    """The line at which the workflow function has returned, if it has several `return` statements."""
+
+    cancelled: list[Operation]
+    """Operations that the server must stop."""
+    postponed: Sequence[int] = ()
+    """Numbers of the operations that have failed, although the workflow does not know it yet (03/E-1151)."""
+    is_deadline = False
+    """Whether a timeout causes the current cancellation."""
+    new_handlers: dict[int, int] | None = None
+    """If the activation has a cancellation of the run: the handlers that each task has entered and not left."""
+    is_run_cancelled = False
+    """Whether that cancellation is being delivered."""
+
+    event = ""
+    """NAME/GUID of the event that is being delivered (03/E-1671)."""
+    next_event = ""
+    """NAME/GUID of the event that a new handler gets."""
+    handlers: dict[int, str]
+    """The events of the handlers that have begun, by the numbers of their tasks."""
+
+    assignments: dict[str, int]
+    """How often the workflow function has assigned each variable."""
+    pinned: dict[tuple[str, int], Any]
+    """Corrected variables, by their names and the numbers of the assignments that they replace."""
+
+    edited: dict[int, list[Any]]
+    """See `tracking.Reads`."""
+    generators: set[int]
+    """Ids of the generators that were created."""
+    entered: dict[int, Any]
+    """The exit methods of the context managers that are not frozen, and were entered but not left, by their ids."""
+    paths: dict[Any, Any]
+    """What the live variables of each version lead to."""
 
     def __init__(self) -> None:
         self.reset()
 
     def reset(self) -> None:
         """Forgets the previous activation."""
-        vars(self).clear()
-        self.fault: Fault | None = None
-        self.task: Task | None = None
-        self.ready: deque[tuple[Any, tuple[Any, ...]]] = deque()
-        """Callbacks with their arguments."""
-        self.moved: dict[int, Task | Operation] = {}
-        """The branches whose threads may need a step."""
-        self.cancelled: list[Operation] = []
-        """Operations that the server must stop."""
-        self.postponed: list[int] = []
-        """Numbers of the operations that have failed, although the workflow does not know it yet (03/E-1151)."""
-        self.is_deadline = False
-        """Whether a timeout causes the current cancellation."""
-        self.new_handlers: dict[int, int] | None = None
-        """If the activation has a cancellation of the run: the handlers that each task has entered and not left."""
-        self.is_run_cancelled = False
-        """Whether that cancellation is being delivered."""
-        self.event = self.next_event = ""
-        """NAME/GUID of the event that is being delivered, and of the one that a new handler gets (03/E-1671)."""
-        self.handlers: dict[int, str] = {}
-        """The events of the handlers that have begun, by the numbers of their tasks."""
-        self.yields = 0
-        self.return_line = 0
-        """The line at which the workflow function has returned, if it has several such."""
-        self.assignments: dict[str, int] = {}
-        """How often the workflow function has assigned each variable."""
-        self.pinned: dict[tuple[str, int], Any] = {}
-        """Corrected variables, by their names and the numbers of the assignments that they replace."""
-        self.touched: set[int] = set()
-        """Ids of objects from which the workflow may have reached and changed any other."""
-        self.changed: set[int] = set()
-        """Ids of objects that may have changed themselves."""
-        self.edited: dict[int, list[Any]] = {}
-        """Ids of containers that may have grown, with the keys that were set; for a set, with its new items."""
-        self.generators: set[int] = set()
-        """Ids of the generators that were created."""
-        self.entered: dict[int, Any] = {}
-        """The exit methods of the context managers that are not frozen, and were entered but not left, by their ids."""
-        self.paths: dict[Any, Any] = {}
-        """What the live variables of each version lead to."""
-        self.now = 0.0
-        """The server's time at the start of the activation, in seconds since the epoch."""
-        self.began = 0.0
-        """The value of `time.monotonic()` at that time."""
+        own = vars(self)  # each access to an attribute would look the thread up again
+        previous = own.copy()  # its objects may have finalizers, which need a complete scope
+        own.clear()
+        own.update(
+            ready=deque(),
+            moved={},
+            cancelled=[],
+            handlers={},
+            assignments={},
+            pinned={},
+            edited={},
+            generators=set(),
+            entered={},
+            paths={},
+        )
+        del previous
 
 
 scope = Scope()

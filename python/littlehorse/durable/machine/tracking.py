@@ -1,19 +1,38 @@
 """Records which stored objects an activation may have changed, so that its cost follows the change and not the state.
 
 Lowered code passes every value that it reads from a variable through `touch`, after which anything that the value leads
-to counts as possibly changed. The other functions are for uses that reach only a part, such as `items.append(x)`.
+to counts as possibly changed. The other functions are for uses that reach only a part:
+
+    items.append(order.total)   is lowered to   receiver(items, "append").append(touch(holder(order, "total").total))
 
 Only the stored references are followed. So a value that was not touched may go into a variable or an object of the
 machine, but never into another new object, such as the tuple of `*args`.
+
+Nothing is recorded for a small run, whose heap compares all of its objects in less time.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict, deque
 from types import FunctionType
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
+from littlehorse.durable.machine.recorder import mark_changed, recorded_ids, touch, while_recording
 from littlehorse.durable.machine.scope import scope
+
+__all__ = [
+    "Reads",
+    "T",
+    "Tracked",
+    "holder",
+    "inspected",
+    "mark_changed",
+    "reads",
+    "receiver",
+    "reports_receiver",
+    "touch",
+    "view",
+]
 
 T = TypeVar("T")
 
@@ -31,17 +50,30 @@ class Tracked:
     __slots__ = ()
 
 
-def touch(value: T) -> T:
-    """Returns a value that the workflow may use in any way."""
-    scope.touched.add(id(value))
-    return value
+class Reads(NamedTuple):
+    """What an activation has used, by the ids of the objects."""
+
+    touched: list[int]
+    """Objects from which the workflow may have reached and changed any other."""
+    changed: list[int]
+    """Objects that may have changed themselves."""
+    edited: dict[int, list[Any]]
+    """Containers that may have grown, with the keys that were set; for a set, with its new items."""
 
 
+def reads() -> Reads | None:
+    """Returns what the current activation has used so far; None if that is not recorded."""
+    ids = recorded_ids()
+    return None if ids is None else Reads(*ids, scope.edited)
+
+
+@while_recording
 def inspected(value: T) -> T:
     """Returns a value whose length, truth or members are about to be tested."""
     return value if type(value) in _CONTAINERS else touch(value)
 
 
+@while_recording
 def holder(value: T, name: str, is_updated: bool = False) -> T:
     """Returns an object whose attribute is about to be used. The caller touches that, unless it `is_updated`."""
     cls: Any = type(value)
@@ -52,9 +84,10 @@ def holder(value: T, name: str, is_updated: bool = False) -> T:
         if name in base.__dict__ and hasattr(base.__dict__[name], "__set__"):
             return touch(value)
     if cls.__setattr__ is object.__setattr__:
-        scope.changed.add(id(value))
+        mark_changed(value)
     elif _is_plain_model(cls):
-        scope.changed.update((id(value), id(getattr(value, "__pydantic_fields_set__", None))))
+        mark_changed(value)
+        mark_changed(getattr(value, "__pydantic_fields_set__", None))
     else:
         touch(value)
     if is_updated:
@@ -68,6 +101,7 @@ def _is_plain_model(cls: Any) -> bool:
     return is_model and not cls.model_config.get("validate_assignment")
 
 
+@while_recording
 def receiver(value: Any, name: str) -> Any:
     """Returns an object, or a stand-in for it, whose method is about to be called."""
     if type(value) in _CONTAINERS:
@@ -85,9 +119,10 @@ def reports_receiver(method: Any) -> bool:
     if host is None or type(method) is not FunctionType:
         return False
     code = method.__code__
-    return code.co_argcount > 0 and "super" not in code.co_names and host.is_tracked(code)
+    return code.co_argcount > 0 and "super" not in code.co_names and id(code) in host.tracked_codes
 
 
+@while_recording
 def view(value: Any) -> Any:
     """Returns an object, or a stand-in for it, of which one item is about to be used."""
     return _View(value) if type(value) in _CONTAINERS and len(value) >= VIEWED_LENGTH_MIN else touch(value)
@@ -106,7 +141,9 @@ class _View:
 
     def __getitem__(self, key: Any) -> Any:
         if type(key) is slice and not isinstance(self._items, dict):
-            scope.touched.update(map(id, part := self._items[key]))
+            part = self._items[key]
+            for item in part:
+                touch(item)
             return touch(part)
         if type(self._items) is defaultdict and key not in self._items:
             self._edits()
@@ -120,10 +157,10 @@ class _View:
         elif type(self._items) is list and type(key) is int:
             self._edits().append(key % len(self._items))
         else:
-            scope.changed.add(id(self._items))
+            mark_changed(self._items)
 
     def __delitem__(self, key: Any) -> None:
-        scope.changed.add(id(self._items))
+        mark_changed(self._items)
         del self._items[key]
 
     def add(self, item: Any) -> None:
@@ -137,7 +174,7 @@ class _View:
         if name in ("append", "extend", "setdefault") and type(self._items) is not deque:
             self._edits()
         elif name in ("append", "appendleft", "discard", "pop", "popleft"):
-            scope.changed.add(id(self._items))
+            mark_changed(self._items)
         elif name != "get":
             touch(self._items)
         return lambda *args, **kwargs: touch(method(*args, **kwargs))

@@ -27,9 +27,9 @@ from littlehorse.durable.migration.objects import (
     require_no_rename,
 )
 from littlehorse.durable.migration.pairs import ENTRY, Function, Pairs, Site, Version
-from littlehorse.durable.state import loading
 from littlehorse.durable.state.heap import Heap
 from littlehorse.durable.state.instances import INSTANCE, is_local_class
+from littlehorse.durable.state.loading import DamagedRows, reading_rows
 from littlehorse.durable.state.shapes import Shape
 from littlehorse.durable.state.table import Table
 from littlehorse.values.schemas import schema_of
@@ -54,14 +54,18 @@ def migrate(state: RunState, request: ActivationRequest, program: Program, has_p
         rows = heap.write_all(state.loop)
         if heap.lost:
             raise CannotMove(f"It holds {min(heap.lost.values())}, which has no counterpart")
-        moved.loop = loading.load(moved.heap, rows)
-        for number, entry in moved.heap.by_number.items():
-            translation.complete(heap.by_number[number].value, entry.value)
+        with reading_rows():
+            moved.loop = moved.heap.load(rows)
+        originals = heap.objects()
+        for number, copy in moved.heap.objects().items():
+            translation.complete(originals[number], copy)
         moved.notes = state.notes
-        change = moved.change(moved.write())
+        moved.write()
+        result = ActivationResult()
+        moved.add_change(result)
     except (CannotMove, Fault) as error:
         return refusal(str(error))
-    except loading.DamagedRows as error:
+    except DamagedRows as error:
         return refusal(f"Its objects do not fit their new classes: {error}")
     finally:
         scope.reset()
@@ -71,7 +75,8 @@ def migrate(state: RunState, request: ActivationRequest, program: Program, has_p
     for name, node in pairs.old.nodes.items():
         if (new := pairs.node_of(name)) is not None:
             answer.nodes.update({name: new, node["awaited"]: pairs.new.nodes[new]["awaited"]})
-    return ActivationResult(change=change, migration=answer)
+    result.migration.CopyFrom(answer)
+    return result
 
 
 def _require_same_results(state: RunState, new: Program, retried: Collection[int], has_parent: bool) -> None:

@@ -5,9 +5,10 @@
 | `shapes/` | the stored form of each class of the standard library |
 | `instances.py` | the stored form of exceptions and of instances of other classes |
 | `table.py` | the classes and functions that rows may name |
-| `heap.py` | writes rows |
-| `scanning.py` | the loops of that, which the extension has too |
-| `loading.py` | reads rows |
+| `parts.py` | decides whether an object is written in place, named, or given a row |
+| `placeholders.py` | what stands for an object that a run cannot have |
+| `heaps.py` | the interface of a heap, and the choice between its two implementations |
+| `heap.py`, `loading.py` | the heap in Python: writes and reads rows. The extension has the same in Rust |
 | `tracebacks.py` | rebuilds tracebacks |
 
 The forms are ours and never change, so that a run continues on any Python version. Nothing here calls `__reduce__` of

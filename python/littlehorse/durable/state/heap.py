@@ -1,93 +1,46 @@
-"""Keeps the objects of a run with their row numbers, and writes the rows that have changed.
+"""Implements the heap in Python: keeps the objects of a run with their rows, and writes the rows that have changed.
 
-A row is `[tag, *parts]`, or `["~", start, stop, *parts]` to replace some parts of the row before. A part is a JSON
-scalar, `[number]` for another row, `["@", name]` for an entry of the table, or `[tag, *parts]` for a small immutable
-value. An object has one row, so sharing and cycles need no analysis.
+The heap remembers the parts that each object had when it was last stored. After an activation, it asks the objects for
+their parts again, and compares by identity. If `items = [1, 2]` has row 7, and the activation appends a new dict:
+
+    {"7": ["~", 2, 2, [8]], "8": ["dict", "key", "value"]}
+
+A large heap compares only the objects that the activation may have reached (`machine/tracking.py`). `heaps.py`
+describes the methods, and `parts.py` the rows. The extension has the same heap in `lh_python/src/heap/`.
 """
 
 from __future__ import annotations
 
-import datetime as dt
-import enum
 import itertools
+import json
+import operator
 import sys
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from types import CellType, FunctionType, MethodType
 from typing import Any
 
-from littlehorse.durable.machine.frames import Coroutine
-from littlehorse.durable.machine.futures import Task
-from littlehorse.durable.machine.loop import Loop
-from littlehorse.durable.machine.operations import Call, Operation
-from littlehorse.durable.machine.scope import Fault, scope
-from littlehorse.durable.machine.tracking import Tracked, reports_receiver
-from littlehorse.durable.state.scanning import (
-    INLINE_DEPTH_MAX,
-    INLINE_ITEMS_MAX,
+from littlehorse.durable.machine.tracking import Reads, Tracked, reports_receiver
+from littlehorse.durable.state.loading import Entry, Loader
+from littlehorse.durable.state.parts import (
     INLINE_TEXT_MAX,
-    LOST,
-    SCALARS,
-    new_scanner,
+    PATCH,
+    SHORT_LIVED,
+    UNCHANGING_TAGS,
+    Row,
+    Rows,
+    describe_row,
+    is_inline,
+    is_same,
+    is_scalar,
+    part_without_row,
 )
-from littlehorse.durable.state.shapes import LEAVES, NotStorable, Shape
+from littlehorse.durable.state.placeholders import LOST, LOST_SHAPE
+from littlehorse.durable.state.shapes import BY_CLASS, NotStorable
 from littlehorse.durable.state.table import Table
 
-Rows = dict[int, list[Any]]
-
-PATCH = "~"
-
-CHECKED_ROWS_MAX = 200
-"""Number of rows up to which all are compared after an activation, whatever it has touched."""
-
-_ATOMS = SCALARS | {int, str}
-
-_NAMELESS = frozenset((CellType, Loop, Task, Operation, Coroutine, Call))
-"""Classes of which every run has instances, and a table has none."""
-SHORT_LIVED: tuple[type, ...] = (Call, Operation)
-"""Classes of which each `await` leaves an instance as garbage. One of the first refers to one of the second."""
-
-
-class Lost:
-    """Stands for an object that could not be stored, and that the workflow was not expected to read again."""
-
-    def __init__(self, description: str) -> None:
-        self.description = description
-
-    def __getattr__(self, name: str = "", *_: Any) -> Any:
-        raise Fault(f"A run cannot keep {self.description} across an await")
-
-    __bool__ = __call__ = __iter__ = __next__ = __getitem__ = __str__ = __len__ = __getattr__
-
-
-class Absent:
-    """Stands for an object of another worker's program. A run that may read it does not continue here."""
-
-    def __init__(self, name: str, description: str) -> None:
-        self.name, self.description = name, description
-
-
-class Entry:
-    """An object with its row, and its parts as they were last stored."""
-
-    __slots__ = ("number", "parts", "positions", "shape", "value")
-
-    def __init__(self, number: int, value: Any, shape: Shape) -> None:
-        self.number, self.value, self.shape = number, value, shape
-        self.parts: list[Any] = []
-        self.positions: dict[Any, int] | None = None
-        """Where the keys of a dict were among its parts when they were last looked up."""
-
-    def position(self, key: Any, first: int) -> int:
-        """Returns the index of a dict's key among the parts, in which the items begin at `first`."""
-        parts, found = self.parts, self.positions.get(key) if self.positions else None
-        if found is None or found >= len(parts) or not (parts[found] is key or parts[found] == key):
-            self.positions = dict(zip(parts[first::2], itertools.count(first, 2)))
-            return self.positions[key]
-        return found
-
-
-LOST_SHAPE = Shape(LOST, lambda it: [it.description], Lost)
+_encode_json = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
+_number_of = operator.attrgetter("number")
 
 
 def _references(entry: Entry) -> int:
@@ -98,65 +51,170 @@ _OWN_REFERENCES = _references(_probe := Entry(0, object(), LOST_SHAPE))
 """Number of references to an object that only its entry has. It depends on the interpreter."""
 
 
-def _is_inline(value: Any, depth: int = INLINE_DEPTH_MAX) -> bool:
-    cls = type(value)
-    if cls in _NAMELESS:
-        return False
-    if cls is str or cls is bytes:
-        return len(value) <= INLINE_TEXT_MAX
-    if cls is tuple:
-        return len(value) <= INLINE_ITEMS_MAX and depth > 0 and all(map(_is_inline, value, itertools.repeat(depth - 1)))
-    if cls is dt.datetime or cls is dt.time:
-        return value.tzinfo is None or _is_inline(value.tzinfo) or type(value.tzinfo).__name__ == "TzInfo"
-    return cls in _ATOMS or cls in LEAVES or isinstance(value, enum.Enum)
-
-
 class Heap:
-    """The stored objects of one run."""
+    """Implements `RunHeap`. Its methods that write also return the rows."""
 
     def __init__(self, table: Table) -> None:
-        self.table, self.scanner = table, new_scanner()
+        self.table = table
         self.by_id: dict[int, Entry] = {}
         self.by_number: dict[int, Entry] = {}
         self.count = 0
-        """The highest row number so far. The root has number 1."""
         self.lost: dict[int, str] = {}
-        """The ids and descriptions of the objects that the latest write could not store."""
         self.has_absent = False
-        """Whether an Absent was loaded."""
-        self._new: list[Entry] = []
+        self.visited_parts = 0
+        self._rows: Rows = {}
+        """The rows of the latest write."""
+        self._unwritten: list[Entry] = []
+        self._reach: dict[int, set[int]] = {}
+        """The rows of the data in some cells, by the rows of the cells."""
 
-    def add(self, entry: Entry) -> None:
-        """Registers an object that was loaded."""
-        self.by_id[id(entry.value)] = self.by_number[entry.number] = entry
+    def __len__(self) -> int:
+        return len(self.by_number)
 
-    def write_all(self, root: Any) -> Rows:
-        """Returns the rows of everything that an object leads to, under new numbers."""
-        self.by_id, self.by_number, self.count, self.lost = {}, {}, 0, {}
+    def objects(self) -> dict[int, Any]:
+        """See `RunHeap`."""
+        return {number: entry.value for number, entry in self.by_number.items()}
+
+    def parts_of(self, value: object) -> list[Any] | None:
+        """See `RunHeap`."""
+        entry = self.by_id.get(id(value))
+        return None if entry is None else entry.parts
+
+    def encode(self, header: object) -> bytes:
+        """See `RunHeap`."""
+        text = _encode_json([header, self._rows])
+        self._rows = {}
+        return text.encode()
+
+    # ---- reading
+
+    def load(self, rows: Rows) -> Any:
+        """See `RunHeap`."""
+        loader = Loader(self.table, self.by_id, self.by_number)
+        root = loader.load(rows)
+        self.has_absent |= loader.has_absent
+        return root
+
+    def update(self, change: Rows) -> bool:
+        """See `RunHeap`."""
+        loader = Loader(self.table, self.by_id, self.by_number)
+        if not loader.update(change):
+            return False
+        self.has_absent |= loader.has_absent
+        self._reach = {cell: rows for cell, rows in self._reach.items() if rows.isdisjoint(change)}
+        return True
+
+    # ---- writing
+
+    def write_all(self, root: object) -> Rows:
+        """See `RunHeap`."""
+        self.by_id = {}
+        self.by_number = {}
+        self.count = 0
+        self.lost = {}
+        self._rows = {}
+        self._reach = {}
         self._register(root)
-        return self._write_new({})
+        self._write_new_rows()
+        return self._rows
 
-    def write_changes(self) -> Rows:
-        """Returns the rows that the current activation has changed or added."""
-        self.lost, rows = {}, Rows()
+    def write_changes(self, reads: Reads | None) -> Rows:
+        """See `RunHeap`."""
+        self.lost = {}
+        self._rows = {}
+        compared = dict(self.by_number) if reads is None else self._candidates(reads)
         # An object that gets its row below may have the id of a container that was edited and then freed.
-        edited = {key: keys for key, keys in scope.edited.items() if key in self.by_id}
-        postponed: dict[type, list[Entry]] = {cls: [] for cls in SHORT_LIVED}
-        entries = list(self.by_number.values()) if len(self.by_number) <= CHECKED_ROWS_MAX else self._candidates()
-        for entry in entries if edited else ():
-            edited.pop(id(entry.value), None)
-        self._write_patches(entries, postponed, rows)
-        for entry in [self.by_id[key] for key in edited]:
-            if row := self._edited_row(entry, edited[id(entry.value)]):
-                rows[entry.number] = row
-        for entry in itertools.chain(*postponed.values()):
+        edits = [(self.by_id[key], keys) for key, keys in reads.edited.items() if key in self.by_id] if reads else []
+        short_lived: dict[type, list[Entry]] = {cls: [] for cls in SHORT_LIVED}
+        for entry in sorted(compared.values(), key=_number_of):
+            if type(entry.value) in short_lived:
+                short_lived[type(entry.value)].append(entry)
+            else:
+                self._write_patch(entry)
+        for entry, keys in edits:
+            if entry.number not in compared:
+                self._write_edits(entry, keys)
+        for entry in itertools.chain(*short_lived.values()):
             if not self._forget_if_garbage(entry):
-                self._write_patches([entry], {}, rows)
-        return self._write_new(rows)
+                self._write_patch(entry)
+        self._write_new_rows()
+        return self._rows
 
-    def _write_patches(self, entries: list[Entry], postponed: dict[type, list[Entry]], rows: Rows) -> None:
-        for entry, start, stop, parts in self.scanner.patches(entries, postponed):
-            rows[entry.number] = self._row([PATCH, start, stop], parts)
+    def _candidates(self, reads: Reads) -> dict[int, Entry]:
+        """Returns what the workflow may have changed: all that it could reach from what it has touched."""
+        found = {entry.number: entry for entry in self.reached(reads.touched, self._exposed_parts)}
+        functions = [entry.value for entry in found.values() if type(entry.value) is FunctionType]
+        cells = [id(cell) for function in functions for cell in function.__closure__ or ()]
+        for key in itertools.chain(reads.changed, cells):
+            if (entry := self.by_id.get(key)) is not None:
+                found[entry.number] = entry
+        return found
+
+    def _exposed_parts(self, entry: Entry) -> list[Any]:
+        """Returns the parts that code can reach through an object without reporting them."""
+        value = entry.value
+        if type(value) is FunctionType and id(value.__code__) in self.table.tracked_codes:
+            return entry.parts[2:]  # without its closure
+        if type(value) is MethodType and reports_receiver(value.__func__):
+            return [value.__func__]
+        if isinstance(value, Tracked) and not type(value).__dictoffset__:
+            return []
+        return entry.parts
+
+    def reached(self, ids: Iterable[int], parts_of: Callable[[Entry], list[Any]]) -> Iterator[Entry]:
+        """Yields the entries of some objects, and of all that they led to when they were last stored."""
+        by_id = self.by_id
+        seen = by_id.keys() & ids
+        pending = list(seen)
+        while pending:
+            entry = by_id[pending.pop()]
+            yield entry
+            for key in filter(by_id.__contains__, map(id, parts_of(entry))):
+                if key not in seen:
+                    seen.add(key)
+                    pending.append(key)
+
+    def _write_patch(self, entry: Entry) -> None:
+        """Writes the range of an object's parts that differs from the stored ones, if any does."""
+        if entry.shape.tag in UNCHANGING_TAGS:
+            return
+        old = entry.parts
+        new = entry.shape.parts(entry.value)
+        self.visited_parts += len(old)
+        if len(old) == len(new) and all(map(operator.is_, old, new)):
+            return
+        start = _common_length(old, new)
+        if len(old) == len(new) and all(map(is_same, old[start:], new[start:])):
+            return
+        kept_at_end = _common_length(old[start:][::-1], new[start:][::-1])
+        entry.parts = new
+        self._write_row(entry, [PATCH, start, len(old) - kept_at_end], new[start : len(new) - kept_at_end])
+
+    def _write_edits(self, entry: Entry, keys: list[Any]) -> None:
+        """Writes the change of a container that has only grown, or got other values under some keys."""
+        value = entry.value
+        parts = entry.parts
+        length = len(parts)
+        replaced: dict[int, Any] = {}
+        if type(value) is set:
+            parts += keys
+        elif type(value) is list:
+            parts += value[length:]
+            replaced = {index: value[index] for index in keys if index < length}
+        else:
+            first = 2 if type(value) is defaultdict else 0  # its factory precedes the items
+            added = dict(itertools.islice(reversed(value.items()), len(value) - (length - first) // 2))
+            parts += itertools.chain.from_iterable(reversed(added.items()))
+            if entry.positions is not None:
+                entry.positions.update(zip(parts[length::2], itertools.count(length, 2)))
+            replaced = {entry.position(key, first) + 1: value[key] for key in keys if key not in added}
+        if not replaced and len(parts) == length:
+            return
+        for index, part in replaced.items():
+            parts[index] = part
+        start = min(replaced, default=length)
+        stop = len(parts) if len(parts) > length else max(replaced) + 1
+        self._write_row(entry, [PATCH, start, min(stop, length)], parts[start:stop])
 
     def _forget_if_garbage(self, entry: Entry) -> bool:
         """Forgets an object that nothing refers to, not even the stored parts of another. No load reaches its row.
@@ -165,127 +223,102 @@ class Heap:
         """
         if _references(entry) > _OWN_REFERENCES or getattr(entry.value, "error", None) is not None:
             return False
-        del self.by_id[id(entry.value)], self.by_number[entry.number]
+        del self.by_id[id(entry.value)]
+        del self.by_number[entry.number]
         entry.parts = []
+        entry.value = None
         return True
 
-    def _candidates(self) -> list[Entry]:
-        """Returns what the workflow may have changed: all that it could reach from what it has touched."""
-        found = {entry.number: entry for entry in self.reached(scope.touched, self._exposed_parts)}
-        cells = [cell for it in found.values() if type(it.value) is FunctionType for cell in it.value.__closure__ or ()]
-        others = map(self.by_id.get, itertools.chain(scope.changed, map(id, cells)))
-        found.update((entry.number, entry) for entry in others if entry is not None)
-        return list(found.values())
-
-    def _exposed_parts(self, entry: Entry) -> list[Any]:
-        value = entry.value
-        if type(value) is FunctionType and scope.host.is_tracked(value.__code__):
-            return entry.parts[2:]
-        if type(value) is MethodType and reports_receiver(value.__func__):
-            return [value.__func__]
-        return [] if isinstance(value, Tracked) and not type(value).__dictoffset__ else entry.parts
-
-    def reached(self, ids: Iterable[int], parts_of: Callable[[Entry], list[Any]]) -> Iterator[Entry]:
-        """Yields the entries of some objects, and of all that they led to when they were last stored."""
-        by_id = self.by_id
-        seen = by_id.keys() & ids
-        pending = list(seen)
-        while pending:
-            yield (entry := by_id[pending.pop()])
-            for key in filter(by_id.__contains__, map(id, parts_of(entry))):
-                if key not in seen:
-                    seen.add(key)
-                    pending.append(key)
-
-    def _edited_row(self, entry: Entry, keys: list[Any]) -> list[Any] | None:
-        """Returns the change of a container that has only grown, or got other values under some keys."""
-        value, parts, length = entry.value, entry.parts, len(entry.parts)
-        if type(value) is set:
-            parts += keys
-            replaced = {}
-        elif type(value) is list:
-            parts += value[length:]
-            replaced = {index: value[index] for index in keys if index < length}
-        else:
-            first = 2 * (type(value) is defaultdict)
-            newest = dict(itertools.islice(reversed(value.items()), len(value) - (length - first) // 2))
-            parts += itertools.chain.from_iterable(reversed(newest.items()))
-            if entry.positions is not None:
-                entry.positions.update(zip(parts[length::2], itertools.count(length, 2)))
-            replaced = {entry.position(key, first) + 1: value[key] for key in keys if key not in newest}
-        for index, part in replaced.items():
-            parts[index] = part
-        start = min(replaced, default=length)
-        stop = len(parts) if len(parts) > length else max(replaced, default=0) + 1
-        is_changed = replaced or len(parts) > length
-        return self._row([PATCH, start, min(stop, length)], parts[start:stop]) if is_changed else None
-
-    def _row(self, start: list[Any], parts: list[Any]) -> list[Any]:
-        return self.scanner.row(start, parts, self.by_id, self.table.named_parts, self._reference)
-
-    def _write_new(self, rows: Rows) -> Rows:
-        while self._new:
-            entry = self._new.pop()
+    def _write_new_rows(self) -> None:
+        while self._unwritten:
+            entry = self._unwritten.pop()
+            value = entry.value
+            if type(value) is str:
+                entry.shape = BY_CLASS[str]
+                self._rows[entry.number] = [entry.shape.tag, value]
+                continue
             try:
-                if (shape := self.table.plain_shapes.get(type(entry.value))) is None:
-                    rows[entry.number] = self._new_row(entry)
+                if (shape := self.table.plain_shapes.get(type(value))) is not None:
+                    entry.shape, entry.parts = shape, shape.parts(value)
                 else:
-                    entry.shape, entry.parts = shape, self.scanner.parts(shape, entry.value)
-                    rows[entry.number] = self._row([shape.tag], entry.parts)
+                    entry.shape, entry.parts = describe_row(self.table, value)
             except NotStorable as error:
-                entry.shape, entry.parts = LOST_SHAPE, []
-                rows[entry.number] = [LOST, self.lost.setdefault(id(entry.value), str(error))]
-        return rows
+                self.lost[id(value)] = str(error)
+                self._rows[entry.number] = [LOST, str(error)]
+            else:
+                self._write_row(entry, [entry.shape.tag], entry.parts)
 
-    def _new_row(self, entry: Entry) -> list[Any]:
-        value, cls = entry.value, type(entry.value)
-        if cls is str:
-            return ["str", value]
-        if cls is Lost:
-            return [LOST, value.description]
-        if isinstance(value, type):
-            self.table.name_of(value)  # raises for a class that rows cannot name
-        entry.shape = shape = self.table.shape_of(cls) if cls in _NAMELESS else self.table.shape_for(value)
-        entry.parts = shape.parts(value)
-        if entry.parts and entry.parts[0] is cls:
-            self.table.name_of(cls)
-        if cls in _NAMELESS or self.table.is_plain(cls):
-            self.table.plain_shapes[cls] = shape
-        return self._row([shape.tag], entry.parts)
+    def _write_row(self, entry: Entry, row: Row, parts: list[Any]) -> None:
+        """Appends parts to the beginning of a row, and stores it."""
+        self.visited_parts += len(parts)
+        by_id = self.by_id
+        for part in parts:
+            # Half of all parts are names of attributes, which are not worth a call.
+            if (type(part) is str and len(part) <= INLINE_TEXT_MAX) or part is None or is_scalar(part):
+                row.append(part)
+            elif (known := by_id.get(id(part))) is not None:
+                row.append([known.number])
+            else:
+                row.append(self.table.named_parts.get(id(part)) or self._new_part(part))
+        self._rows[entry.number] = row
 
-    def _register(self, value: Any) -> list[int]:
-        """Gives an object a row, and returns the part that refers to it."""
-        self.count = number = self.count + 1
-        entry = self.by_id[id(value)] = self.by_number[number] = Entry(number, value, LOST_SHAPE)
-        self._new.append(entry)
-        return [number]
-
-    def encode(self, value: Any) -> Any:
-        """Returns the part that stands for a value."""
-        return self._row([], [value])[0]
-
-    def _reference(self, value: Any) -> Any:
-        """Does the same for a value that is no JSON scalar, has no row, and is not among the `named_parts`."""
-        cls, table = type(value), self.table
-        if cls in table.plain_shapes and id(value) not in table.names and not (cls is tuple and _is_inline(value)):
+    def _new_part(self, value: Any) -> Row:
+        """Returns the part for an object that has no row yet, and gives it one if it needs it."""
+        cls = type(value)
+        is_plain = cls in self.table.plain_shapes and id(value) not in self.table.names
+        if is_plain and not (cls is tuple and is_inline(value)):
             return self._register(value)
-        try:
-            if cls is not type and _is_inline(value):
-                shape = table.shape_of(cls)
-                return [shape.tag, *map(self._encode_inline, shape.parts(value))]
-            if cls not in _NAMELESS and (name := table.name_of(value)) is not None:
-                if id(value) in table.names:
-                    table.named_parts[id(value)] = ["@", name]
-                return ["@", name]
-        except NotStorable:
-            pass  # its row says so
-        return self._register(value)
+        return part_without_row(self.table, value) or self._register(value)
 
-    def _encode_inline(self, part: Any) -> Any:
-        if type(part) is str:
-            return part
-        if isinstance(part, type):
-            return ["@", self.table.name_of(part)]
-        if type(part).__name__ == "TzInfo":
-            return ["timezone", self.encode(part.utcoffset(None))]
-        return self.encode(part)
+    def _register(self, value: Any) -> Row:
+        self.count += 1
+        entry = Entry(self.count, value, LOST_SHAPE)
+        self.by_id[id(value)] = self.by_number[entry.number] = entry
+        self._unwritten.append(entry)
+        return [entry.number]
+
+    # ---- the data of variables
+
+    def changed_cells(self, cells: Sequence[CellType | None]) -> list[int]:
+        """See `RunHeap`."""
+        changed = []
+        for position, cell in enumerate(cells):
+            if cell is None or (entry := self.by_id.get(id(cell))) is None:
+                continue
+            is_assigned = entry.number in self._rows
+            if not is_assigned and entry.number not in self._reach:
+                self.measure(cell, None)
+            if is_assigned or not self._rows.keys().isdisjoint(self._reach[entry.number]):
+                self._reach.pop(entry.number, None)
+                changed.append(position)
+        return changed
+
+    def is_written(self, value: object) -> bool:
+        """See `RunHeap`."""
+        entry = self.by_id.get(id(value))
+        return entry is not None and entry.number in self._rows
+
+    def measure(self, cell: CellType, limit: int | None) -> int | None:
+        """See `RunHeap`."""
+        size = 0
+        rows = set()
+        for entry in self.reached([id(cell)], _data_parts):
+            size += len(entry.parts)
+            rows.add(entry.number)
+            if limit is not None and size > limit:
+                return None
+        if rows:
+            self._reach[self.by_id[id(cell)].number] = rows
+        return size
+
+
+def _data_parts(entry: Entry) -> list[Any]:
+    """Returns the parts that a variable shows of an object: none for code and for the objects of the machine."""
+    return [] if callable(entry.value) or isinstance(entry.value, Tracked) else entry.parts
+
+
+def _common_length(first: list[Any], second: list[Any]) -> int:
+    """Returns the number of identical objects with which two lists begin."""
+    differs = bytes(map(operator.is_not, first, second))
+    position = differs.find(1)
+    return len(differs) if position < 0 else position

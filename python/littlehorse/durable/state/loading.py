@@ -1,15 +1,23 @@
-"""Builds objects from rows, and brings loaded ones up to date. It does not recurse along the objects of a run."""
+"""Builds objects from rows, and brings loaded ones up to date, for the heap in Python.
+
+An object is built in two steps: its shape *makes* it from the first parts, and then *fills* it with all of them.
+Objects are built after those that they refer to. In a cycle, one of them is made but still empty at that time. The
+order comes from a loop with a stack, because a linked list may be longer than Python can recurse.
+"""
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable, Iterator
+import itertools
+import sys
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
-from littlehorse.durable.state.heap import LOST_SHAPE, PATCH, Absent, Entry, Heap, Rows
-from littlehorse.durable.state.scanning import LOST
-
-_ITERATORS = ("dict-iterator", "iterator")
+from littlehorse.durable.state.instances import INSTANCE
+from littlehorse.durable.state.parts import ITERATOR_TAGS, NAME, PATCH, Rows
+from littlehorse.durable.state.placeholders import LOST, LOST_SHAPE, Absent
+from littlehorse.durable.state.shapes import Shape
+from littlehorse.durable.state.table import Table
 
 
 class DamagedRows(Exception):
@@ -17,18 +25,41 @@ class DamagedRows(Exception):
 
 
 @contextlib.contextmanager
-def _reading() -> Iterator[None]:
+def reading_rows() -> Iterator[None]:
+    """Converts any exception to DamagedRows. The constructors of the standard library raise many kinds."""
     try:
         yield
-    except Exception as error:  # the constructors of the standard library raise many kinds
+    except Exception as error:
         raise DamagedRows(str(error) or type(error).__name__) from error
 
 
-@_reading()
-def merge(changes: Iterable[Rows]) -> Rows:
-    """Returns the rows of a whole state after later changes, oldest first. Raises DamagedRows."""
-    rows: Rows = {}
-    for change in changes:
+class Entry:
+    """An object with its row, and its parts as they were last stored."""
+
+    __slots__ = ("number", "parts", "positions", "shape", "value")
+
+    def __init__(self, number: int, value: Any, shape: Shape) -> None:
+        self.number = number
+        self.value = value
+        self.shape = shape
+        self.parts: list[Any] = []
+        self.positions: dict[Any, int] | None = None
+        """Where the keys of a dict were among its parts when they were last looked up."""
+
+    def position(self, key: Any, first: int) -> int:
+        """Returns the index of a dict's key among the parts, in which the items begin at `first`."""
+        parts = self.parts
+        found = self.positions.get(key) if self.positions else None
+        if found is not None and found < len(parts) and (parts[found] is key or parts[found] == key):
+            return found
+        self.positions = dict(zip(parts[first::2], itertools.count(first, 2)))
+        return self.positions[key]
+
+
+def merge(changes: Sequence[Rows]) -> Rows:
+    """Returns the rows of a whole state after later changes, oldest first. Damaged rows may raise any Exception."""
+    rows = changes[0]
+    for change in changes[1:]:
         for number, row in change.items():
             if row[0] == PATCH:
                 rows[number][1 + row[1] : 1 + row[2]] = row[3:]
@@ -37,65 +68,62 @@ def merge(changes: Iterable[Rows]) -> Rows:
     return rows
 
 
-@_reading()
-def load(heap: Heap, rows: Rows) -> Any:
-    """Fills an empty heap, and returns its root. Raises DamagedRows."""
-    _Loader(heap, rows).run([[1]])
-    return heap.by_number[1].value
-
-
-@_reading()
-def update(heap: Heap, change: Rows) -> bool:
-    """Applies the change of another worker to loaded objects. Returns False, at once, if that is impossible.
-
-    Raises DamagedRows.
-    """
-    changed = [(heap.by_number[number], row) for number, row in change.items() if number in heap.by_number]
-    if any(row[0] in _ITERATORS for row in change.values()):  # their positions refer to the changed containers
-        return False
-    for entry, row in changed:
-        if row[0] != PATCH or entry.shape.fill is None or row[1] < (entry.shape.head or 0):
-            return False
-        if entry.shape.tag == "shared":  # it may be the worker's own object
-            return False
-    loader = _Loader(heap, {number: row for number, row in change.items() if row[0] != PATCH})
-    patches = [loader.run(row[3:]) for _, row in changed]
-    for (entry, row), parts in zip(changed, patches, strict=True):
-        entry.parts[row[1] : row[2]] = parts
-    for entry, _ in sorted(changed, key=lambda each: each[0].shape.is_hashing):
-        assert entry.shape.fill is not None
-        entry.shape.fill(entry.value, entry.parts)
-    return True
-
-
 def _references(parts: Iterable[Any]) -> list[int]:
     return [part[0] for part in parts if type(part) is list and type(part[0]) is int]
 
 
-class _Loader:
-    """Builds the objects of rows, each after those that it refers to. In a cycle, one of them is still empty then."""
+class Loader:
+    """Adds the objects of rows to the entries of a heap."""
 
-    def __init__(self, heap: Heap, rows: Rows) -> None:
-        self._heap, self._rows = heap, rows
+    def __init__(self, table: Table, by_id: dict[int, Entry], by_number: dict[int, Entry]) -> None:
+        self._table = table
+        self._by_id = by_id
+        self._by_number = by_number
+        self._rows: Rows = {}
         self._unfilled: dict[int, Entry] = {}
+        self.has_absent = False
 
-    def run(self, parts: list[Any]) -> list[Any]:
-        """Returns the values of parts."""
+    def load(self, rows: Rows) -> Any:
+        """See `RunHeap.load`."""
+        self._rows = rows
+        return self._build([[1]])[0]
+
+    def update(self, change: Rows) -> bool:
+        """See `RunHeap.update`."""
+        if any(row[0] in ITERATOR_TAGS for row in change.values()):
+            return False
+        patches = [(self._by_number[number], row) for number, row in change.items() if number in self._by_number]
+        if not all(row[0] == PATCH and _can_patch(entry.shape, row[1]) for entry, row in patches):
+            return False
+        self._rows = {number: row for number, row in change.items() if row[0] != PATCH}
+        new_parts = [self._build(row[3:]) for _, row in patches]
+        for (entry, row), parts in zip(patches, new_parts, strict=True):
+            entry.parts[row[1] : row[2]] = parts
+        # The keys of a dict must have their final hashes.
+        for entry, _ in sorted(patches, key=lambda patch: patch[0].shape.is_hashing):
+            assert entry.shape.fill is not None
+            entry.shape.fill(entry.value, entry.parts)
+        return True
+
+    def _build(self, parts: list[Any]) -> list[Any]:
+        """Returns the values of parts, after building all objects that they lead to."""
         for number in self._in_order(_references(parts)):
-            entry = self._made(number)
+            entry = self._make(number)
             keys = _references(self._rows[number][1:]) if entry.shape.is_hashing else ()
-            if not any(key in self._unfilled or key not in self._heap.by_number for key in keys):
+            if all(key in self._by_number and key not in self._unfilled for key in keys):
                 self._fill(entry)
         for entry in list(self._unfilled.values()):
             self._fill(entry)
         return list(map(self._decode, parts))
 
     def _in_order(self, numbers: list[int]) -> list[int]:
+        """Returns the new rows that some rows lead to, each after those that it refers to."""
         order: list[int] = []
-        seen, stack = set[int](), [(0, iter(numbers))]
+        seen = set[int]()
+        stack = [(0, iter(numbers))]
         while stack:
             for number in stack[-1][1]:
-                if number not in seen and number not in self._heap.by_number:
+                if number not in seen and number not in self._by_number:
                     seen.add(number)
                     stack.append((number, iter(_references(self._rows[number][1:]))))
                     break
@@ -103,41 +131,49 @@ class _Loader:
                 order.append(stack.pop()[0])
         return order[:-1]
 
-    def _made(self, number: int) -> Entry:
-        if (entry := self._heap.by_number.get(number)) is not None:
+    def _make(self, number: int) -> Entry:
+        if (entry := self._by_number.get(number)) is not None:
             return entry
         tag, *parts = self._rows[number]
-        shape = LOST_SHAPE if tag == LOST else self._heap.table.shape_with(tag)
-        for owner in _references(parts[:1]) if tag in _ITERATORS else ():
-            self._fill(self._made(owner))
+        shape = LOST_SHAPE if tag == LOST else self._table.shape_with(tag)
+        if tag in ITERATOR_TAGS:
+            for container in _references(parts[:1]):
+                self._fill(self._make(container))
         head = list(map(self._decode, parts[: shape.head]))
-        self._heap.add(entry := Entry(number, shape.make(*head), shape))
-        if shape.fill is None:
-            entry.parts = [] if tag in ("str", LOST) else head
-            entry.shape = LOST_SHAPE if tag == "str" else shape
-        else:
+        entry = Entry(number, shape.make(*head), shape)
+        self._by_id[id(entry.value)] = self._by_number[number] = entry
+        if shape.fill is not None:
             self._unfilled[number] = entry
+        elif tag != "str":  # a text is its own part
+            entry.parts = head
         return entry
 
     def _fill(self, entry: Entry) -> None:
         if self._unfilled.pop(entry.number, None) is not None:
             assert entry.shape.fill is not None
             entry.parts = list(map(self._decode, self._rows[entry.number][1:]))
+            if entry.shape is INSTANCE:  # so that the names are identical to those of the instance
+                entry.parts[1::2] = map(sys.intern, entry.parts[1::2])
             entry.shape.fill(entry.value, entry.parts)
 
     def _decode(self, part: Any) -> Any:
+        if type(part) is dict:
+            raise TypeError("a part is an object")
         if type(part) is not list:
-            if type(part) is dict:
-                raise TypeError("a part is an object")
             return part
         first = part[0]
         if type(first) is int:
-            return self._made(first).value
-        if first == "@":
-            found = self._heap.table.entry(part[1])
-            self._heap.has_absent |= type(found) is Absent
+            return self._make(first).value
+        if first == NAME:
+            found = self._table.entry(part[1])
+            self.has_absent |= type(found) is Absent
             return found
-        shape = self._heap.table.shape_with(first)
+        shape = self._table.shape_with(first)
         if shape.fill is not None:
             raise TypeError(f"a {first} needs a row")
         return shape.make(*map(self._decode, part[1:]))
+
+
+def _can_patch(shape: Shape, start: int) -> bool:
+    """Returns whether an object can take other parts from `start` on. A shared one may belong to the worker."""
+    return shape.fill is not None and start >= (shape.head or 0) and shape.tag != "shared"

@@ -83,8 +83,13 @@ class Table:
         """The parts for those that rows have used, and for the objects of the machine."""
         self.plain_shapes: dict[type, Shape] = {}
         """The forms of the plain classes that rows have used."""
+        self.code_numbers: dict[int, int] = {}
+        """The numbers of the frozen functions, by the ids of their code objects."""
+        self.tracked_codes: set[int] = set()
+        """The ids of those that report by themselves which objects they read."""
+        self.function_shape = Shape("function", self._function_parts, self._function, _fill_function, 2)
         self._shapes: dict[type, Shape] = dict(BY_CLASS)
-        self._shapes[types.FunctionType] = Shape("function", self._function_parts, self._function, _fill_function, 2)
+        self._shapes[types.FunctionType] = self.function_shape
         self._shapes[contextvars.Context] = Shape("context", self._context_parts, _context)
         self._shapes[contextvars.Token] = Shape("token", _token_parts, _token)
         for cls, shape in BY_CLASS.items():
@@ -92,7 +97,7 @@ class Table:
                 parts, make = functools.partial(self._named_parts, shape), functools.partial(self._named, shape)
                 self._shapes[cls] = shape._replace(parts=parts, make=make)
         self._shared = Shape("shared", self._shared_instance_parts, self._shared_instance, self._fill_shared, 2)
-        self._tags = BY_TAG | {shape.tag: shape for shape in (*self._shapes.values(), self._shared)}
+        self.shapes_by_tag = BY_TAG | {shape.tag: shape for shape in (*self._shapes.values(), self._shared)}
 
     def own_name(self, value: Any) -> str | None:
         """Returns the name of an entry of the version's table."""
@@ -116,7 +121,7 @@ class Table:
 
     def code_number(self, code: types.CodeType) -> int | None:
         """Returns the number of a function of the frozen code."""
-        return None
+        return self.code_numbers.get(id(code))
 
     def code(self, number: int) -> tuple[types.CodeType, dict[str, Any]]:
         """Returns a function of the frozen code with its globals. Raises LookupError."""
@@ -182,7 +187,7 @@ class Table:
 
     def shape_with(self, tag: str) -> Shape:
         """Returns the stored form with a tag. Raises LookupError."""
-        return self._tags[tag]
+        return self.shapes_by_tag[tag]
 
     def _named_parts(self, shape: Shape, value: Any) -> list[Any]:
         self._require_mentioned(shape, value, parts := shape.parts(value))

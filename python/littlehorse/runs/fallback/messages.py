@@ -21,7 +21,7 @@ _OF_TASK_GROUP = "unhandled errors in a TaskGroup"
 _CANCELLED = "The WfRun was cancelled"
 _REPLACED = "A newer run has taken the place of this one: "
 _OF_EDGE = "Failed evaluating edge"
-_READ_EVENT = re.compile(r"The (?:event|request) (.+)")
+
 _CAUSE_ID = re.compile(r"c-[0-9a-f]{8}")
 
 # Status and error codes, which name a cause: `HTTP 503`, `status code 404`, `[Errno 111]`, `503 Service Unavailable`.
@@ -126,12 +126,6 @@ def awaited_worker(reason: str) -> str:
     """Returns what a task waits for, from the reason with which a worker has handed it back."""
     needed = reason.removeprefix("The task needs ").replace(", and one does not:", ":", 1)
     return f"another worker: {reason}" if needed == reason else needed
-
-
-def event_read_as(what: str) -> str | None:
-    """Returns the event or request that frozen code reads under this description; it passes nothing else on."""
-    found = _READ_EVENT.fullmatch(what)
-    return found and found[1]
 
 
 def has_cause(text: str, cause: str) -> bool:

@@ -3,7 +3,9 @@
 * `task_function.py` selects the event loop, a thread or a process.
 * `activations.py` gives the activations of Python workflows their calls and previews, and `activation_threads.py` their
   threads.
-* `task_threads.py` is the pool of threads, and `event_loop.py` protects the loop from the libraries of tasks.
+* `threads.py` is the pool of threads, and `task_threads.py` the executor for blocking functions on top of it.
+* `traits.py` has what the decorators of `littlehorse.durable` say about a function.
+* `event_loop.py` protects the loop from the libraries of tasks.
 * `hooks.py` runs the application's hooks around a function.
 * `exception_details.py` and `exception_data.py` describe an exception, so that a workflow can catch it.
 * `processes.py` is the pool of processes, and `pool_process.py` runs in each of them.

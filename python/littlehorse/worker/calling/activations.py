@@ -1,33 +1,35 @@
-"""Gives the activations of Python workflows (03/E-1102) their threads, and their calls to the server."""
+"""Defines what a worker and the Python workflows that it serves know of each other (03/E-1102).
+
+The worker receives tasks, and gives each activation a thread, its hooks, and calls to the server.
+`littlehorse.durable.serving` executes the activations.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+import functools
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 import grpc
 from google.protobuf.message import Message
-from google.protobuf.unknown_fields import UnknownFieldSet
-from google.protobuf.wrappers_pb2 import BytesValue
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.config import LHConfig
+from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
 from littlehorse.connection.trace_context import continue_trace, task_headers
 from littlehorse.logs import current_task
-from littlehorse.model.service_pb2 import ReportTaskRun, ScheduledTask
-from littlehorse.worker.attempt import RunningAttempt
-from littlehorse.worker.calling.activation_threads import ActivationThreads
+from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.worker.calling.hooks import Hook, call_with_hooks, task_info
 from littlehorse.worker.failover import first_response
 
-T = TypeVar("T")
+if TYPE_CHECKING:
+    from littlehorse.worker.attempt import RunningAttempt
 
-_PREVIEW_FIELD, _EARLY_ACTIVATION_TAG = 1060, b"\xa2\x42"
-"""The field that the server adds to tasks, and the tag of the same one in reports (rust/lh_proto/build.rs)."""
+T = TypeVar("T")
 
 
 class CannotExecute(Exception):
@@ -61,90 +63,119 @@ async def call_admin(
         raise CallFailed(f"{name} has failed with {error.code().name}: {error.details()}") from error
 
 
-@dataclass(slots=True)
-class ActivationCall:
-    """One attempt of an activation, with the means to reach its servers and a thread."""
-
-    task: ScheduledTask
-    config: LHConfig
-    host: ActivationHost
-    variables: contextvars.Context = field(default_factory=contextvars.copy_context)
-    """The context variables at its arrival. An early activation must not get those that its task has set since."""
-    run_key: bytes = field(init=False)
-    """Identifies its run."""
-
-    def __post_init__(self) -> None:
-        self.run_key = self.task.task_run_id.wf_run_id.SerializeToString()
-
-    async def rpc(self, name: str, request: Message) -> Any:
-        """Calls an administrative RPC that is safe to repeat. Raises CallFailed."""
-        return await call_admin(self.config, self.host.servers, self.task, name, request)
-
-    def in_thread(self, function: Callable[..., T], *arguments: Any) -> asyncio.Future[T]:
-        """Calls a function in a thread. After a cancellation it continues, but its result is never reported."""
-        return self.host.threads.start(partial(self.variables.copy().run, function, *arguments))
-
-    def in_hooks(self, function: Callable[..., T], *arguments: Any) -> asyncio.Future[T]:
-        """Does the same inside the hooks of the application, and in the trace of the run."""
-        return self.in_thread(self._call_in_hooks, partial(function, *arguments))
-
-    def _call_in_hooks(self, call: Callable[[], Any]) -> Any:
-        current_task.set(self.task)
-        if not (headers := task_headers(self.task)) and not self.host.hooks:
-            return call()
-        with continue_trace(headers):
-            return call_with_hooks(self.host.hooks, task_info(self.task, {}), call) if self.host.hooks else call()
-
-
-class ActivationPreview(Protocol):
-    """The activation that would follow a running attempt (03/E-1180)."""
-
-    async def add_to(self, report: ReportTaskRun) -> None:
-        """Executes it and adds its result, if the server will probably accept that. The report must be sent at once."""
-
-    def discard(self) -> None:
-        """Must be called when the attempt has ended."""
-
-
-class ActivationFunction(Protocol):
-    """Executes the activations of a workflow."""
-
-    async def __call__(self, call: ActivationCall) -> bytes:
-        """Returns the output of the report. Raises CannotExecute, after which the task waits for another worker."""
-
-    def preview(self, call: ActivationCall, attempt: RunningAttempt) -> ActivationPreview:
-        """Registers the activation that would follow an attempt."""
-
-
-def preview_of(attempt: RunningAttempt, hosts: Mapping[str, ActivationHost]) -> ActivationPreview | None:
-    """Returns the preview that a task carries, if one of these hosts serves its TaskDef."""
-    fields: Any = UnknownFieldSet(attempt.task)
-    for each in fields:
-        if each.field_number == _PREVIEW_FIELD:
-            task = ScheduledTask.FromString(each.data)
-            if (host := hosts.get(task.task_def_id.name)) is not None:
-                return host.function.preview(host.call_for(task), attempt)
-    return None
-
-
-def add_early_activation(report: ReportTaskRun, activation: bytes) -> None:
-    """Appends a serialized `EarlyActivation` to a report."""
-    report.MergeFromString(_EARLY_ACTIVATION_TAG + BytesValue(value=activation).SerializeToString()[1:])
-
-
 class ActivationHost:
     """What the activations of one connection share. `servers` returns their addresses, the preferred one first."""
 
     def __init__(
         self,
         function: ActivationFunction,
+        task_def_name: str,
         config: LHConfig,
         servers: Callable[[], Sequence[str]],
         hooks: Sequence[Hook],
     ) -> None:
-        self.function, self.servers, self.hooks, self._config = function, servers, hooks, config
-        self.threads = ActivationThreads()
+        self.function = function
+        self.task_def_name = task_def_name
+        self.config = config
+        self.tenant = config.tenant_id or "default"
+        self.code_keys = config.code_keys
+        self.servers = servers
+        self.hooks = hooks
+        self.loop = asyncio.get_running_loop()
+        self.variables = contextvars.copy_context()
+        """The context variables of the worker. An early activation must not get those that its task has set."""
 
-    def call_for(self, task: ScheduledTask) -> ActivationCall:
-        """Returns the argument of the function that executes an activation."""
-        return ActivationCall(task, self._config, self)
+
+class ActivationCall:
+    """One attempt of an activation. A thread runs it, and the event loop reports its `output` or its `error`."""
+
+    output = b""
+    error: BaseException | None = None
+    is_done = False
+    _waiter: asyncio.Future[None] | None = None
+
+    def __init__(self, host: ActivationHost, delivered: DeliveredTask) -> None:
+        self.host = host
+        self.delivered = delivered
+
+    @functools.cached_property
+    def task(self) -> ScheduledTask:
+        """The task as the contract has it, which few activations need."""
+        return ScheduledTask.FromString(self.delivered.SerializeToString())
+
+    def execute(self) -> bytes:
+        """Returns the output."""
+        return self.host.function.execute(self)
+
+    def run(self) -> None:
+        """Executes the activation in the current thread. If its attempt is cancelled, it continues in vain."""
+        try:
+            self.output = self.host.variables.copy().run(self.execute)
+        except BaseException as error:  # the event loop reports it
+            self.error = error
+        self.is_done = True
+        if self._waiter is not None:
+            with contextlib.suppress(RuntimeError):  # the loop was closed
+                self.host.loop.call_soon_threadsafe(self._wake_waiter)
+
+    def fail(self, error: BaseException) -> None:
+        """Ends the call without running it. Must be called in the event loop."""
+        self.error = error
+        self.is_done = True
+
+    async def wait(self) -> None:
+        """Returns when it is done."""
+        self._waiter = self.host.loop.create_future()
+        if not self.is_done:  # tested last, so that the thread either has set it or will see the waiter
+            await self._waiter
+
+    def _wake_waiter(self) -> None:
+        if self._waiter is not None and not self._waiter.done():
+            self._waiter.set_result(None)
+
+    def rpc(self, name: str, request: Message) -> Any:
+        """Calls an administrative RPC that is safe to repeat, and blocks the activation's thread. Raises CallFailed."""
+        call = call_admin(self.host.config, self.host.servers, self.task, name, request)
+        try:
+            response = asyncio.run_coroutine_threadsafe(call, self.host.loop)
+        except RuntimeError as error:
+            call.close()
+            raise CallFailed(f"{name} was not called, because the worker has stopped") from error
+        try:
+            # The call has a deadline of its own, but a loop that stops would never end it.
+            return response.result(2 * settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS)
+        except TimeoutError as error:
+            raise CallFailed(f"{name} has got no response") from error
+
+    def in_hooks(self, function: Callable[..., T], *arguments: Any) -> T:
+        """Calls a function inside the hooks of the application, and in the trace of the run."""
+        current_task.set(self)
+        if not (self.host.hooks or self.delivered.traceparent):
+            return function(*arguments)
+        with continue_trace(task_headers(self.task)):
+            result: T = call_with_hooks(self.host.hooks, task_info(self.task, {}), partial(function, *arguments))
+            return result
+
+
+class ActivationPreview(ActivationCall):
+    """The activation that would follow a running attempt (03/E-1180).
+
+    It runs after the attempt has succeeded. Its output is the `EarlyActivation` for the report, which must be sent at
+    once, or empty if the server would probably not accept it.
+    """
+
+    def discard(self) -> None:
+        """Must be called if it will not run."""
+
+    def abandon(self) -> None:
+        """Must be called if the report is sent before it is done."""
+
+
+class ActivationFunction(Protocol):
+    """Executes the activations of a workflow."""
+
+    def execute(self, call: ActivationCall) -> bytes:
+        """Returns the output of the report. Raises CannotExecute, after which the task waits for another worker."""
+
+    def preview(self, host: ActivationHost, delivered: DeliveredTask, attempt: RunningAttempt) -> ActivationPreview:
+        """Registers the activation that would follow an attempt."""

@@ -7,8 +7,6 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from google.protobuf.unknown_fields import UnknownFieldSet
-
 from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.runs.fallback.names import is_job_workflow
@@ -18,9 +16,6 @@ from littlehorse.values.schemas.comparison import Difference, Kind, differences
 from littlehorse.values.schemas.renaming import Renaming
 from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.calling.exception_data import attributes_of, former_names, loaded_class
-
-_SCHEMAS_FIELD = 1095
-"""Number of the field that the server adds to a ScheduledTask (rust/lh_proto/build.rs)."""
 
 _CALLERS_MAX = 64
 """Number of the other schemas for which a worker keeps its decision."""
@@ -125,10 +120,6 @@ class OwnSchemas:
         own = {**schemas, "inputs": inputs, "unclear": unclear}
         self._caller = functools.lru_cache(_CALLERS_MAX)(functools.partial(Caller, own))
 
-    def caller_of(self, task: ScheduledTask) -> Caller | None:
-        """Returns what the caller of a task expects; None if that is the same, or unknown."""
-        fields: Any = UnknownFieldSet(task)
-        for each in fields if len(fields) else ():
-            if each.field_number == _SCHEMAS_FIELD:
-                return self._caller(each.data)
-        return None
+    def caller_with(self, expected_schemas: bytes) -> Caller:
+        """Returns what the caller of a task expects. A task has its schemas only if they are not the worker's."""
+        return self._caller(expected_schemas)

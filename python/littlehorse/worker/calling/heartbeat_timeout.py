@@ -7,6 +7,7 @@ from typing import Any
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.worker.calling.task_function import is_coroutine_function
+from littlehorse.worker.calling.traits import traits_of
 
 SECONDS_MIN, SECONDS_MAX = 2, 86_400
 """The heartbeat timeouts that a server accepts."""
@@ -27,9 +28,9 @@ def heartbeat_timeout_of(function: Callable[..., Any], is_in_process: bool, defa
     A function in a thread gets no default: it would continue while another worker repeats its task. That
     does no harm to an activation, which takes effect only with its report.
     """
-    declared: float | None = getattr(function, "_lh_heartbeat_timeout", None)  # set by `littlehorse.durable.task`
-    if declared is not None:
-        return declared
-    if not (is_in_process or is_coroutine_function(function) or hasattr(function, "_lh_activate")):
+    traits = traits_of(function)
+    if traits.heartbeat_timeout is not None:
+        return traits.heartbeat_timeout
+    if not (is_in_process or is_coroutine_function(function) or traits.activations):
         return 0
     return settings.SESSION_TIMEOUT_SECONDS if default is None else default

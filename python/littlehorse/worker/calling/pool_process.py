@@ -29,6 +29,7 @@ from littlehorse.logs import current_task
 from littlehorse.model.object_id_pb2 import WfRunId
 from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.model.type_definition_pb2 import VariableValue
+from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.exception_details import describe
 from littlehorse.worker.calling.forks import STOP_SIGNALS, isolate_forks
 from littlehorse.worker.calling.task_log import TaskLog, collect_records, current_log
@@ -63,7 +64,7 @@ def pack_request(call: Callable[[], Any], task: ScheduledTask) -> bytes:
 
 
 def _run(call: Callable[[], Any], task: ScheduledTask, trace: dict[str, str], log: TaskLog | None) -> Any:
-    current_task.set(task)
+    current_task.set(RunningAttempt(task))
     if log is not None:
         collect_records()
         current_log.set(log)

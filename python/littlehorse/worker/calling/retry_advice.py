@@ -10,8 +10,10 @@ from typing import Any
 from littlehorse.connection.admin.retry_extensions_pb2 import RetryAdvice
 from littlehorse.exceptions import RetryAfter
 from littlehorse.logs import Log
+from littlehorse.worker.calling.traits import traits_of
 
 _log = Log("worker")
+
 _DELAY_SECONDS_MAX = 10**9
 """That of the server, about 30 years."""
 
@@ -36,7 +38,7 @@ def advice_for(error: BaseException) -> bytes:
     if delays := _delays(error):
         delay_ms = math.ceil(min(max(delays), _DELAY_SECONDS_MAX) * 1000)
         return RetryAdvice(retry_after_ms=max(delay_ms, 1)).SerializeToString()
-    is_final = getattr(current_function.get(), "_lh_is_final", None)
+    is_final = traits_of(current_function.get()).is_final
     try:
         return RetryAdvice(is_final=is_final is not None and is_final(error)).SerializeToString()
     except Exception:  # the predicate is code of the function's author

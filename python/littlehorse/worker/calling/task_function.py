@@ -7,7 +7,7 @@ import contextvars
 import decimal
 import inspect
 import types
-from collections.abc import Awaitable, Callable, Generator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Sequence
 from concurrent.futures import Executor
 from functools import partial
 from inspect import Parameter
@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 from littlehorse.worker.attempt import AttemptCancelled, RunningAttempt, current_attempt
 from littlehorse.worker.calling.hooks import Hook, await_with_hooks, call_with_hooks, task_info
 from littlehorse.worker.calling.retry_advice import call_as, current_function
+from littlehorse.worker.calling.task_threads import FUNCTION_THREADS
 
 if TYPE_CHECKING:
     from littlehorse.worker.calling.processes import ProcessPool
@@ -42,22 +43,19 @@ class TaskFunction:
         self._plain_hooks = () if self._loop_hooks else hooks
 
     def call(
-        self, arguments: list[Any], threads: Callable[[], Executor], attempt: RunningAttempt, shown: Mapping[str, Any]
-    ) -> Awaitable[Any]:
-        """Calls the function, unless its attempt is cancelled before: that raises AttemptCancelled.
-
-        `shown` has the arguments as the hooks see them.
-        """
+        self, arguments: list[Any], threads: Callable[[], Executor] | None, attempt: RunningAttempt
+    ) -> Coroutine[Any, Any, Any]:
+        """Calls the function, unless its attempt is cancelled before: that raises AttemptCancelled."""
+        if not self._loop_hooks:
+            return self._call(arguments, threads, attempt)
         current_attempt.set(attempt)
         current_function.set(self._declared)
-        if self._loop_hooks:
-            call = partial(self._call, arguments, threads, attempt, shown)
-            return await_with_hooks(self._loop_hooks, task_info(attempt.task, shown), call)
-        return self._call(arguments, threads, attempt, shown)
+        call = partial(self._call, arguments, threads, attempt)
+        return await_with_hooks(self._loop_hooks, task_info(attempt.task, attempt.arguments), call)
 
-    async def _call(
-        self, arguments: list[Any], threads: Callable[[], Executor], attempt: RunningAttempt, shown: Mapping[str, Any]
-    ) -> Any:
+    async def _call(self, arguments: list[Any], threads: Callable[[], Executor] | None, attempt: RunningAttempt) -> Any:
+        current_attempt.set(attempt)
+        current_function.set(self._declared)
         work, shared_context = attempt.work, decimal.getcontext()
         decimal.setcontext(shared_context.copy())  # all copies of the context variables have the same object
         try:
@@ -70,8 +68,9 @@ class TaskFunction:
             loop, variables = asyncio.get_running_loop(), contextvars.copy_context()
             call = partial(_call_plain, self._function, arguments)
             if self._plain_hooks:
-                call = partial(call_with_hooks, self._plain_hooks, task_info(attempt.task, shown), call)
-            result = await loop.run_in_executor(threads(), variables.run, self._call_in_thread, call, attempt, loop)
+                call = partial(call_with_hooks, self._plain_hooks, task_info(attempt.task, attempt.arguments), call)
+            executor = FUNCTION_THREADS if threads is None else threads()
+            result = await loop.run_in_executor(executor, variables.run, self._call_in_thread, call, attempt, loop)
             if not inspect.isawaitable(result):
                 return result
             if inspect.iscoroutine(result) and attempt.must_stop():

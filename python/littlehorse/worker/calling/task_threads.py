@@ -8,14 +8,15 @@ import os
 import sys
 import threading
 import time
+from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
-from queue import SimpleQueue
 from typing import Any, TypeVar
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.worker.attempt import RunningAttempt, current_attempt
+from littlehorse.worker.calling.threads import start_in_thread
 
 T = TypeVar("T")
 
@@ -24,49 +25,61 @@ _unfinished: dict[Future[Any], RunningAttempt | None] = {}
 
 
 class TaskThreads(ThreadPoolExecutor):
-    """A pool of daemon threads. Python would join those of the superclass at exit, even if they never end.
+    """Makes at most `size` calls at a time in the process's pool of daemon threads; None = Python's default number.
 
-    An event loop accepts no other class as its default executor.
+    An event loop accepts no other class as its default executor. Python would join the threads of the superclass at
+    exit, even if they never end, so none of those is started.
     """
 
-    def __init__(self, size: int | None, name: str) -> None:
-        super().__init__(size, name)
-        self._calls: SimpleQueue[tuple[Future[Any], Callable[[], Any]] | None] = SimpleQueue()
-        self._idle = threading.Semaphore(0)
-        self._started = 0
+    def __init__(self, size: int | None) -> None:
+        super().__init__(size)
+        self._lock = threading.Lock()
+        self._running = 0
+        self._waiting: deque[tuple[Future[Any], Callable[[], Any]]] = deque()
 
     def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
-        """Calls a function as soon as a thread is free. Must be called in the event loop."""
-        if not self._idle.acquire(blocking=False) and self._started < self._max_workers:
-            name = f"{self._thread_name_prefix}_{self._started}"
-            threading.Thread(target=self._serve, name=name, daemon=True).start()
-            self._started += 1
+        """Calls a function as soon as fewer calls are running. Raises RuntimeError if no thread can be started."""
         future = Future[T]()
+        call = partial(fn, *args, **kwargs)
+        with self._lock:
+            if self._running < self._max_workers:
+                start_in_thread(partial(self._serve, future, call))
+                self._running += 1
+            else:
+                self._waiting.append((future, call))
         _unfinished[future] = current_attempt.get()
         future.add_done_callback(lambda done: _unfinished.pop(done, None))
-        self._calls.put((future, partial(fn, *args, **kwargs)))
         return future
 
-    def _serve(self) -> None:
-        while (call := self._calls.get()) is not None:
-            _complete(*call)
-            del call  # it has the arguments and the result
-            self._idle.release()
+    def _serve(self, future: Future[Any], call: Callable[[], Any]) -> Callable[[], object]:
+        """Makes a call, and those that wait. Returns the function that completes the last future."""
+        while True:
+            complete = _make_call(future, call)
+            with self._lock:
+                if not self._waiting:
+                    self._running -= 1
+                    return complete
+                future, call = self._waiting.popleft()
+            complete()
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
-        """Ends the threads after the calls so far. Callers cancel the futures that they no longer need."""
-        for _ in range(self._started):
-            self._calls.put(None)
+        """Callers cancel the futures that they no longer need, and idle threads end by themselves."""
         if wait:
             _wait_for_calls()
 
 
-def _complete(future: Future[T], call: Callable[[], T]) -> None:
-    if future.set_running_or_notify_cancel():
-        try:
-            future.set_result(call())
-        except BaseException as error:  # the caller gets it
-            future.set_exception(error)
+FUNCTION_THREADS = TaskThreads(sys.maxsize)
+"""Calls the functions of tasks, whose slots limit their number."""
+
+
+def _make_call(future: Future[T], call: Callable[[], T]) -> Callable[[], object]:
+    """Makes a call unless its future is cancelled, and returns the function that completes the future."""
+    if not future.set_running_or_notify_cancel():
+        return future.cancelled
+    try:
+        return partial(future.set_result, call())
+    except BaseException as error:  # the caller gets it
+        return partial(future.set_exception, error)
 
 
 def stuck_calls(task_def_name: str) -> int:

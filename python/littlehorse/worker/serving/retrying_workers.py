@@ -17,6 +17,7 @@ from littlehorse.model.service_pb2 import GetLatestWfSpecRequest, RegisterTaskWo
 from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.worker.calling.hooks import Hook
 from littlehorse.worker.calling.processes import ProcessPool, check_for_process
+from littlehorse.worker.calling.traits import traits_of
 from littlehorse.worker.connection import describe
 from littlehorse.worker.serving.former_children import STAND_IN
 from littlehorse.worker.task import LHTask
@@ -81,7 +82,7 @@ class RetryingWorker(LHTaskWorker):
         if task_def is None or not self._registers:
             return task_def
         task_def = await self._with_defaults(task_def)
-        if store_options := getattr(self._callable, "_lh_store_options", None):
+        if store_options := traits_of(self._callable).store_options:
             await asyncio.to_thread(store_options, self._config)
         return task_def
 

@@ -2,8 +2,10 @@
 
 | File | Content |
 |---|---|
-| `transport.py` | polls and reports of one connection: in the session, or by the contract if the server has none |
+| `transport.py` | the polls of one connection: in the session, or in a `contract_stream.py` if the server has none |
 | `worker_session.py` | the session: collects what the event loop sends in one turn, and distributes the responses |
 | `pipe.py` | moves its messages and sends heartbeats, in threads, so that a blocked event loop still counts as alive |
+| `extension_pipe.py` | does the same in the extension |
 | `heartbeats.py` | cancels attempts whose heartbeats are not confirmed, before another worker gets them |
+| `prefetch.py` | decides when a function polls for more tasks than it may run |
 """

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 
 from littlehorse.connection.admin.admin_pb2 import HeartbeatReceipt
 from littlehorse.worker.attempt import Cancellation, RunningAttempt
-from littlehorse.worker.attempt_watch import AttemptWatch, Work
+from littlehorse.worker.attempt_watch import AttemptWatch
 from littlehorse.worker.session.worker_session import WorkerSession
 
 _CHECK_SECONDS = 0.1
@@ -25,43 +25,38 @@ number does not grow while the process is paused."""
 
 
 class Heartbeats:
-    """The attempts of one connection that have a heartbeat timeout, until they are reported."""
+    """Checks those of a connection's `unreported` attempts that have a heartbeat timeout."""
 
-    def __init__(self, session: WorkerSession, watch: AttemptWatch, timeout: float) -> None:
+    def __init__(
+        self, session: WorkerSession, watch: AttemptWatch, timeout: float, unreported: set[RunningAttempt]
+    ) -> None:
         self._session = session
         self._watch = watch
         self._timeout = timeout
-        self._attempts: dict[Work, RunningAttempt] = {}
-        self._rescues: dict[Work, asyncio.Task[None]] = {}
+        self._attempts = unreported
+        self._rescues: dict[RunningAttempt, asyncio.Task[None]] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._responses = self._silent_checks = 0
         session.receipt_listeners.append(self._on_receipts)
 
-    def add(self, work: Work, attempt: RunningAttempt) -> None:
+    def begin(self, attempt: RunningAttempt) -> None:
         """Begins the heartbeat timeout of an attempt that the session has delivered."""
         attempt.on_heartbeat_confirmed(attempt.claimed_after, self._timeout)
-        self._attempts[work] = attempt
         if self._timer is None:
             self._timer = asyncio.get_running_loop().call_later(_CHECK_SECONDS, self._check)
 
-    def remove(self, work: Work) -> None:
-        """Forgets an attempt that is reported, or needs no report."""
-        self._attempts.pop(work, None)
-        if self._rescues and (rescue := self._rescues.pop(work, None)) is not None:
-            rescue.cancel()
-
     def close(self) -> None:
-        """Forgets all attempts."""
+        """Ends the checks."""
         self._session.receipt_listeners.remove(self._on_receipts)
-        for work in list(self._attempts):
-            self.remove(work)
+        for rescue in self._rescues.values():
+            rescue.cancel()
         if self._timer is not None:
             self._timer.cancel()
 
     def _on_receipts(self, receipts: Sequence[HeartbeatReceipt]) -> None:
         """Extends the attempts of this connection among the receipts. Called from any thread."""
         attempts: dict[str, list[RunningAttempt]] = {}
-        for attempt in self._attempts.copy().values():
+        for attempt in self._attempts.copy():
             attempts.setdefault(attempt.task.task_run_id.task_guid, []).append(attempt)
         for receipt in receipts if attempts else ():
             for attempt in attempts.get(receipt.task_run_id.task_guid, ()):
@@ -72,17 +67,19 @@ class Heartbeats:
     def _check(self) -> None:
         self._session.read_receipts()  # the event loop may have been blocked
         now = time.monotonic()
-        for work, attempt in self._attempts.items():
+        for reported in self._rescues.keys() - self._attempts:
+            self._rescues.pop(reported).cancel()
+        for attempt in self._attempts:
             left = attempt.heartbeat_end - now
             # An attempt that was late on arrival waits for its confirmation.
             if left <= 0 and (attempt.has_begun or now >= attempt.received + self._timeout):
                 attempt.cancel(Cancellation.LOST)
             # Heartbeats continue after that cancellation: a server that returns must get the report before a timeout.
             if left < self._timeout / 2 and attempt.cancellation is not Cancellation.ENDED:
-                if work not in self._rescues:
-                    self._rescues[work] = asyncio.create_task(self._watch.send_heartbeats(attempt))
-            elif work in self._rescues:
-                self._rescues.pop(work).cancel()
+                if attempt not in self._rescues:
+                    self._rescues[attempt] = asyncio.create_task(self._watch.send_heartbeats(attempt))
+            elif attempt in self._rescues:
+                self._rescues.pop(attempt).cancel()
         is_silent = self._rescues and self._session.responses == self._responses
         self._responses, self._silent_checks = self._session.responses, self._silent_checks + 1 if is_silent else 0
         if self._silent_checks == _SILENT_CHECKS_MAX:

@@ -17,25 +17,10 @@ import littlehorse.worker as settings  # read at use, so that tests can patch th
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import WorkerSessionRequest
 from littlehorse.logs import Log
-from littlehorse.worker.transport import can_use_extension
+from littlehorse.worker.transport import SessionError, can_use_extension
 
 _PATH = "/lhadmin.Admin/WorkerSession"
 _log = Log("worker.connection", former="LHConnection")
-
-
-class SessionError(grpc.RpcError):
-    """The status with which a session, or a stream or call in it, has failed."""
-
-    def __init__(self, code: grpc.StatusCode, details: str) -> None:
-        super().__init__(f"{code.name}: {details}")
-        self._code = code
-        self._details = details
-
-    def code(self) -> grpc.StatusCode:
-        return self._code
-
-    def details(self) -> str:
-        return self._details
 
 
 class Pipe(Protocol):
@@ -44,11 +29,15 @@ class Pipe(Protocol):
     It calls a function in the event loop when there is something to take.
     """
 
-    def send(self, request: bytes) -> None:
-        """Sends a request; never blocks. It is dropped if the call has ended."""
+    @property
+    def send(self) -> Callable[[bytes], None]:
+        """The function that sends a request. It never blocks, and drops the request if the call has ended."""
 
-    def take(self) -> tuple[list[bytes], grpc.RpcError | None]:
-        """Returns the new responses, and the error if the call has ended after them. May be called from any thread."""
+    def take(self) -> tuple[bytes | None, grpc.RpcError | None]:
+        """Returns the new responses, one after the other, and the error if the call has ended after them.
+
+        The responses are None if there is no new one, because a response may be empty. May be called from any thread.
+        """
 
     def close(self) -> None:
         """Cancels the call."""
@@ -58,7 +47,7 @@ def open_pipe(server: str, config: LHConfig, on_readable: Callable[[], None]) ->
     """Starts a call through the extension if possible. Must be called in the event loop."""
     if can_use_extension(server, config):
         try:
-            from littlehorse.worker.extension_transport import ExtensionPipe  # the extension may not be installed
+            from littlehorse.worker.session.extension_pipe import ExtensionPipe  # the extension may not be installed
 
             return ExtensionPipe(server, config, on_readable)
         except (ImportError, NotImplementedError, ValueError, OSError) as error:
@@ -110,15 +99,16 @@ class GrpcPipe:
         """See `Pipe`."""
         self._requests.put(request)
 
-    def take(self) -> tuple[list[bytes], grpc.RpcError | None]:
+    def take(self) -> tuple[bytes | None, grpc.RpcError | None]:
         """See `Pipe`."""
         responses: list[bytes] = []
-        while self._received:
-            item = self._received.popleft()
-            if not isinstance(item, bytes):
-                return responses, item
-            responses.append(item)
-        return responses, None
+        end = None
+        while self._received and end is None:
+            if isinstance(item := self._received.popleft(), bytes):
+                responses.append(item)
+            else:
+                end = item
+        return b"".join(responses) if responses else None, end
 
     def close(self) -> None:
         """See `Pipe`."""

@@ -1,12 +1,9 @@
-"""Polls and reports in the session, or by the contract where a server does not offer one."""
+"""Polls in the session, or by the contract where a server does not offer one."""
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import time
-from collections import deque
-from collections.abc import Callable, Iterable
+from functools import partial
 from typing import TYPE_CHECKING
 
 import grpc
@@ -14,143 +11,155 @@ from google.protobuf.empty_pb2 import Empty
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.logs import Log
-from littlehorse.model.service_pb2 import PollTaskRequest, PollTaskResponse, ReportTaskRun
-from littlehorse.worker.session.worker_session import SessionEnded, WorkerSession
-from littlehorse.worker.slots import Slots
-from littlehorse.worker.transport import Transport
+from littlehorse.model.service_pb2 import PollTaskRequest
+from littlehorse.worker.session.contract_stream import ContractStream, OnDeliveries
+from littlehorse.worker.session.worker_session import WorkerSession
+from littlehorse.worker.slots import PollStream, Slots
 
 if TYPE_CHECKING:
     from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub
 
 _log = Log("worker.connection", former="LHConnection")
 
-_REPORT_BYTES_MAX = 256 * 1024
-"""A larger report gets a call of its own, because heartbeats would wait behind it."""
 
-
-class SessionTransport:
-    """Implements `Transport` in a session.
-
-    Parameters: `contract` serves while the server has no session; `heartbeat_timeout` is that of the attempts that the
-    session delivers, in seconds, or 0; the others are those of `open_transport`.
+class SessionStream(PollStream):
+    """A stream of polls in a session. With the `number` of an ended one, it takes over that one's heartbeats.
 
     Attributes:
-        is_in_session: Whether the present stream, and so each task that arrives now, belongs to the session.
+        ended: Is done when the stream has ended, and raises grpc.RpcError if it broke.
     """
+
+    is_in_session = True
 
     def __init__(
         self,
         session: WorkerSession,
-        contract: Transport,
-        client: LittleHorseAsyncStub,
+        poll: PollTaskRequest,
+        heartbeat_timeout: float,
+        on_deliveries: OnDeliveries,
+        number: int,
+    ) -> None:
+        super().__init__()
+        self._session = session
+        self.number, self.ended = session.open_stream(poll, heartbeat_timeout, partial(on_deliveries, self), number)
+
+    def send_polls(self, count: int) -> None:
+        """See `PollStream`."""
+        self._session.poll(self.number, count)
+
+    def withdraw(self) -> None:
+        """See `PollStream`."""
+        if not self.is_withdrawn:
+            self.is_withdrawn = True
+            self._session.half_close(self.number)
+
+    def abort(self) -> None:
+        """See `PollStream`. The attempts that it has delivered need heartbeats in calls of their own afterwards."""
+        self._session.cancel_stream(self.number)
+
+
+class Transport:
+    """The polls of one connection.
+
+    Parameters: `session` is None if the program wants none; `poll` is the request of every poll; `heartbeat_timeout` is
+    that of the attempts that the session delivers, in seconds, or 0.
+    """
+
+    def __init__(
+        self,
+        session: WorkerSession | None,
         poll: PollTaskRequest,
         slots: Slots,
-        on_response: Callable[[PollTaskResponse, float], None],
+        on_deliveries: OnDeliveries,
         heartbeat_timeout: float,
     ) -> None:
-        self.is_in_session = False
         self._session = session
-        self._contract = contract
-        self._client = client
         self._poll = poll
         self._slots = slots
-        self._on_response = on_response
+        self._on_deliveries = on_deliveries
         self._heartbeat_timeout = heartbeat_timeout
-        self._pending_polls: deque[float] = deque()  # the times at which they were sent
-        self._stream = 0
         self._opening: asyncio.Task[bool] | None = None
+        self._is_stopping = False
+        self._session_stream_number = 0
+        self.stream: PollStream | None = None
+        """The open stream."""
 
-    def use(self, client: LittleHorseAsyncStub) -> None:
-        """See `Transport`."""
-        self._client = client
-        self._contract.use(client)
-
-    async def serve(self) -> None:
-        """See `Transport`. Raises grpc.RpcError."""
-        self.is_in_session = False
-        opening = self._opening = asyncio.create_task(self._open_session())
+    async def serve(self, client: LittleHorseAsyncStub) -> None:
+        """Polls for each free slot. Returns when the stream ends, and raises grpc.RpcError when it breaks."""
+        has_session = False
+        if self._session is not None:
+            opening = self._opening = asyncio.create_task(self._open_session(self._session, client))
+            try:
+                await asyncio.wait([opening])
+            finally:
+                opening.cancel()
+            if opening.cancelled():
+                return
+            has_session = opening.result()
         try:
-            await asyncio.wait([opening])
+            if self._session is not None and has_session:
+                await self._serve_in_session(self._session)
+            elif not self._is_stopping:
+                stream = ContractStream(client, self._poll)
+                self._use(stream)
+                await stream.serve(self._on_deliveries)
         finally:
-            opening.cancel()
-        if opening.cancelled():
-            return
-        if not opening.result():
-            await self._contract.serve()
-        elif self._session.is_open:
-            await self._serve_in_session()
+            if self.stream is not None:
+                self._slots.remove(self.stream)
+                self.stream = None
 
-    async def _open_session(self) -> bool:
+    async def _open_session(self, session: WorkerSession, client: LittleHorseAsyncStub) -> bool:
         """Returns whether the server has a session. Raises grpc.RpcError if it is unavailable."""
-        error = await self._session.open()
+        error = await session.open()
         if error is not None and error.code() is not grpc.StatusCode.UNIMPLEMENTED:
             # A proxy may pass the contract alone, with any error. A server that is just starting must not look like it.
             try:
-                await self._client.GetServerVersion(Empty(), timeout=settings.SESSION_OPEN_SECONDS)
+                await client.GetServerVersion(Empty(), timeout=settings.SESSION_OPEN_SECONDS)
             except grpc.aio.AioRpcError as probe_error:
                 if probe_error.code() is not grpc.StatusCode.UNIMPLEMENTED:
                     raise
             await asyncio.sleep(settings.SESSION_RETRY_SECONDS)
-            error = await self._session.open()
+            error = await session.open()
             if error is not None and error.code() is not grpc.StatusCode.UNIMPLEMENTED:
                 log = _log.of(self._poll.task_def_id.name)
                 log.warning("polling without a session, and so without heartbeats: %s", error)
         return error is None
 
-    async def _serve_in_session(self) -> None:
-        self.is_in_session = True
-        await self._serve_stream()
-        # The polls were withdrawn: on request, or by the server while this process was paused.
-        while self._session.is_open and not self._slots.is_closed:
-            await self._serve_stream(self._stream)
+    async def _serve_in_session(self, session: WorkerSession) -> None:
+        """Opens a new stream whenever the polls were withdrawn: on request, or while this process was paused."""
+        number = 0
+        while session.is_open and not self._is_stopping:
+            stream = SessionStream(session, self._poll, self._heartbeat_timeout, self._on_deliveries, number)
+            number = self._session_stream_number = stream.number
+            self._use(stream)
+            await asyncio.wait([stream.ended])
+            if stream.ended.cancelled():
+                return
+            stream.ended.result()
 
-    def withdraw_polls(self) -> None:
-        """Replaces the stream by one that has only as many polls as there are slots now."""
-        if self.is_in_session and self._session.is_open:
-            self._session.half_close(self._stream)
+    def _use(self, stream: PollStream) -> None:
+        replaced, self.stream = self.stream, stream
+        self._slots.add(stream, replaced)
 
-    async def _serve_stream(self, number: int = 0) -> None:
-        self._stream, ended = self._session.open_stream(self._poll, self._heartbeat_timeout, self._on_responses, number)
-        polls = asyncio.create_task(self._send_polls(self._stream))
-        try:
-            await asyncio.wait([ended])
-            if not ended.cancelled():
-                ended.result()
-        finally:
-            polls.cancel()
-            self._slots.release(len(self._pending_polls))
-            self._pending_polls.clear()
+    def replace_polls(self) -> None:
+        """Has the pending polls sent again, because their request has changed. Only a session can do that."""
+        if self.stream is not None and self.stream.is_in_session:
+            self.stream.withdraw()
 
-    async def _send_polls(self, stream: int) -> None:
-        """Sends one credit for each free slot. Half-closes the stream when the slots are closed."""
-        while await self._slots.acquire():
-            count = 1 + self._slots.acquire_free()
-            self._pending_polls.extend([time.monotonic()] * count)
-            self._session.poll(stream, count)
-        self._session.half_close(stream)
-
-    def _on_responses(self, responses: Iterable[PollTaskResponse]) -> None:
-        for response in responses:
-            self._on_response(response, self._pending_polls.popleft() if self._pending_polls else time.monotonic())
+    def stop(self) -> None:
+        """Sends no more polls. Tasks that are already claimed still arrive."""
+        self._is_stopping = True
+        if self.stream is not None:
+            self.stream.withdraw()
 
     def abort(self) -> None:
-        """See `Transport`."""
-        if self.is_in_session:
-            self._session.cancel_stream(self._stream)
-        elif self._opening is None or not self._opening.cancel():
-            self._contract.abort()
-
-    async def report(self, report: ReportTaskRun) -> None:
-        """See `Transport`. Raises grpc.RpcError and ReportTooLarge."""
-        if self._session.is_open and len(message := report.SerializeToString()) <= _REPORT_BYTES_MAX:
-            # A server that stops ends its sessions, and then waits a moment for reports.
-            with contextlib.suppress(SessionEnded):
-                await self._session.call("report", message, settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS)
-                return
-        await self._contract.report(report)
+        """Lets `serve` return. Tasks that are claimed and not delivered yet are lost."""
+        if self.stream is not None:
+            self.stream.abort()
+        elif self._opening is not None:
+            self._opening.cancel()
 
     def close(self) -> None:
-        """See `Transport`."""
-        if self._stream:
-            self._session.cancel_stream(self._stream)
-        self._contract.close()
+        """Ends the heartbeats of its attempts."""
+        if self._session is not None and self._session_stream_number:
+            self._session.cancel_stream(self._session_stream_number)

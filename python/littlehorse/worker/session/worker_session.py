@@ -8,10 +8,10 @@ import itertools
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Literal
+from typing import Literal, Protocol
 
 import grpc
 from google.protobuf.message import DecodeError
@@ -24,16 +24,17 @@ from littlehorse.connection.admin.admin_pb2 import (
     SessionCallResult,
     SessionStatus,
     WorkerSessionRequest,
-    WorkerSessionResponse,
 )
-from littlehorse.model.service_pb2 import PollTaskRequest, PollTaskResponse
+from littlehorse.connection.admin.worker_views_pb2 import SessionNews, TaskDelivery
+from littlehorse.model.service_pb2 import PollTaskRequest
+from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.activations import ActivationHost
-from littlehorse.worker.session.pipe import Pipe, SessionError, open_pipe
+from littlehorse.worker.session.pipe import Pipe, open_pipe
+from littlehorse.worker.transport import SessionError
 
 CallKind = Literal["report", "progress", "watch"]
 ReceiptListener = Callable[[Sequence[HeartbeatReceipt]], None]
 
-_CODES = {code.value[0]: code for code in grpc.StatusCode}
 _REFUSALS = (grpc.StatusCode.UNAUTHENTICATED, grpc.StatusCode.PERMISSION_DENIED)
 
 _BATCH_BYTES = 256 * 1024
@@ -49,6 +50,17 @@ class SessionEnded(SessionError):
     """The session has ended before the response of a call, which may have taken effect."""
 
 
+class ReportListener(Protocol):
+    """Learns what has become of a report."""
+
+    @property
+    def on_reported(self) -> Callable[[RunningAttempt], None]:
+        """Is called when the server has acknowledged the report."""
+
+    def follow_report(self, attempt: RunningAttempt, report: bytes, response: asyncio.Future[bytes]) -> None:
+        """Is called instead if the call fails or takes longer than FAILOVER_SECONDS."""
+
+
 @dataclass(slots=True)
 class _Call:
     kind: CallKind
@@ -59,7 +71,7 @@ class _Call:
 
 @dataclass(slots=True)
 class _PollStream:
-    on_responses: Callable[[Iterable[PollTaskResponse]], None]
+    on_deliveries: Callable[[Sequence[TaskDelivery]], None]
     ended: asyncio.Future[None]
 
 
@@ -87,10 +99,12 @@ class WorkerSession:
         self._pipe: Pipe | None = None
         self._opening: asyncio.Future[grpc.RpcError | None] | None = None
         self._reading = threading.RLock()
-        self._received: deque[WorkerSessionResponse | grpc.RpcError] = deque()
+        self._received: deque[SessionNews | grpc.RpcError] = deque()
         self._unsent: WorkerSessionRequest | None = None
         self._unsent_bytes = 0
         self._calls: dict[int, _Call] = {}
+        self._reports: dict[int, tuple[bytes, RunningAttempt, ReportListener, float]] = {}
+        """The calls of `report`, each with the time at which it was sent."""
         self._streams: dict[int, _PollStream] = {}
         self._timer: asyncio.TimerHandle | None = None
 
@@ -131,7 +145,7 @@ class WorkerSession:
         self,
         poll: PollTaskRequest,
         heartbeat_timeout: float,
-        on_responses: Callable[[Iterable[PollTaskResponse]], None],
+        on_deliveries: Callable[[Sequence[TaskDelivery]], None],
         number: int = 0,
     ) -> tuple[int, asyncio.Future[None]]:
         """Opens a poll stream. Returns its number, and a future for its end, which raises grpc.RpcError.
@@ -139,14 +153,16 @@ class WorkerSession:
         With the `number` of a stream that has ended, it takes over the heartbeats of that stream's attempts.
         """
         number, ended = number or next(self._numbers), self._loop.create_future()
-        self._streams[number] = _PollStream(on_responses, ended)
+        self._streams[number] = _PollStream(on_deliveries, ended)
         self._request().streams.add(number=number, poll=poll, heartbeat_timeout_ms=round(heartbeat_timeout * 1000))
         return number, ended
 
     def poll(self, stream: int, count: int) -> None:
         """Requests this many tasks."""
         if stream in self._streams:
-            self._request().streams.add(number=stream, credits=count)
+            polls = (self._unsent or self._request()).streams.add()
+            polls.number = stream
+            polls.credits = count
 
     def half_close(self, stream: int) -> None:
         """Withdraws the polls of a stream. It ends after the tasks that are already claimed."""
@@ -159,6 +175,26 @@ class WorkerSession:
             cancelled.ended.cancel()
         if self.is_open:
             self._request().streams.add(number=stream, end=PollStreamRequest.CANCEL)
+
+    def report(self, report: bytes, attempt: RunningAttempt, listener: ReportListener) -> None:
+        """Sends a serialized report. Unlike `call`, it creates no future unless the listener must follow it."""
+        number = next(self._numbers)
+        self._reports[number] = report, attempt, listener, time.monotonic()
+        call = (self._unsent or self._request()).calls.add()
+        call.number = number
+        call.report = report
+        self._unsent_bytes += len(report)
+        if self._unsent_bytes >= _BATCH_BYTES:
+            self._flush()
+        if self._timer is None:
+            self._timer = self._loop.call_later(_DEADLINE_CHECK_SECONDS, self._check_deadlines)
+
+    def _convert_to_call(self, number: int) -> None:
+        """Gives the call of a report a future, and has its listener follow it."""
+        report, attempt, listener, sent = self._reports.pop(number)
+        response = self._loop.create_future()
+        self._calls[number] = _Call("report", report, response, sent + settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS)
+        listener.follow_report(attempt, report, response)
 
     def call(self, kind: CallKind, request: bytes, timeout: float) -> asyncio.Future[bytes]:
         """Starts a call with a serialized request. The future has the response, or raises SessionError."""
@@ -205,19 +241,23 @@ class WorkerSession:
     def _read(self) -> bool:
         """Decodes what has arrived, and passes on the receipts. Returns whether anything is left to dispatch."""
         with self._reading:
-            messages, end = ([], None) if self._pipe is None else self._pipe.take()
+            responses, end = (None, None) if self._pipe is None else self._pipe.take()
             try:
-                for response in map(WorkerSessionResponse.FromString, messages):
-                    self._received.append(response)
-                    self.responses += 1
-                    if response.receipts:
-                        for listener in tuple(self.receipt_listeners):
-                            listener(response.receipts)
+                if responses is not None:
+                    self._on_read(SessionNews.FromString(responses))
             except DecodeError as error:  # the rest of the stream cannot be trusted either
                 end = SessionError(grpc.StatusCode.INTERNAL, f"a response cannot be read: {error}")
             if end is not None:
                 self._received.append(end)
             return bool(self._received)
+
+    def _on_read(self, news: SessionNews) -> None:
+        self.responses += 1
+        if news.receipts:
+            receipts = [HeartbeatReceipt.FromString(receipt) for receipt in news.receipts]
+            for listener in list(self.receipt_listeners):
+                listener(receipts)
+        self._received.append(news)
 
     def _dispatch(self) -> None:
         self._read()
@@ -228,23 +268,28 @@ class WorkerSession:
             else:
                 self._on_response(item)
 
-    def _on_response(self, response: WorkerSessionResponse) -> None:
+    def _on_response(self, response: SessionNews) -> None:
         if self._opening is not None and not self.is_open:
             self.is_open = True
             self._opening.set_result(None)
             self._stop_timer()
-        for number in response.acknowledged_calls:
-            if (call := self._calls.pop(number, None)) is not None and not call.response.done():
+        for number in response.acknowledged_calls[:]:
+            if (report := self._reports.pop(number, None)) is not None:
+                _, attempt, listener, _ = report
+                listener.on_reported(attempt)
+            elif (call := self._calls.pop(number, None)) is not None and not call.response.done():
                 call.response.set_result(b"")
-        for result in response.results:
-            self._on_result(result)
-        for news in response.streams:
+        for result in response.results[:]:
+            self._on_result(SessionCallResult.FromString(result))
+        for news in response.streams[:]:
             if (stream := self._streams.get(news.number)) is not None:
-                stream.on_responses(news.responses)
+                stream.on_deliveries(news.responses[:])
                 if news.HasField("end"):
-                    _finish(self._streams.pop(news.number).ended, _error_of(news.end))
+                    _finish(self._streams.pop(news.number).ended, _error_of(SessionStatus.FromString(news.end)))
 
     def _on_result(self, result: SessionCallResult) -> None:
+        if result.number in self._reports:
+            self._convert_to_call(result.number)
         if (call := self._calls.get(result.number)) is None or call.response.done():
             return
         if result.error.retry_delay_ms and self._config.grpc_resource_exhausted_retry:  # PY-14
@@ -264,9 +309,13 @@ class WorkerSession:
         late, now = partial(SessionError, grpc.StatusCode.DEADLINE_EXCEEDED, "no answer in time"), time.monotonic()
         if not self.is_open:
             self._end(late())
+        for number in [
+            number for number, (*_, sent) in self._reports.items() if sent + settings.FAILOVER_SECONDS <= now
+        ]:
+            self._convert_to_call(number)
         for number in [number for number, call in self._calls.items() if call.deadline <= now]:
             _finish(self._calls.pop(number).response, late())
-        if self._calls:
+        if self._calls or self._reports:
             self._timer = self._loop.call_later(_DEADLINE_CHECK_SECONDS, self._check_deadlines)
 
     def _stop_timer(self) -> None:
@@ -289,13 +338,15 @@ class WorkerSession:
         self.is_open, self._opening, self._unsent = False, None, None
         while self._streams:
             _finish(self._streams.popitem()[1].ended, error)
+        for number in list(self._reports):
+            self._convert_to_call(number)
         while self._calls:
             ended = SessionEnded(grpc.StatusCode.UNAVAILABLE, f"the session has ended: {error}")
             _finish(self._calls.popitem()[1].response, ended)
 
 
 def _error_of(status: SessionStatus) -> SessionError | None:
-    return SessionError(_CODES.get(status.code, grpc.StatusCode.UNKNOWN), status.message) if status.code else None
+    return SessionError.from_status(status.code, status.message) if status.code else None
 
 
 def _finish(future: asyncio.Future[None] | asyncio.Future[bytes], error: grpc.RpcError | None) -> None:

@@ -2,7 +2,7 @@
 
 use std::{
     error::Error,
-    fmt, io,
+    io,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -22,7 +22,7 @@ use tonic_types::StatusExt;
 use super::{
     codec::RawCodec,
     lock,
-    tls::{ClientCertificates, is_certificate_alert},
+    tls::{ClientCertificates, HandshakeRefusal, is_certificate_alert},
 };
 
 const TENANT_HEADER: &str = "tenantid";
@@ -75,6 +75,8 @@ pub struct CallError {
     pub details: Vec<u8>,
     /// False if no server has accepted the call, so that it has had no effect.
     pub was_sent: bool,
+    /// Whether this client has refused the TLS handshake, which gRPC may accept.
+    pub is_handshake_refused: bool,
 }
 
 impl From<Status> for CallError {
@@ -82,17 +84,12 @@ impl From<Status> for CallError {
     fn from(status: Status) -> Self {
         let Some(source) = status.source() else {
             let (message, details) = (status.message().to_owned(), status.details().to_vec());
-            return Self { code: status.code(), message, details, was_sent: true };
+            return Self { code: status.code(), message, details, was_sent: true, is_handshake_refused: false };
         };
         let was_sent = !causes(source).any(prevents_sending);
         let message = format!("Socket closed: {}", describe_error(source));
-        Self { code: Code::Unavailable, message, details: Vec::new(), was_sent }
-    }
-}
-
-impl fmt::Display for CallError {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{:?}: {}", self.code, self.message)
+        let is_handshake_refused = causes(source).any(<dyn Error>::is::<HandshakeRefusal>);
+        Self { code: Code::Unavailable, message, details: Vec::new(), was_sent, is_handshake_refused }
     }
 }
 

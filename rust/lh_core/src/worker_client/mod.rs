@@ -1,6 +1,6 @@
 //! Implements the connections of Python workers and clients: HTTP/2 without the interpreter.
 //!
-//! This file polls and reports for a worker · `unary` starts and awaits runs for a client · `caller` has the connection
+//! This file carries the session of a worker · `unary` starts and awaits runs for a client · `caller` has the connection
 //! of both · `tls` encrypts it · `inbox` buffers what was received, in batches · `codec` passes serialized messages
 //! through, because Python decodes them
 //!
@@ -35,57 +35,32 @@ pub use inbox::{CallOutcome, ReceivedItems};
 pub use tls::ClientCertificates;
 pub use unary::{AwaitedCalls, UnaryClient};
 
-const POLL_TASK: &str = "/littlehorse.LittleHorse/PollTask";
-const REPORT_TASK: &str = "/littlehorse.LittleHorse/ReportTask";
 const WORKER_SESSION: &str = "/lhadmin.Admin/WorkerSession";
 
-/// A report that has to be sent.
-pub struct OutgoingReport {
-    /// Number that the outcome will have.
-    pub number: u64,
-    /// The serialized ReportTaskRun.
-    pub message: Bytes,
-    /// Deadline of each attempt.
-    pub timeout: Duration,
-}
-
-/// A worker's connection to one server. Dropping it cancels its stream and its reports.
-pub struct WorkerClient {
+/// One call of `WorkerSession`, on a connection of its own. Dropping it cancels the call.
+pub struct SessionClient {
     caller: RpcCaller,
     inbox: Arc<ReceiveBuffer>,
-    stream: Mutex<Option<TaskStream>>,
-    send_queue: mpsc::UnboundedSender<SendRequest>,
+    call: Mutex<Option<SessionCall>>,
 }
 
-/// Everything that one call sends. It is passed to the other thread at once, because waking that takes a system call.
-struct SendRequest {
-    /// A stream and the number of its polls; `None` if the stream is closed.
-    polls: Option<(mpsc::UnboundedSender<Bytes>, usize)>,
-    reports: Vec<OutgoingReport>,
-}
-
-struct TaskStream {
-    /// Sends polls, or the requests of a session; `None` once the stream is half-closed.
-    polls: Option<mpsc::UnboundedSender<Bytes>>,
-    task: AbortHandle,
+struct SessionCall {
+    requests: mpsc::UnboundedSender<Bytes>,
+    reader: AbortHandle,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl WorkerClient {
-    /// Creates a client that connects when it is first used, and reconnects whenever necessary. `poll` is the
-    /// serialized PollTaskRequest, the same for every poll.
+impl SessionClient {
+    /// Creates a client that connects when it is opened.
     ///
     /// Errors: `InvalidInput` for a server or tenant that is not valid in a request; others if the process cannot
     /// create a thread or a socket.
-    pub fn new(settings: ConnectionSettings, poll: Bytes) -> io::Result<Self> {
+    pub fn new(settings: ConnectionSettings) -> io::Result<Self> {
         let caller = RpcCaller::new(settings)?;
-        let inbox = Arc::new(ReceiveBuffer::new()?);
-        let (send_queue, queue) = mpsc::unbounded_channel();
-        runtime()?.spawn(send_all(caller.clone(), poll, Arc::clone(&inbox), queue));
-        Ok(Self { caller, inbox, stream: Mutex::new(None), send_queue })
+        Ok(Self { caller, inbox: Arc::new(ReceiveBuffer::new()?), call: Mutex::new(None) })
     }
 
     /// Returns a descriptor that is readable while there are items to take.
@@ -93,76 +68,22 @@ impl WorkerClient {
         self.inbox.descriptor()
     }
 
-    /// Opens a PollTask stream, which replaces the previous one.
-    pub fn open_stream(&self) -> io::Result<()> {
-        self.open(POLL_TASK, CallHeaders::new())
-    }
-
-    /// Opens a WorkerSession as the stream, and sends a heartbeat in it at this interval, however busy the interpreter
-    /// is. `now_seconds` is the time on the caller's monotonic clock, in which heartbeats are stamped.
-    pub fn open_session(&self, heartbeat_interval: Duration, now_seconds: f64, headers: CallHeaders) -> io::Result<()> {
-        let opened = Instant::now();
-        self.open(WORKER_SESSION, headers)?;
-        let requests = lock(&self.stream).as_ref().and_then(|stream| Some(stream.polls.as_ref()?.downgrade()));
-        runtime()?.spawn(async move {
-            loop {
-                let heartbeat_seconds = Some(now_seconds + opened.elapsed().as_secs_f64());
-                let heartbeat = WorkerSessionRequest { heartbeat_seconds, ..WorkerSessionRequest::default() };
-                let stream = requests.as_ref().and_then(mpsc::WeakUnboundedSender::upgrade);
-                if stream.is_none_or(|stream| stream.send(heartbeat.encode_to_vec().into()).is_err()) {
-                    return;
-                }
-                tokio::time::sleep(heartbeat_interval).await;
-            }
-        });
+    /// Opens the session, and sends a heartbeat in it at this interval, however busy the interpreter is. `now_seconds`
+    /// is the time on the caller's monotonic clock, in which heartbeats are stamped.
+    pub fn open(&self, heartbeat_interval: Duration, now_seconds: f64, headers: &CallHeaders) -> io::Result<()> {
+        let (requests, queued) = mpsc::unbounded_channel();
+        let request = self.caller.request(UnboundedReceiverStream::new(queued), headers);
+        let heartbeats = send_heartbeats(requests.downgrade(), heartbeat_interval, Instant::now(), now_seconds);
+        let reader = runtime()?.spawn(read_responses(self.caller.clone(), request, Arc::clone(&self.inbox)));
+        *lock(&self.call) = Some(SessionCall { requests, reader: reader.abort_handle() });
+        runtime()?.spawn(heartbeats);
         Ok(())
     }
 
-    /// Sends a serialized request in the stream. It is dropped if the stream has ended.
-    pub fn send_message(&self, message: Bytes) {
-        if let Some(requests) = lock(&self.stream).as_ref().and_then(|stream| stream.polls.as_ref()) {
-            drop(requests.send(message));
-        }
-    }
-
-    fn open(&self, path: &'static str, headers: CallHeaders) -> io::Result<()> {
-        let mut stream = lock(&self.stream);
-        if let Some(previous) = stream.take() {
-            previous.task.abort();
-        }
-        let number = self.inbox.begin_stream();
-        let (polls, requests) = mpsc::unbounded_channel();
-        let (caller, inbox) = (self.caller.clone(), Arc::clone(&self.inbox));
-        let task = runtime()?.spawn(async move {
-            let request = caller.request(UnboundedReceiverStream::new(requests), &headers);
-            let status = read_stream(caller, path, &inbox, number, request).await;
-            inbox.push_stream_end(number, status.err().map(|status| describe_status(&status)).unwrap_or_default());
-        });
-        *stream = Some(TaskStream { polls: Some(polls), task: task.abort_handle() });
-        Ok(())
-    }
-
-    /// Sends polls and reports; the outcomes of reports arrive in the inbox.
-    ///
-    /// Polls on a closed or broken stream are dropped; its end arrives separately.
-    pub fn send(&self, polls: usize, reports: Vec<OutgoingReport>) {
-        let stream = lock(&self.stream).as_ref().and_then(|stream| stream.polls.clone());
-        // The receiver lives as long as the client.
-        drop(self.send_queue.send(SendRequest { polls: stream.map(|stream| (stream, polls)), reports }));
-    }
-
-    /// Closes the sending side of the stream. Tasks that are already claimed still arrive.
-    pub fn half_close(&self) {
-        if let Some(stream) = lock(&self.stream).as_mut() {
-            stream.polls = None;
-        }
-    }
-
-    /// Cancels the stream; nothing more of it arrives.
-    pub fn cancel_stream(&self) {
-        self.inbox.begin_stream();
-        if let Some(stream) = lock(&self.stream).take() {
-            stream.task.abort();
+    /// Sends a serialized request. It is dropped if the session has ended.
+    pub fn send(&self, message: Bytes) {
+        if let Some(call) = lock(&self.call).as_ref() {
+            drop(call.requests.send(message));
         }
     }
 
@@ -170,61 +91,52 @@ impl WorkerClient {
     pub fn take(&self) -> ReceivedItems {
         self.inbox.take()
     }
-}
 
-impl Drop for WorkerClient {
-    fn drop(&mut self) {
-        self.cancel_stream();
-    }
-}
-
-/// Sends polls and concurrent reports until the client is dropped.
-async fn send_all(
-    caller: RpcCaller,
-    poll: Bytes,
-    inbox: Arc<ReceiveBuffer>,
-    mut queue: mpsc::UnboundedReceiver<SendRequest>,
-) {
-    let mut reports_in_flight = tokio::task::JoinSet::new();
-    loop {
-        tokio::select! {
-            received = queue.recv() => {
-                let Some(SendRequest { polls, reports }) = received else { return };
-                if let Some((stream, count)) = polls {
-                    // A stream that has ended drops the polls.
-                    (0..count).for_each(|_| drop(stream.send(poll.clone())));
-                }
-                for OutgoingReport { number, message, timeout } in reports {
-                    let (caller, inbox) = (caller.clone(), Arc::clone(&inbox));
-                    let path = PathAndQuery::from_static(REPORT_TASK);
-                    let call = UnaryCall { path, message, metadata: Vec::new(), timeout };
-                    reports_in_flight.spawn(async move {
-                        inbox.push_outcome(CallOutcome { number, result: caller.call(&call).await });
-                    });
-                }
-            }
-            Some(_) = reports_in_flight.join_next() => {}
+    /// Cancels the session.
+    pub fn cancel(&self) {
+        if let Some(call) = lock(&self.call).take() {
+            call.reader.abort();
         }
     }
 }
 
-/// Passes the responses of a stream to the inbox until it ends.
-async fn read_stream(
-    caller: RpcCaller,
-    path: &'static str,
-    inbox: &ReceiveBuffer,
-    number: u64,
-    request: Request<UnboundedReceiverStream<Bytes>>,
-) -> Result<(), Status> {
-    let path = PathAndQuery::from_static(path);
-    let mut responses = caller.ready().await?.streaming(request, path, RawCodec).await?.into_inner();
-    while let Some(response) = responses.message().await? {
-        inbox.push_response(number, response);
+impl Drop for SessionClient {
+    fn drop(&mut self) {
+        self.cancel();
     }
-    Ok(())
 }
 
-/// Returns code and message of a status.
-fn describe_status(status: &Status) -> String {
-    format!("{:?}: {}", status.code(), status.message())
+/// Sends heartbeats until the session ends. The caller's clock showed `opened_seconds` at `opened`.
+async fn send_heartbeats(
+    requests: mpsc::WeakUnboundedSender<Bytes>,
+    interval: Duration,
+    opened: Instant,
+    opened_seconds: f64,
+) {
+    loop {
+        let heartbeat_seconds = Some(opened_seconds + opened.elapsed().as_secs_f64());
+        let heartbeat = WorkerSessionRequest { heartbeat_seconds, ..WorkerSessionRequest::default() };
+        if requests.upgrade().is_none_or(|requests| requests.send(heartbeat.encode_to_vec().into()).is_err()) {
+            return;
+        }
+        tokio::time::sleep(interval).await;
+    }
+}
+
+/// Passes the responses of a session to the inbox, and then its end.
+async fn read_responses(
+    caller: RpcCaller,
+    request: Request<UnboundedReceiverStream<Bytes>>,
+    inbox: Arc<ReceiveBuffer>,
+) {
+    let read = async {
+        let path = PathAndQuery::from_static(WORKER_SESSION);
+        let mut responses = caller.ready().await?.streaming(request, path, RawCodec).await?.into_inner();
+        while let Some(response) = responses.message().await? {
+            inbox.push_response(response);
+        }
+        Ok(())
+    };
+    let end = read.await.err().unwrap_or_else(|| Status::unavailable("the server has ended the session"));
+    inbox.push_end(end.into());
 }

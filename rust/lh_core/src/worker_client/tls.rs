@@ -1,7 +1,7 @@
 //! Opens connections with TLS. Whatever is refused here is left to gRPC's library, which accepts more kinds of
 //! certificates (09/E-1871).
 
-use std::{error::Error, io, sync::Arc, time::SystemTime};
+use std::{error::Error, fmt, io, sync::Arc, time::SystemTime};
 
 use http::Uri;
 use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
@@ -27,8 +27,17 @@ type ConnectFailure = Box<dyn Error + Send + Sync>;
 /// Name of HTTP/2 in the TLS handshake (ALPN).
 const HTTP2: &[u8] = b"h2";
 
-/// Beginning of the errors that another attempt would repeat. `worker/transport.py` looks for it.
-const REFUSED: &str = "the TLS handshake was refused";
+/// A failure of the handshake that another attempt would repeat.
+#[derive(Debug)]
+pub(super) struct HandshakeRefusal(String);
+
+impl fmt::Display for HandshakeRefusal {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "the TLS handshake was refused: {}", self.0)
+    }
+}
+
+impl Error for HandshakeRefusal {}
 
 /// The certificates of a client, in PEM form.
 pub struct ClientCertificates {
@@ -45,7 +54,7 @@ impl ClientCertificates {
         tcp: HttpConnector,
         uri: Uri,
     ) -> Result<TokioIo<TlsStream<TcpStream>>, ConnectFailure> {
-        let refused = |cause: &dyn Error| ConnectFailure::from(format!("{REFUSED}: {cause}"));
+        let refused = |cause: &dyn Error| ConnectFailure::from(HandshakeRefusal(cause.to_string()));
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
         let name = ServerName::try_from(host).map_err(|error| refused(&error))?;
         let stream = tcp.oneshot(uri).await?.into_inner();

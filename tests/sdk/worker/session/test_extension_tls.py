@@ -259,9 +259,9 @@ def test_tokens_of_sessions(authority: Authority, tokens: list[AccessToken], mon
         config = server.config(authority, **OAUTH)
         assert open_sessions(config, 2) == ["", ""]
         server.revoked.add("t0")
-        assert open_sessions(config, 2) == ["Unauthenticated: revoked", ""]
+        assert open_sessions(config, 2) == ["UNAUTHENTICATED: revoked", ""]
         monkeypatch.setattr(OAuthCredentialsProvider, "_fetch", fail)
-        assert open_sessions(server.config(authority, **OAUTH), 1) == ["Unavailable: no token in lh-token"]
+        assert open_sessions(server.config(authority, **OAUTH), 1) == ["UNAVAILABLE: no token in lh-token"]
     assert server.calls == [("extension", "t0")] * 3 + [("extension", "t1")]
 
 

@@ -13,6 +13,7 @@ from littlehorse.client import AsyncClient, AsyncRun
 from littlehorse.model import ListTaskRunsRequest, TaskStatus
 from littlehorse.testing import Server
 from littlehorse.worker import LHConnection, Workers
+from littlehorse.worker.slots import PollStream
 from tests.sdk.worker.runs import SECONDS
 
 EXTRA = 12
@@ -61,6 +62,18 @@ async def warm_up(client: AsyncClient, workers: Workers) -> LHConnection:
     return connection
 
 
+def running(connection: LHConnection) -> int:
+    """Returns the number of the attempts that run, or wait for their turns."""
+    assert connection._dispatcher is not None
+    return len(connection._dispatcher.running)
+
+
+def stream_of(connection: LHConnection) -> PollStream:
+    assert connection._transport is not None
+    assert connection._transport.stream is not None
+    return connection._transport.stream
+
+
 async def start_slow(client: AsyncClient) -> list[AsyncRun]:
     """Starts more slow jobs than the worker can hold. They have no retries."""
     return await client.start_many(client.task("gate").prepare("slow") for _ in range(CONCURRENCY + EXTRA + 3))
@@ -82,7 +95,7 @@ def test_prefetched_tasks_wait_for_their_turn() -> None:
         async with Workers({"gate": (gate := Gate())}) as workers, AsyncClient() as client:
             connection = await warm_up(client, workers)
             jobs = await start_slow(client)
-            await until(lambda: len(connection._running) == CONCURRENCY + EXTRA and gate.running == CONCURRENCY)
+            await until(lambda: running(connection) == CONCURRENCY + EXTRA and gate.running == CONCURRENCY)
             gate.is_open.set()
             assert await statuses(client, jobs) == [[TaskStatus.TASK_SUCCESS]] * len(jobs)
             assert (gate.most, gate.slow_calls) == (CONCURRENCY, len(jobs))
@@ -96,17 +109,17 @@ def test_tasks_after_slow_ones_are_handed_back_once(monkeypatch: pytest.MonkeyPa
     async def work() -> None:
         async with Workers({"gate": (gate := Gate())}) as workers, AsyncClient() as client:
             connection = await warm_up(client, workers)
-            assert connection._prefetch is not None
-            assert connection._session_transport is not None
-            transport = connection._session_transport
-            await until(lambda: len(transport._pending_polls) == CONCURRENCY + EXTRA)
+            prefetch, stream = connection._slots.prefetch, stream_of(connection)
+            assert prefetch is not None
+            await until(lambda: len(stream.pending) == CONCURRENCY + EXTRA)
             # The function becomes slow while the polls are still at the server.
             monkeypatch.setattr(littlehorse.worker, "PREFETCH_WAIT_SECONDS", 0.2)
             monkeypatch.setattr(littlehorse.worker, "PREFETCH_TASK_SECONDS", 0)
-            monkeypatch.setattr(transport, "withdraw_polls", lambda: None)
-            connection._prefetch._review()
+            monkeypatch.setattr(stream, "withdraw", lambda: None)
+            prefetch.review()
             jobs = await start_slow(client)
-            await until(lambda: not transport._pending_polls and len(connection._work) == gate.running == CONCURRENCY)
+            await until(lambda: not stream.pending and running(connection) == gate.running == CONCURRENCY)
+            monkeypatch.delattr(stream, "withdraw")
             gate.is_open.set()
             attempts = Counter(status for job in await statuses(client, jobs) for status in job)
             assert attempts == {TaskStatus.TASK_SUCCESS: len(jobs), TaskStatus.TASK_FAILED: EXTRA}
@@ -124,15 +137,14 @@ def test_other_workers_take_only_what_they_can_run(reason: str, monkeypatch: pyt
         concurrency = None if reason == "idle" else CONCURRENCY
         async with Workers({"gate": (gate := Gate())}, concurrency=concurrency) as workers, AsyncClient() as client:
             connection = await warm_up(client, workers)
-            transport, prefetch = connection._session_transport, connection._prefetch
-            assert transport is not None
+            prefetch = connection._slots.prefetch
             assert (prefetch is None) == (concurrency is not None)
             await until(
-                lambda: len(transport._pending_polls) == CONCURRENCY and not (prefetch and prefetch._extra_polls)
+                lambda: len(stream_of(connection).pending) == CONCURRENCY and not (prefetch and prefetch.extra_polls)
             )
             jobs = await start_slow(client)
             await until(lambda: gate.running == CONCURRENCY)
-            assert (len(connection._running), len(transport._pending_polls)) == (CONCURRENCY, 0)
+            assert (running(connection), len(stream_of(connection).pending)) == (CONCURRENCY, 0)
             monkeypatch.setattr(littlehorse.worker, "PREFETCH_TASK_SECONDS", 0)
             gate.is_open.set()
             assert await statuses(client, jobs) == [[TaskStatus.TASK_SUCCESS]] * len(jobs)
@@ -145,14 +157,14 @@ def test_tasks_with_a_short_timeout_do_not_wait_in_the_worker() -> None:
 
     async def work() -> None:
         async with Workers({"gate": (gate := Gate())}) as workers, AsyncClient() as client:
-            prefetch = (await warm_up(client, workers))._prefetch
+            prefetch = (await warm_up(client, workers))._slots.prefetch
             assert prefetch is not None
-            assert prefetch._extra_polls == EXTRA
+            assert prefetch.extra_polls == EXTRA
             job = await client.task("gate", timeout=20)("slow")
-            await until(lambda: prefetch._watch.shortest_timeout <= 20)
+            await until(lambda: prefetch.timeouts[0]() <= 20)
             await (await client.task("gate")("quick")).result(timeout=SECONDS)
-            prefetch._review()
-            assert prefetch._extra_polls == 0
+            prefetch.review()
+            assert prefetch.extra_polls == 0
             gate.is_open.set()
             await job.result(timeout=SECONDS)
 

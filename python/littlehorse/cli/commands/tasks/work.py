@@ -257,7 +257,7 @@ async def _work(workers: Workers, greeting: str, reloader: Reloader | None) -> b
     from littlehorse.exceptions import TaskSchemaMismatchException
     from littlehorse.worker.calling.task_threads import TaskThreads
 
-    asyncio.get_running_loop().set_default_executor(TaskThreads(None, "asyncio"))  # for `asyncio.to_thread`
+    asyncio.get_running_loop().set_default_executor(TaskThreads(None))  # for `asyncio.to_thread`
     is_signalled, has_ended = _handle_stop_signals(), threading.Event()
     ends: list[asyncio.Task[object]] = [asyncio.create_task(is_signalled.wait())]
     async with contextlib.AsyncExitStack() as stack:

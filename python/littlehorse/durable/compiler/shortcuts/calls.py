@@ -12,7 +12,6 @@ from types import NoneType
 from typing import Any, get_origin
 
 from littlehorse.definitions.spec_extensions import NOW
-from littlehorse.durable.activation.borders import user_task_node
 from littlehorse.durable.compiler.shortcuts import terms
 from littlehorse.durable.compiler.shortcuts.annotations import is_json, plain
 from littlehorse.durable.compiler.shortcuts.conversions import Value
@@ -25,6 +24,7 @@ from littlehorse.durable.compiler.spec.masked_defaults import hidden_defaults, m
 from littlehorse.durable.compiler.syntax.names import static_value
 from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.machine.operations import ASK, CHILD, EMIT, RECEIVE, SLEEP, TASK
+from littlehorse.durable.values.user_tasks import user_task_node
 from littlehorse.model.wf_spec_pb2 import Node, ThreadSpec
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.converter.reflection import field_annotations

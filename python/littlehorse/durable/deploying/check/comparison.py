@@ -25,7 +25,6 @@ from littlehorse.definitions.spec_extensions import (
 )
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.definitions.workflow_release import is_outdated, release_of
-from littlehorse.durable.activation.trust import Trust
 from littlehorse.durable.deploying.check import borders
 from littlehorse.durable.deploying.check.defaults import Path, keeps_default
 from littlehorse.durable.deploying.check.findings import RETYPED_INPUT, Findings, Harm, Problem
@@ -33,6 +32,7 @@ from littlehorse.durable.deploying.check.names import ProgramNames, has_left_mod
 from littlehorse.durable.deploying.stored_code import waiting_reason
 from littlehorse.durable.deploying.task_schemas import function_id, function_path, stored_schemas
 from littlehorse.durable.format.bundle import Bundle, digests_in
+from littlehorse.durable.serving.trust import Trust
 from littlehorse.model import (
     ExternalEventDefId,
     GetLatestWfSpecRequest,
@@ -338,7 +338,7 @@ class DeploymentCheck:
         is_same = own is not None and digests_in(header)[0] == own.code_digest
         try:
             trust = Trust.of(self._config, version.workflow)
-            if not is_same and (reason := waiting_reason(trust, header, self._signatures(version))):
+            if reason := self._waiting_reason(version, trust, own):
                 runs = counted(version.open_runs, "open run") if version.open_runs else "the runs"
                 self._findings.notes.append(
                     f"Workflow {version.workflow}: {runs} of version {version.number} will wait once all workers have "
@@ -352,6 +352,16 @@ class DeploymentCheck:
             cause = error.details() if isinstance(error, grpc.RpcError) else error
             where = f"version {version.number} of {version.workflow}"
             self._findings.notes.append(f"The code of {where} cannot be read, so its check is partial: {cause}")
+
+    def _waiting_reason(self, version: Version, trust: Trust, own: Bundle | None) -> str | None:
+        """Returns why workers with the deployed code would not continue the runs of a version."""
+        header = activation_header(version.spec)
+        code_digest, data_digest = digests_in(header)
+        if own is None or code_digest != own.code_digest:
+            return waiting_reason(trust, header, self._signatures(version))
+        if trust.keys and data_digest != own.data_digest and (signatures := self._signatures(version)):
+            return trust.refusal(header, signatures)
+        return None
 
     def _signatures(self, version: Version) -> WfSpecCode | None:
         """Returns who has stored and signed the code of a version, which every deployer may read."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import functools
 import hmac
 import json
 import logging
@@ -39,7 +38,7 @@ class Trust:
     @classmethod
     def of(cls, config: LHConfig, workflow: str) -> Trust:
         """Raises ValueError for an invalid key."""
-        return _shared_trust(config.tenant_id or "default", workflow, config.code_keys)
+        return cls(config.tenant_id or "default", workflow, config.code_keys)
 
     def _signature(self, key: str, *subject: str, rows: bytes = b"") -> bytes:
         return hmac.digest(key.encode(), json.dumps([self.tenant, self.workflow, *subject]).encode() + rows, "sha256")
@@ -88,10 +87,6 @@ class Trust:
             if hmac.compare_digest(signature, self._rows_signature(key, digest, change, rows)):
                 return key
         return None
-
-
-_shared_trust = functools.cache(Trust)
-"""Each activation looks up its program by the identity of one."""
 
 
 def _key_file() -> Path:

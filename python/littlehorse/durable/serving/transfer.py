@@ -18,17 +18,20 @@ PART_BYTES = 3 << 20
 """Maximum size of a staged part, and of the result in a report. Both must fit into one message."""
 
 
-async def read_changes(call: ActivationCall, request: ActivationRequest, known: bytes) -> list[StateChange]:
+def read_changes(call: ActivationCall, request: ActivationRequest, known: bytes) -> list[StateChange]:
     """Returns the changes, oldest first, that lead to the requested state from the `known` one or from a whole one."""
-    parts, cursor = list(request.changes), request.older if request.HasField("older") else None
-    at = next((at for at, change in enumerate(parts) if change.base == known), None)
-    if at is not None:
-        parts, cursor = parts[: at + 1], None
+    parts = list(request.changes)
+    cursor = request.older if request.HasField("older") else None
+    for position, change in enumerate(parts):
+        if change.base == known:
+            parts = parts[: position + 1]
+            cursor = None
+            break
     while cursor is not None:
         page = ReadRowsRequest(
             task_run_id=call.task.task_run_id, attempt_number=call.task.attempt_number, cursor=cursor, known=known
         )
-        response: ReadRowsResponse = await call.rpc("ReadRows", page)
+        response: ReadRowsResponse = call.rpc("ReadRows", page)
         parts += response.changes
         is_complete = not response.HasField("older") or (parts[-1].base == known and response.older.part == 0)
         cursor = None if is_complete else response.older
@@ -36,21 +39,25 @@ async def read_changes(call: ActivationCall, request: ActivationRequest, known: 
     return [StateChange(id=id, base=base, rows=b"".join(it.rows for it in own)) for (id, base), own in changes][::-1]
 
 
-async def report_of(call: ActivationCall, result: ActivationResult) -> bytes:
+def report_of(call: ActivationCall, result: ActivationResult) -> bytes:
     """Stages the parts of a large result, and returns the output of its report."""
-    parts: list[bytes] = []
-    if result.ByteSize() > PART_BYTES and result.change.rows:
-        parts, result.change.rows = _split(result.change.rows), b""
+    output = result.SerializeToString()
+    if len(output) <= PART_BYTES:
+        return output
+    parts = _split(result.change.rows)
+    if parts:
+        result.change.rows = b""
         result.staged_parts = len(parts)
     if result.ByteSize() > PART_BYTES:
         others = _split(result.SerializeToString())
-        parts, result = parts + others, ActivationResult(staged_result_parts=len(others))
+        parts += others
+        result = ActivationResult(staged_result_parts=len(others))
     task = call.task
     for number, rows in enumerate(parts):
         part = StageRowsRequest(
             task_run_id=task.task_run_id, attempt_number=task.attempt_number, part=number, rows=rows
         )
-        await call.rpc("StageRows", part)
+        call.rpc("StageRows", part)
     return result.SerializeToString()
 
 

@@ -1,0 +1,117 @@
+"""Serves the machine and the frozen code during one activation, as `scope.host`."""
+
+from __future__ import annotations
+
+import inspect
+import typing
+from types import CodeType, TracebackType
+from typing import Any
+
+from littlehorse.connection.admin.schedule_options_pb2 import ScheduledTime
+from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest
+from littlehorse.durable.activation.borders import UNREADABLE
+from littlehorse.durable.activation.masks import Masks
+from littlehorse.durable.activation.program import Program
+from littlehorse.durable.activation.requests import REQUESTS
+from littlehorse.durable.machine.operations import Call
+from littlehorse.durable.machine.scope import Request
+from littlehorse.durable.state import tracebacks
+from littlehorse.exceptions import SerdeException
+from littlehorse.values.converter import ValueMismatch
+from littlehorse.values.converter.reflection import field_annotations
+from littlehorse.values.passing.annotations import plain_annotation
+from littlehorse.values.passing.conditions import require_conditions
+from littlehorse.values.passing.contents import read_data
+from littlehorse.values.readers.schema_values import screened
+from littlehorse.values.schemas import schema_of
+from littlehorse.worker.calling.masked_texts import MASK
+
+
+class RunHost:
+    """Implements `Host` of `machine/scope.py`, which describes the members."""
+
+    def __init__(self, program: Program, request: ActivationRequest, masks: Masks) -> None:
+        self._program = program
+        self._request = request
+        self.plan = program.plan
+        self.masks = masks
+        self.uses_context: bool = program.facts["uses_context"]
+        self.tracked_codes = program.tracked_codes
+        self.received: list[tuple[int, Any]] = []
+        self.masked_answers: list[Any] = []
+        self.has_unreadable_event = False
+
+    @property
+    def run_id(self) -> str:
+        """See `Host`."""
+        return self._request.run_id
+
+    @property
+    def key(self) -> str:
+        """See `Host`."""
+        return self._request.key
+
+    @property
+    def scheduled(self) -> ScheduledTime | None:
+        """See `Host`."""
+        return self._request.scheduled if self._request.HasField("scheduled") else None
+
+    def request(self, call: Call) -> Request:
+        """See `Host`."""
+        return REQUESTS[call.kind](call, self)
+
+    def read_content(self, content: Any, annotation: Any, what: str) -> Any:
+        """See `Host`."""
+        if annotation in (Any, object):
+            return content
+        try:
+            value = read_data(content, annotation, what.capitalize())
+            if what in self.plan.unchecked_events:
+                _require_fit(content, value, annotation, what)
+        except Exception as error:  # the code of a class may raise anything
+            if any(content is masked for masked in self.masked_answers):
+                raise SerdeException(f"{what} was refused{_at_fields(error, annotation)}: {MASK}") from None
+            if operations := [number for number, received in self.received if received is content]:
+                vars(error)[UNREADABLE] = operations[-1]
+                self.has_unreadable_event = True
+            raise
+        return value
+
+    def storable_annotation(self, annotation: Any) -> Any:
+        """See `Host`. It keeps the bounds if the server lacks the schemas of some events."""
+        return plain_annotation(annotation, {}, keeps_bounds=bool(self.plan.unchecked_events))
+
+    def parameter_annotations(self, function: Any) -> tuple[Any, ...]:
+        """See `Host`."""
+        hints = typing.get_type_hints(function) if getattr(function, "__annotations__", None) else {}
+        if hints and self.plan.unchecked_events:
+            with_bounds = typing.get_type_hints(function, include_extras=True)
+            hints = {name: self.storable_annotation(hint) for name, hint in with_bounds.items()}
+        return tuple(hints.get(name, Any) for name in inspect.signature(function).parameters)
+
+    def traceback(self, code: CodeType, pc: int, inner: TracebackType | None) -> TracebackType | None:
+        """See `Host`."""
+        line = self._program.line(code, pc)
+        if line is None or code.co_filename.startswith("<littlehorse"):
+            return inner
+        return tracebacks.extended((code.co_filename, line, code.co_name), inner)
+
+
+def _require_fit(content: Any, value: Any, annotation: Any, what: str) -> None:
+    """Raises SerdeException for what a schema would have refused, although the converter reads it (03/E-1550)."""
+    schema = schema_of(annotation)
+    try:
+        # Of the unknown fields, only those in another spelling remain.
+        screened(screened(content, [schema], schema, drops_unknown=True), [schema], schema)
+        require_conditions(value, inspect.Parameter("content", inspect.Parameter.KEYWORD_ONLY, annotation=annotation))
+    except ValueMismatch as mismatch:
+        raise SerdeException(f"{what} is not valid: {mismatch}") from mismatch
+
+
+def _at_fields(error: BaseException | None, form: Any) -> str:
+    """Returns words for the fields of a form that Pydantic has refused. Its messages may quote their values."""
+    while error is not None and not callable(getattr(error, "errors", None)):
+        error = error.__cause__
+    places = {place for problem in getattr(error, "errors", list)() for place in problem["loc"][:1]}
+    names = [name for name in field_annotations(form) if name in places]
+    return f" at {', '.join(names)}" if names else ""

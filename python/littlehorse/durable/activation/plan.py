@@ -1,0 +1,165 @@
+"""Prepares once per version what all of its activations need, so that each of them only looks it up.
+
+For `receipt = await charge(customer, total)`, the plan has the node `2-charge-TASK`, a writer for each of the two
+arguments, a reader for the result, and the way in which `receipt` is shown as a Variable. Converters are compiled when
+a run first gets to their place.
+"""
+
+from __future__ import annotations
+
+import functools
+import inspect
+from collections.abc import Mapping
+from dataclasses import dataclass
+from types import NoneType
+from typing import Any
+
+from littlehorse.durable.machine.operations import TASK, Definition
+from littlehorse.durable.machine.scope import Fault
+from littlehorse.model.wf_spec_pb2 import Node
+from littlehorse.values.compiled import Reader, Writer, converter_for
+
+_ANY_PLACE = -1
+
+
+@dataclass(frozen=True, slots=True)
+class ArgumentPlan:
+    """A parameter of a task or a child workflow."""
+
+    name: str
+    input_name: str
+    """Its name in the TaskDef or the WfSpec."""
+    description: str
+    write: Writer
+
+
+class CallPlan:
+    """The calls of a task or a child workflow at one place in the source."""
+
+    def __init__(self, definition: Definition, node: str, is_external: bool) -> None:
+        self.node = node
+        self.parameters = definition.parameters
+        self.arguments = tuple(_argument_plan(definition, parameter, is_external) for parameter in self.parameters)
+        self.is_positional = all(kind <= inspect.Parameter.POSITIONAL_OR_KEYWORD for _, kind, *_ in self.parameters)
+        """Whether a call can give all arguments by position."""
+
+    @functools.cached_property
+    def signature(self) -> inspect.Signature:
+        """The signature that the arguments of any other call are bound to."""
+        parameter_kind: Any = type(inspect.Parameter.KEYWORD_ONLY)
+        parameters = [
+            inspect.Parameter(name, parameter_kind(kind), default=default[0] if default else inspect.Parameter.empty)
+            for name, kind, _, _, *default in self.parameters
+        ]
+        return inspect.Signature(parameters)
+
+
+def _argument_plan(definition: Definition, parameter: tuple[Any, ...], is_external: bool) -> ArgumentPlan:
+    name, _, input_name, annotation, *_ = parameter
+    description = f"the parameter {name} of {definition.__name__}"
+    converter = converter_for(annotation)
+    # Another program may read the contract's values in any way, so nothing counts as a loss.
+    write = converter.plain_writer() if is_external else converter.argument_writer(description)
+    return ArgumentPlan(name, input_name, description, write)
+
+
+def task_node(options: tuple[tuple[str, Any], ...]) -> bytes:
+    """Returns the serialized node of a task with the options of `with_options`, and without arguments."""
+    return Node(task={"retries": -1, **dict(options)}).SerializeToString()
+
+
+PLAIN_TASK_NODE = task_node(())
+
+
+@dataclass(frozen=True)
+class VariablePlan:
+    """A local of the workflow function that people see."""
+
+    name: str
+    stored_name: str
+    """Its name in the WfSpec."""
+    annotation: Any
+    is_parameter: bool
+    is_task_result: bool
+    is_searchable: bool
+
+    @functools.cached_property
+    def read(self) -> Reader:
+        """The reader for a value that the server has written."""
+        return converter_for(self.annotation).read_in_workflow
+
+    @functools.cached_property
+    def write_declared(self) -> Writer:
+        """The writer for a value of its annotation, in the type that the WfSpec declares."""
+        return converter_for(self.annotation).write_parameter_variable
+
+
+class VersionPlan:
+    """The plan of a version. `types` has the annotations of its locals, as far as the source shows them."""
+
+    def __init__(self, facts: Mapping[str, Any], signature: Definition, types: Mapping[str, Any]) -> None:
+        self._signature = signature
+        self._external_tasks = frozenset(facts["external"])
+        self._nodes: dict[tuple[str, str | None, int | None], str] = {}
+        for name, node in sorted(facts["nodes"].items()):
+            self._nodes[node["kind"], node["target"], node["place"]] = name
+            self._nodes[node["kind"], node["target"], _ANY_PLACE] = name
+        self.node_kinds: dict[str, str] = {name: node["kind"] for name, node in facts["nodes"].items()}
+
+        parameters = {name: annotation for name, _, _, annotation, *_ in signature.parameters}
+        self.annotations: dict[str, Any] = {**types, **parameters}
+        self.variables = {
+            stored_name: VariablePlan(
+                name,
+                stored_name,
+                self.annotations.get(name, Any),
+                is_parameter=name in parameters,
+                is_task_result=name in facts["results"],
+                is_searchable=name in facts["searchable"],
+            )
+            for stored_name, name in facts["variables"].items()
+        }
+        """By their names in the WfSpec."""
+        self.has_result = signature.result not in (None, NoneType)
+
+        points = facts["shortcuts"].get("points", {})
+        self.shortcut_operands = frozenset(name for point in points.values() for name in point["needs"] or ())
+        """The variables that any shortcut reads, by their names in the WfSpec."""
+        self.unchecked_events = frozenset(
+            f"The {noun} {name}" for name in facts.get("unchecked_events", ()) for noun in ("event", "request")
+        )
+        """The events without a schema, by the labels that the frozen code passes to `read_content`."""
+
+        self._calls: dict[tuple[str, str, int | None], CallPlan] = {}
+        self._result_readers: dict[tuple[str, str], tuple[Any, Reader]] = {}
+
+    def node_of(self, kind: str, target: str | None, place: int | None) -> str:
+        """Returns the node of a place; for a call without one, a node of the same kind and target. Raises Fault."""
+        for candidate in (place, None, _ANY_PLACE):
+            if (node := self._nodes.get((kind, target, candidate))) is not None:
+                return node
+        raise Fault(f"The deployment could not see that this workflow uses {target}: name it in the workflow's code")
+
+    def call(self, kind: str, definition: Definition, place: int | None) -> CallPlan:
+        """Returns the plan for a call of a task or a workflow. Raises Fault."""
+        key = kind, definition.name, place
+        plan = self._calls.get(key)
+        # Two declarations of an external task may have the same name.
+        if plan is None or plan.parameters is not definition.parameters:
+            is_external = kind == TASK and definition.name in self._external_tasks
+            plan = self._calls[key] = CallPlan(definition, self.node_of(*key), is_external)
+        return plan
+
+    def result_reader(self, definition: Definition) -> Reader:
+        """Returns the reader for the result of a task or a child workflow."""
+        key = definition.kind, definition.name
+        known = self._result_readers.get(key)
+        if known is None or known[0] is not definition.result:
+            known = definition.result, converter_for(definition.result).read_in_workflow
+            self._result_readers[key] = known
+        return known[1]
+
+    @functools.cached_property
+    def write_result(self) -> Writer:
+        """The writer for the result of the run, if it `has_result`."""
+        return converter_for(self._signature.result).run_result_writer(f"the result of {self._signature.__name__}")

@@ -1,0 +1,120 @@
+"""Shows any Python object as JSON, for the Variables whose classes have no compiled form. It never fails."""
+
+from __future__ import annotations
+
+import collections
+import enum
+import functools
+import json
+import logging
+import math
+import sys
+from types import FunctionType, ModuleType
+from typing import Any
+
+from littlehorse.definitions.spec_extensions import FROZEN_MODULE
+from littlehorse.durable.activation.borders import CONVERSION_ERRORS
+from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.durable.machine.tracking import Tracked
+from littlehorse.durable.state.placeholders import Lost
+from littlehorse.model import VariableValue
+from littlehorse.values.converter.json_values import to_json_step
+from littlehorse.values.converter.type_hints import json_value
+from littlehorse.worker.calling.exception_data import is_record, text_of
+
+_DEPTH_MAX = 32
+_COLLECTIONS = (list, tuple, collections.deque, set, frozenset)
+
+_PARTS_MAX = 400_000
+"""Number of items and fields from which a value is cut off. An object counts once for each way to it."""
+
+_DESCRIBED = ("_littlehorse_library", "littlehorse.durable", "logging", "random", "asyncio", "contextlib")
+"""The packages whose objects are only named, because their attributes say nothing to people."""
+
+
+_encode = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, check_circular=False).encode
+"""Writes JSON as the server does, so that a value that it already has is recognised."""
+
+_log = logging.getLogger("littlehorse.workflow")
+
+
+@functools.lru_cache(maxsize=256)
+def _log_description(cls: str, error: str, is_data: bool) -> None:
+    """Logs once why variables show only the class of a value. The text of the error could quote a masked one."""
+    text = "Variables show a value only as <%s>, because its conversion to JSON has raised %s"
+    _log.log(logging.WARNING if is_data else logging.DEBUG, text, cls, error)
+
+
+@functools.lru_cache(maxsize=1024)
+def _is_described(cls: Any) -> bool:
+    module = getattr(sys.modules.get(cls.__module__), FROZEN_MODULE, cls.__module__)
+    return issubclass(cls, (Tracked, Lost, ModuleType)) or module.startswith(_DESCRIBED)
+
+
+class _Rendering:
+    """Turns one object into JSON data, with a description in place of what has no such form."""
+
+    def __init__(self) -> None:
+        self._remaining = _PARTS_MAX
+
+    def data(self, value: Any, around: tuple[int, ...] = ()) -> Any:
+        """Returns the data of a value inside those with some ids."""
+        self._remaining -= 1
+        cls = type(value)
+        if value is None or cls is str or cls is bool or (cls is float and math.isfinite(value)):
+            return value
+        if cls is int or cls is float:
+            bits = value.bit_length() if cls is int else 64
+            return value if bits < 64 else str(value) if bits < 4_000 else f"{value:#x}"
+        if id(value) in around or len(around) > _DEPTH_MAX or self._remaining < 0:
+            return "..."
+        around += (id(value),)
+        if issubclass(cls, dict):
+            return {
+                key if type(key) is str else str(self._key(key, around)): self.data(item, around)
+                for key, item in dict.items(value)
+            }
+        for base in _COLLECTIONS if issubclass(cls, _COLLECTIONS) else ():
+            if issubclass(cls, base):
+                items = [self.data(item, around) for item in base.__iter__(value)]
+                return sorted(items, key=repr) if base in (set, frozenset) else items
+        return self.data(self._simpler(value), around)
+
+    def _key(self, key: Any, around: tuple[int, ...]) -> str:
+        data = self.data(key, around)
+        return data if isinstance(data, str) else json.dumps(data)
+
+    def _simpler(self, value: Any) -> Any:
+        """Returns the fields, the text or the description of an object."""
+        cls: Any = type(value)
+        if issubclass(cls, BaseException):
+            return f"{cls.__name__}: {text_of(value)}"
+        if callable(value) or _is_described(cls):
+            return f"<function {value.__name__}>" if cls is FunctionType else f"<{cls.__name__}>"
+        for base in () if issubclass(cls, enum.Enum) else (str, int, float):
+            if issubclass(cls, base):
+                return base.__getnewargs__(value)[0]
+        try:
+            data = to_json_step(value)
+        except Exception as error:  # it has no attributes, or the serializer of a model has failed
+            _log_description(cls.__name__, type(error).__name__, is_record(cls))
+            return f"<{cls.__name__}>"
+        is_plain = isinstance(data, dict) and not is_record(cls)
+        return {name: each for name, each in data.items() if not name.startswith("_")} if is_plain else data
+
+
+def rendered(value: Any) -> VariableValue:
+    """Returns an object as JSON, or else the name of its class."""
+    fault = scope.fault
+    try:
+        data = _Rendering().data(value)
+        if type(data) is dict:
+            return VariableValue(json_obj=_encode(data))
+        return VariableValue(json_arr=_encode(data)) if type(data) is list else json_value(data)
+    except (
+        *CONVERSION_ERRORS,
+        Fault,
+    ) as error:  # a text has surrogates, or code of the workflow has read what it lacks
+        _log_description(type(value).__name__, type(error).__name__, True)
+        scope.fault = fault
+        return VariableValue(str=f"<{type(value).__name__}>")

@@ -1,0 +1,214 @@
+"""Turns the calls of a workflow into the nodes that the server executes, with their arguments.
+
+`REQUESTS` has a function for each kind of operation. A new kind needs one here, a node in the compiler, and a case in
+`Delivery._settle` of `outcomes.py`.
+"""
+
+from __future__ import annotations
+
+import functools
+import math
+from collections.abc import Callable, Iterable
+from datetime import datetime
+from typing import Any, Protocol
+
+from littlehorse.connection.admin.worker_views_pb2 import EncodedNode
+from littlehorse.connection.admin.workflow_activation_pb2 import UserTaskPrefill
+from littlehorse.definitions.spec_extensions import REPLY_PREFIX
+from littlehorse.durable.activation.borders import CONVERSION_ERRORS, converting, raise_conversion_fault
+from littlehorse.durable.activation.masks import Masks
+from littlehorse.durable.activation.plan import PLAIN_TASK_NODE, CallPlan, VersionPlan, task_node
+from littlehorse.durable.machine import operations as kinds
+from littlehorse.durable.machine.operations import Call
+from littlehorse.durable.machine.scope import Request
+from littlehorse.durable.values.assignments import argument, literal
+from littlehorse.durable.values.assignments import call as server_call
+from littlehorse.durable.values.failures import failure_of, failure_of_class
+from littlehorse.durable.values.prefill import prefilled_results
+from littlehorse.durable.values.user_tasks import user_task_node
+from littlehorse.model import TypeDefinition, VariableValue
+from littlehorse.model.wf_spec_pb2 import Node
+from littlehorse.text.keys import id_of_key
+from littlehorse.text.run_ids import run_id_of
+from littlehorse.values.converter.type_hints import json_value, to_typed_value
+from littlehorse.values.passing.booleans import written_with_numbers
+from littlehorse.values.passing.contents import form_name, recipient
+from littlehorse.worker.calling.masked_texts import MASK
+
+_LAST_MILLISECOND = 253_402_300_799_000
+"""The end of the year 9999, which stands for any later time."""
+
+
+class RequestContext(Protocol):
+    """What the requests of an activation need to know about it."""
+
+    plan: VersionPlan
+    masks: Masks
+    masked_answers: list[Any]
+
+
+def _task(call: Call, context: RequestContext) -> Request:
+    definition = call.target
+    plan = context.plan.call(call.kind, definition, call.place)
+    node = EncodedNode.FromString(task_node(definition.options) if definition.options else PLAIN_TASK_NODE)
+    assignments = node.task.variables
+    for _, value, is_masked in _inputs(call, plan, context.masks):
+        if is_masked:
+            masked = argument(VariableValue.FromString(value), is_masked=True)
+            assignments.add().MergeFromString(masked.SerializeToString())
+        else:
+            assignments.add().literal_value = value
+    return plan.node, node.SerializeToString()
+
+
+def _run(call: Call, context: RequestContext) -> Request:
+    """Serves child runs, independent runs, and the next run of one that continues as new."""
+    plan = context.plan.call(call.kind, call.target, call.place)
+    inputs = {
+        name: argument(VariableValue.FromString(value), is_masked)
+        for name, value, is_masked in _inputs(call, plan, context.masks)
+    }
+    key = dict(call.target.options).get("key")
+    node = Node(run_child_wf={"inputs": inputs, "child_id": key and literal(VariableValue(str=key))})
+    return plan.node, node.SerializeToString()
+
+
+def _inputs(call: Call, plan: CallPlan, masks: Masks) -> list[tuple[str, bytes, bool]]:
+    """Returns the name and the serialized value of each input, and whether it is masked."""
+    values: Iterable[Any] = call.args or ()
+    if call.kwargs or len(call.args or ()) != len(plan.arguments) or not plan.is_positional:
+        values = _bound_arguments(call, plan)
+    inputs = []
+    for parameter, value in zip(plan.arguments, values):  # noqa: B905  # the lengths were compared
+        is_masked = masks.is_active and masks.hides_argument(plan.node, parameter.name, value)
+        try:
+            inputs.append((parameter.input_name, parameter.write(value), is_masked))
+        except Exception as error:
+            raise_conversion_fault(error, f"{parameter.description} cannot be stored", is_masked)
+    return inputs
+
+
+def _bound_arguments(call: Call, plan: CallPlan) -> Iterable[Any]:
+    """Returns a value for each parameter. Raises TypeError as the function itself would."""
+    try:
+        bound = plan.signature.bind(*call.args or (), **call.kwargs or {})
+    except TypeError as error:
+        raise TypeError(f"{call.target.__name__}() {error}") from None
+    bound.apply_defaults()
+    return bound.arguments.values()
+
+
+def _node_of(call: Call, context: RequestContext) -> str:
+    return context.plan.node_of(call.kind, call.target, call.place)
+
+
+def _given(call: Call) -> tuple[Any, ...]:
+    return call.args or ()
+
+
+def _timer(call: Call, context: RequestContext) -> Request:
+    due_ms = math.ceil(min(_given(call)[0] * 1000, _LAST_MILLISECOND))
+    node = Node(sleep={"timestamp": literal(VariableValue(int=max(due_ms, 0)))})
+    return _node_of(call, context), node.SerializeToString()
+
+
+def _receive(call: Call, context: RequestContext) -> Request:
+    name = _node_of(call, context)
+    key = _given(call)[0]
+    if key is None:
+        return name, Node(external_event={}).SerializeToString()
+    assignment = argument(_text(key, "the key of an event"), context.masks.hides_argument(name, "key", key))
+    return name, Node(external_event={"correlation_key": assignment}).SerializeToString()
+
+
+def _handle(call: Call, context: RequestContext) -> Request:
+    return _node_of(call, context), Node(external_event={}).SerializeToString()
+
+
+def _content_writer(content: Any) -> Callable[[Any], VariableValue]:
+    if isinstance(content, (bytes, datetime)):
+        return functools.partial(to_typed_value, definition=TypeDefinition())
+    return json_value
+
+
+def _emit(call: Call, context: RequestContext) -> Request:
+    name = _node_of(call, context)
+    (content,) = _given(call)
+    is_masked = context.masks.hides_argument(name, "content", content)
+    with converting(f"the event {call.target} cannot be stored", is_masked):
+        value = _content_writer(content)(content)
+    return name, Node(throw_event={"content": argument(value, is_masked)}).SerializeToString()
+
+
+def _send(call: Call, context: RequestContext) -> Request:
+    name = _node_of(call, context)
+    content, run_id, run_key, key = _given(call)
+    is_masked = context.masks.hides_argument(name, "content", content)
+    with converting(f"the event {call.target} cannot be stored", is_masked):
+        value = written_with_numbers(_content_writer(content), content)
+    id, text = recipient(run_id, run_key, key)
+    address = VariableValue(str=text, wf_run_id=None if id is None else run_id_of(id))
+    return name, _addressed("to" if run_id is None else "to-id", address, value)
+
+
+def _reply(call: Call, context: RequestContext) -> Request:
+    name = _node_of(call, context)
+    request_id, *outcome = _given(call)
+    address = VariableValue(str=REPLY_PREFIX + id_of_key(request_id))
+    return name, _addressed("to", address, _reply_content(context.masks, *outcome))
+
+
+def _addressed(function: str, address: VariableValue, content: VariableValue) -> bytes:
+    return Node(throw_event={"content": server_call(function, literal(address), literal(content))}).SerializeToString()
+
+
+def _reply_content(masks: Masks, kind: str = "", value: Any = None) -> VariableValue:
+    """Returns the reply with a result, with an exception, or with neither. A result that is no data is an exception."""
+    if not kind:
+        return json_value({})
+    if kind == "failure" and masks.hides_error(value):
+        return json_value({kind: failure_of_class(type(value), MASK)})
+    try:
+        return json_value({kind: failure_of(value) if kind == "failure" else value})
+    except CONVERSION_ERRORS as error:
+        return _reply_content(masks, "failure", TypeError(f"The reply cannot be sent: {error}"))
+
+
+def _ask(call: Call, context: RequestContext) -> Request:
+    name = context.plan.node_of(call.kind, form_name(call.target), call.place)
+    user, group, notes, reassign_after, reassign_to, answers = _given(call)
+    if any(answers is masked for masked in context.masked_answers):  # another user may get the new task
+        prefill = UserTaskPrefill(is_masked=True)
+    else:
+        prefill = UserTaskPrefill(results=prefilled_results(call.target, answers))
+        prefill.is_masked = bool(prefill.results) and context.masks.hides_argument(name, "prefill", answers)
+    options = {"user": user, "group": group, "notes": notes, "reassign_to": reassign_to}
+    texts = {
+        option: argument(_text(text, option), context.masks.hides_argument(name, option, text))
+        for option, text in options.items()
+        if text is not None
+    }
+    return name, user_task_node(texts, reassign_after).SerializeToString() + prefill.SerializeToString()
+
+
+def _text(value: Any, what: str) -> VariableValue:
+    if not isinstance(value, str):
+        raise TypeError(f"{what} is a str, not {type(value).__name__}: put str() around it")
+    return VariableValue(str=str.__str__(value))
+
+
+REQUESTS: dict[str, Callable[[Call, RequestContext], Request]] = {
+    kinds.TASK: _task,
+    kinds.CHILD: _run,
+    kinds.START: _run,
+    kinds.RENEW: _run,
+    kinds.SLEEP: _timer,
+    kinds.DEADLINE: _timer,
+    kinds.RECEIVE: _receive,
+    kinds.HANDLE: _handle,
+    kinds.EMIT: _emit,
+    kinds.SEND: _send,
+    kinds.REPLY: _reply,
+    kinds.ASK: _ask,
+}
+"""Each function raises what its call raises for wrong arguments, and Fault for a value that cannot be stored."""

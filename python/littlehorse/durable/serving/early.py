@@ -1,0 +1,229 @@
+"""Executes the activation that follows a task before the task is reported, to send both together (03/E-1183).
+
+A task arrives with a *preview*: the request of the activation that would follow its success. The worker puts the task's
+result into that request, executes the activation, and appends its result to the report. That saves a trip to the server
+and a write to its log for each task.
+
+The server discards the result if the run has changed meanwhile. Its code has then run in vain, so a preview is used
+only if nothing that the worker knows of could cause that.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+import time
+from typing import TYPE_CHECKING
+
+import littlehorse.worker as settings  # read at use, so that tests can patch them
+from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask, EncodedEarlyActivation
+from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult
+from littlehorse.durable.activation.borders import json_data
+from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.serving.cache import RUNS
+from littlehorse.durable.serving.states import state_for
+from littlehorse.durable.serving.versions import Version
+from littlehorse.worker.attempt import RunningAttempt
+from littlehorse.worker.calling.activations import ActivationHost, ActivationPreview, CannotExecute
+
+if TYPE_CHECKING:
+    from littlehorse.durable.serving.worker import Activations
+
+_BYTES_MAX = 64 << 10
+"""Maximum size of an output, and of the result of an activation. With the request, they fit into a session's call."""
+
+_NESTING_MAX = 64
+"""Depth of JSON that the server accepts. The converter refuses everything else that it would refuse or round."""
+
+_CLOCK_LAG_MAX = 0.05
+"""Time by which the worker's clock may be behind the server's, in seconds. A timer may end early by that much."""
+
+_LATE_SECONDS = 5
+"""Time for which an activation that has missed its report waits for its task."""
+
+
+class _RunPreviews(dict[int, "EarlyActivation"]):
+    """The previews of a run's tasks in this process, by their operations. The lock orders their activations."""
+
+    def __init__(self) -> None:
+        self.lock = threading.Lock()
+
+
+class Previews:
+    """The previews of one workflow whose tasks are running."""
+
+    def __init__(self) -> None:
+        self.runs: dict[str, _RunPreviews] = {}
+        self.late: dict[str, EarlyActivation] = {}
+        """The activations that were too slow or too large for their reports, or have raised an exception."""
+
+    def on_activated(self, request: ActivationRequest, new_state: bytes) -> None:
+        """Has the previews of a run continue from the state that an activation of this worker has left."""
+        for preview in list(self.runs.get(request.run_id, {}).values()):
+            if preview.request is not request and preview.request.state == request.state != new_state:
+                preview.request.state = new_state
+                for name in ("variables", "assignments", "changes", "older"):
+                    preview.request.ClearField(name)
+
+    def late_result(self, request: ActivationRequest) -> ActivationResult | None:
+        """Returns or raises the outcome of the activation that has begun early with this request, if there is one."""
+        early = self.late.pop(request.run_id, None)
+        return early.outcome() if early is not None and early.answers(request) else None
+
+    def forget_late(self, run_id: str, identity: int) -> None:
+        """Drops a late activation whose task has gone to another worker."""
+        if id(self.late.get(run_id)) == identity:
+            self.late.pop(run_id, None)
+
+
+class EarlyActivation(ActivationPreview):
+    """The activation that would follow an attempt. `delivered` is the task that the server has sent for it."""
+
+    _has_begun_code = False
+    _is_abandoned = False
+    _outcome: ActivationResult | BaseException | None = None
+
+    def __init__(
+        self,
+        host: ActivationHost,
+        delivered: DeliveredTask,
+        attempt: RunningAttempt,
+        activations: Activations,
+        previews: Previews,
+    ) -> None:
+        self.host = host
+        self.delivered = delivered
+        self._attempt = attempt
+        self._activations = activations
+        self._previews = previews
+        self.request = ActivationRequest.FromString(delivered.variables[-1].value.bytes)
+        self._run_id = self.request.run_id
+        self._assumed = self.request.outcomes[0]
+        """The outcome of the attempt, which has no value yet."""
+        if (of_run := previews.runs.get(self._run_id)) is None:
+            of_run = previews.runs[self._run_id] = _RunPreviews()
+        self._of_run = of_run
+        of_run[self._assumed.operation] = self
+
+    def discard(self) -> None:
+        """See `ActivationPreview`."""
+        if self._of_run.get(operation := self._assumed.operation) is self:
+            self._of_run.pop(operation, None)
+            if not self._of_run:
+                self._previews.runs.pop(self._run_id, None)
+
+    def abandon(self) -> None:
+        """See `ActivationPreview`."""
+        self._is_abandoned = True
+        self.discard()
+        if self._has_begun_code:
+            self._keep_for_its_task()
+
+    def execute(self) -> bytes:
+        """See `ActivationPreview`."""
+        with self._of_run.lock:
+            try:
+                output = self._attempt.output
+                if output is None or not (now_ms := self._now_ms(output)) or (found := self._take_state()) is None:
+                    return b""
+                return self._activate(*found, output, now_ms)
+            finally:
+                self.discard()
+
+    def _now_ms(self, output: bytes) -> int:
+        """Returns the time of the activation; 0 unless the server will probably take the output and the result."""
+        attempt = self._attempt
+        if self._is_abandoned or attempt.cancellation is not None:
+            return 0
+        if attempt.delivered.attempt_number:  # the workflow's code may have ended the previous worker before its report
+            return 0
+        if len(output) > _BYTES_MAX or output.count(b"[") + output.count(b"{") > _NESTING_MAX:
+            return 0
+        now = time.monotonic()
+        if now + settings.EARLY_WAIT_SECONDS >= attempt.lease_end:
+            return 0
+        claimed_ms = self.request.now_ms
+        age = time.time() - claimed_ms / 1000
+        elapsed = now - attempt.received
+        is_recent_and_clocks_agree = elapsed - _CLOCK_LAG_MAX <= age <= settings.PREVIEW_SECONDS
+        return claimed_ms + int(1000 * max(age, elapsed)) if is_recent_and_clocks_agree else 0
+
+    def _take_state(self) -> tuple[Version, RunState] | None:
+        """Returns the state if it has the worker's own version, and only this process can give it an outcome."""
+        versions = self._activations.versions
+        if self.delivered.variables[0].value.str != versions.own_header:
+            return None
+        try:
+            version = versions.get(self, self.delivered.source.wf_spec_id, versions.own_header)
+            if (external := version.program.facts["external"]) and self._attempt.delivered.task_def_id.name in external:
+                return None
+            state = state_for(self, version, self.request, may_read_rows=False)
+        except CannotExecute:  # the activation that follows the report says why
+            return None
+        if state is None:
+            return None
+        if not state.loop.operations.keys() <= self._of_run.keys():
+            RUNS.put(self._run_id, state)
+            return None
+        return version, state
+
+    def _activate(self, version: Version, state: RunState, output: bytes, now_ms: int) -> bytes:
+        request = self.request
+        request.now_ms = now_ms
+        request.ClearField("changes")
+        request.ClearField("older")
+        early = EncodedEarlyActivation()
+        early.request = request.SerializeToString()
+        self._assumed.value.MergeFromString(output)
+        state.notes["clock"] = state.time_of(now_ms)  # the next activation's time must not be earlier
+        self._has_begun_code = True
+        try:
+            result = self._outcome = self._activations.activate(self, version, state, request)
+        except BaseException as error:  # the activation's own task reports it
+            self._outcome = error
+            self._keep_for_its_task()
+            return b""
+        serialized = result.SerializeToString()
+        if self._is_abandoned or len(serialized) > _BYTES_MAX:
+            self._keep_for_its_task()
+            return b""
+        if len(self._of_run) > 1:
+            self._previews.on_activated(request, state.id)
+        early.task_def_name = self.host.task_def_name
+        early.result = serialized
+        for step in result.steps[:]:
+            early.next_nodes.append(step.node_name)
+        return early.SerializeToString()
+
+    def _keep_for_its_task(self) -> None:
+        """Keeps the outcome, so that the code does not run twice if this worker gets the activation's task."""
+        self._previews.late[self._run_id] = self
+        loop = self.host.loop
+        with contextlib.suppress(RuntimeError):  # the loop was closed
+            loop.call_soon_threadsafe(
+                loop.call_later, _LATE_SECONDS, self._previews.forget_late, self._run_id, id(self)
+            )
+
+    def answers(self, request: ActivationRequest) -> bool:
+        """Returns whether the server has the request that was assumed."""
+        if len(request.outcomes) != 1 or abs(request.now_ms - self.request.now_ms) > 1000 * _LATE_SECONDS:
+            return False
+        has_same_value = json_data(request.outcomes[0].value) == json_data(self._assumed.value)
+        return has_same_value and _circumstances(request) == _circumstances(self.request)
+
+    def outcome(self) -> ActivationResult | None:
+        """Waits for the end of the activation, and returns its result or raises its exception."""
+        with self._of_run.lock:
+            if isinstance(self._outcome, BaseException):
+                raise self._outcome
+            return self._outcome
+
+
+def _circumstances(request: ActivationRequest) -> ActivationRequest:
+    """Returns a request without its rows, its time, and the value of its outcome."""
+    copy = ActivationRequest()
+    copy.CopyFrom(request)
+    for name in ("changes", "older", "now_ms"):
+        copy.ClearField(name)
+    copy.outcomes[0].ClearField("value")
+    return copy

@@ -1,0 +1,77 @@
+"""Gets the state that an activation continues from, and keeps the state that it leaves."""
+
+from __future__ import annotations
+
+from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, StateChange
+from littlehorse.connection.client_settings import CODE_KEY
+from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.serving.cache import RUNS
+from littlehorse.durable.serving.transfer import read_changes
+from littlehorse.durable.serving.versions import Version
+from littlehorse.durable.state.loading import DamagedRows
+from littlehorse.worker.calling.activations import ActivationCall, CannotExecute
+
+_RELOADED_BYTES_MAX = 8 << 10
+"""Size up to which a state comes with the next request, so that loading it costs little."""
+
+
+def state_for(
+    call: ActivationCall, version: Version, request: ActivationRequest, may_read_rows: bool = True
+) -> RunState | None:
+    """Returns the requested state. Raises CannotExecute.
+
+    Without `may_read_rows`, it returns None instead of calling the server for the rows that the request lacks.
+    """
+    state_id = request.state
+    if not state_id:
+        return RunState(version.program)
+    kept = RUNS.take(request.run_id)
+    if kept is not None and kept.program is not version.program:
+        kept = None
+    if kept is not None and kept.id == state_id:
+        return kept
+    has_all_rows = request.changes and not request.HasField("older")
+    if kept is not None and (may_read_rows or any(change.base == kept.id for change in request.changes)):
+        if (state := _build(version, read_changes(call, request, kept.id), kept)) is not None:
+            return state
+    elif kept is not None and not has_all_rows:
+        RUNS.put(request.run_id, kept)
+    return _build(version, read_changes(call, request, b""), None) if may_read_rows or has_all_rows else None
+
+
+def _build(version: Version, changes: list[StateChange], kept: RunState | None) -> RunState | None:
+    """Loads a whole state with its changes, or applies changes to the kept state. Returns None if they do not apply."""
+    trust = version.trust
+    signers = {trust.remove_signature(version.program.bundle.code_digest, change) for change in changes}
+    if trust.keys and None in signers and not version.has_own_code:
+        raise CannotExecute(
+            f"The run has another version than this worker, and its state is not signed with {CODE_KEY}. Let a "
+            f"worker of its version continue it with that key, or add the earlier key: {CODE_KEY}=NEW,OLD"
+        )
+    try:
+        if kept is not None and changes[0].base:
+            if not kept.catch_up(changes):
+                return None
+            state = kept
+        else:
+            state = RunState.load(version.program, changes)
+            version.resumed_nodes.add(_node_of(state))
+    except DamagedRows as error:
+        raise CannotExecute(f"The state of the run cannot be loaded here: {error}") from error
+    if trust.keys and signers != {trust.keys[0]}:
+        state.must_write_whole = True  # so that the present key has signed all of it
+    return state
+
+
+def keep(version: Version, state: RunState, run_id: str, result: ActivationResult) -> None:
+    """Signs the rows of a result that has a change, and keeps the state for the next activation."""
+    if version.trust.keys:
+        version.trust.sign_rows(version.program.bundle.code_digest, result.change)
+    # Shortcuts may end the run, of which no worker learns. Its memory is only worth it where runs do come back.
+    may_end_unseen = result.allows_shortcuts and state.whole_bytes + state.chain_bytes <= _RELOADED_BYTES_MAX
+    if not may_end_unseen or _node_of(state) in version.resumed_nodes:
+        RUNS.put(run_id, state)
+
+
+def _node_of(state: RunState) -> str | None:
+    return state.loop.main.node if state.loop.main is not None else None

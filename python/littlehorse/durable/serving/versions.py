@@ -1,0 +1,100 @@
+"""Finds the code of any version of a workflow, and keeps the programs that are in use."""
+
+from __future__ import annotations
+
+import threading
+import time
+from dataclasses import dataclass, field, replace
+
+from littlehorse.connection.admin.workflow_code_pb2 import WfSpecCode
+from littlehorse.durable.activation.live import older_functions
+from littlehorse.durable.activation.program import OwnCode, Program
+from littlehorse.durable.format.bundle import LIVE_PARAMETERS, Bundle, digests_in
+from littlehorse.durable.serving.trust import Trust
+from littlehorse.model.object_id_pb2 import WfSpecId
+from littlehorse.worker.calling.activations import ActivationCall, CannotExecute
+
+VERSIONS_MAX = 256
+"""Number of the versions of one workflow that a worker keeps loaded. That is a year of daily releases."""
+
+UNUSED_SECONDS = 600
+"""Time without an activation after which a version is dropped when another one is loaded."""
+
+_Key = tuple[str, tuple[str, ...], str, str]
+"""The tenant, the keys, the name of the workflow, and the header."""
+
+
+@dataclass(slots=True)
+class Version:
+    """A loaded version of a workflow."""
+
+    program: Program
+    trust: Trust
+    has_own_code: bool
+    """Whether it has the code that this process has compiled. Its computed constants may differ."""
+    last_used: float = 0
+    resumed_nodes: set[str | None] = field(default_factory=set)
+    """The nodes at which the workflow function was in the states that had to be loaded."""
+
+
+class Versions:
+    """The versions of a workflow. A *header* is the first input of a version's activations, and has its digests."""
+
+    def __init__(self, own: OwnCode) -> None:
+        self._own = own
+        self.own_header = own.bundle.header
+        self._versions: dict[_Key, Version] = {}
+        self._loading = threading.Lock()
+
+    def get(self, call: ActivationCall, id: WfSpecId, header: str) -> Version:
+        """Returns a version. Raises CannotExecute if it cannot be loaded, or must not be."""
+        key = call.host.tenant, call.host.code_keys, id.name, header
+        version = self._versions.get(key) or self._load(call, id, key)
+        version.last_used = time.monotonic()
+        return version
+
+    def forget(self, version: Version) -> None:
+        """Drops a version, so that the next activation loads it again."""
+        with self._loading:
+            self._versions = {key: other for key, other in self._versions.items() if other is not version}
+
+    def _load(self, call: ActivationCall, id: WfSpecId, key: _Key) -> Version:
+        tenant, keys, workflow, header = key
+        trust = Trust(tenant, workflow, keys)
+        own = self._own.bundle
+        code = None if digests_in(header) == digests_in(own.header) else call.rpc("GetWfSpecCode", id)
+        with self._loading:
+            if key in self._versions:
+                return self._versions[key]
+            try:
+                program = Program(own if code is None else self._bundle(trust, header, code), self._own)
+            except CannotExecute as error:
+                number = f"version {id.major_version}.{id.revision} of {workflow}"
+                raise CannotExecute(f"This worker cannot execute {number}: {error}", is_of_version=True) from error
+            now = time.monotonic()
+            version = Version(program, trust, program.bundle.code_digest == own.code_digest, now)
+            recent = [item for item in self._versions.items() if item[1].last_used > now - UNUSED_SECONDS]
+            recent.sort(key=lambda item: item[1].last_used, reverse=True)
+            self._versions = dict(recent[: VERSIONS_MAX - 1]) | {key: version}  # other threads read it without the lock
+            return version
+
+    def _bundle(self, trust: Trust, header: str, code: WfSpecCode) -> Bundle:
+        """Returns the stored code. Of a version with the worker's own code, it takes only the computed constants."""
+        own = self._own.bundle
+        digests = digests_in(header)
+        has_own_code = digests[0] == own.code_digest
+        if trust.workflow != own.code["workflow"]:
+            code.deployer = ""  # of a former child, only a signature shows that it was part of this program
+        # Constants decide what code does, such as the account of a payout. So a key must have signed them too.
+        if (trust.keys or not has_own_code) and (refusal := trust.refusal(header, code)):
+            raise CannotExecute(refusal)
+        try:
+            stored = Bundle.from_bytes(code.bundle)
+        except ValueError as error:
+            raise CannotExecute(f"its stored code is damaged ({error})") from error
+        bundle = replace(own, data=stored.data) if has_own_code else stored
+        if (bundle.code_digest, bundle.data_digest) != digests:
+            raise CannotExecute("its stored code does not match the digest in its WfSpec")
+        if reason := next(older_functions(bundle.lines.get(LIVE_PARAMETERS, {})), None):
+            raise CannotExecute(reason)
+        return bundle

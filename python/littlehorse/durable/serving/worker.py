@@ -1,0 +1,88 @@
+"""Serves the TaskDef `WORKFLOW-python-step`: finds the code and the state of a run, and executes its activation."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from inspect import Parameter
+from typing import TYPE_CHECKING, Any
+
+from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
+from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult
+from littlehorse.durable import compat
+from littlehorse.durable.activation.execution import activate
+from littlehorse.durable.activation.program import OwnCode
+from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.migration.rows import migrate, refusal
+from littlehorse.durable.serving.early import EarlyActivation, Previews
+from littlehorse.durable.serving.states import keep, state_for
+from littlehorse.durable.serving.transfer import report_of
+from littlehorse.durable.serving.versions import Version, Versions
+from littlehorse.values.passing.conditions import has_own_code
+from littlehorse.worker.attempt import RunningAttempt
+from littlehorse.worker.calling.activations import ActivationCall, ActivationHost, CannotExecute
+from littlehorse.worker.calling.traits import TaskTraits, set_traits
+
+if TYPE_CHECKING:
+    from littlehorse.durable.definitions import WorkflowDefinition
+
+
+class Activations:
+    """Implements `ActivationFunction` for one workflow, in any of its versions.
+
+    `validated` has its parameters with validators, which the stored code does not have.
+    """
+
+    def __init__(self, own: OwnCode, validated: Sequence[Parameter] = ()) -> None:
+        self.versions = Versions(own)
+        self._validated = validated
+        self._previews = Previews()
+
+    def execute(self, call: ActivationCall) -> bytes:
+        """See `ActivationFunction`."""
+        inputs = call.delivered.variables
+        request = ActivationRequest.FromString(inputs[-1].value.bytes)
+        if self._previews.late and (result := self._previews.late_result(request)) is not None:
+            return report_of(call, result)
+        version = self.versions.get(call, call.delivered.source.wf_spec_id, inputs[0].value.str)
+        state = state_for(call, version, request)
+        assert state is not None
+        if request.HasField("migration"):
+            return report_of(call, self._migrate(call, state, request))
+        result = self.activate(call, version, state, request)
+        self._previews.on_activated(request, state.id)
+        return report_of(call, result)
+
+    def preview(self, host: ActivationHost, delivered: DeliveredTask, attempt: RunningAttempt) -> EarlyActivation:
+        """See `ActivationFunction`."""
+        return EarlyActivation(host, delivered, attempt, self, self._previews)
+
+    def activate(
+        self, call: ActivationCall, version: Version, state: RunState, request: ActivationRequest
+    ) -> ActivationResult:
+        """Executes an activation, and keeps the state that it leaves."""
+        validated = self._validated if version.has_own_code and not state.id else ()
+        result = call.in_hooks(activate, state, request, validated)
+        if state.is_program_changed:
+            self.versions.forget(version)
+        elif result.HasField("change"):
+            keep(version, state, request.run_id, result)
+        return result
+
+    def _migrate(self, call: ActivationCall, state: RunState, request: ActivationRequest) -> ActivationResult:
+        try:
+            version = self.versions.get(call, request.migration.destination, request.migration.header)
+        except CannotExecute as error:  # the run would otherwise wait for ever if no worker can
+            return refusal(str(error))
+        has_parent = call.task.task_run_id.wf_run_id.HasField("parent_wf_run_id")
+        result = call.in_hooks(migrate, state, request, version.program, has_parent)
+        if result.HasField("change"):
+            version.trust.sign_rows(version.program.bundle.code_digest, result.change)
+        return result
+
+
+def step_functions(definition: WorkflowDefinition[..., Any], own: OwnCode) -> dict[str, Callable[..., Any]]:
+    """Returns the task function of a workflow by the name of its TaskDef. It also serves runs of earlier releases."""
+    function = compat.step_function(definition)
+    validated = list(filter(has_own_code, definition.signature.parameters.values()))
+    set_traits(function, TaskTraits(activations=Activations(own, validated)))
+    return {compat.task_of_workflow(definition.name): function}

@@ -1,0 +1,58 @@
+"""Provides the one pool of threads in which all tasks and activations of a process run.
+
+The thread that has finished last is used first, so a process keeps only as many threads as it runs calls at once. That
+matters to libraries with a database connection per thread. The pool has no limit: the slots of the functions are one.
+"""
+
+from __future__ import annotations
+
+import itertools
+import os
+import threading
+from collections.abc import Callable
+from queue import Empty, SimpleQueue
+
+IDLE_SECONDS = 60
+"""Time without a call after which a thread ends."""
+
+Call = Callable[[], Callable[[], object]]
+"""Does some work, and returns the function that announces its end. The thread is free again before that is called."""
+
+_idle: list[SimpleQueue[Call]] = []
+_numbers = itertools.count(1)
+
+
+def start_in_thread(call: Call) -> None:
+    """Has a daemon thread make a call, which must not raise. Raises RuntimeError if no thread can be started."""
+    try:
+        inbox = _idle.pop()
+    except IndexError:
+        inbox = SimpleQueue()
+        threading.Thread(target=_serve, args=(inbox,), name=f"lh-task_{next(_numbers)}", daemon=True).start()
+    inbox.put(call)
+
+
+def _serve(inbox: SimpleQueue[Call]) -> None:
+    while True:
+        try:
+            announce = inbox.get(timeout=IDLE_SECONDS)()
+        except Empty:
+            if _retire(inbox):
+                return
+            continue
+        _idle.append(inbox)
+        announce()
+        del announce  # it leads to arguments, results and the states of runs, which may be erased
+
+
+def _retire(inbox: SimpleQueue[Call]) -> bool:
+    """Takes a thread out of the pool. Returns False if a caller has just taken it."""
+    try:
+        _idle.remove(inbox)
+    except ValueError:
+        return False
+    return True
+
+
+if hasattr(os, "register_at_fork"):  # not on Windows
+    os.register_at_fork(after_in_child=_idle.clear)

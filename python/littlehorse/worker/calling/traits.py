@@ -1,0 +1,44 @@
+"""Describes what the decorators of `littlehorse.durable` tell a worker about a function."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from littlehorse.config import LHConfig
+    from littlehorse.worker.calling.activations import ActivationFunction
+
+_ATTRIBUTE = "_lh_traits"
+
+
+@dataclass(frozen=True, slots=True)
+class TaskTraits:
+    """The options of a function with `@task`, or the activations of a workflow. Any other function has the defaults."""
+
+    schemas: Callable[[], Mapping[str, Any]] | None = None
+    """Returns the JSON Schemas of the inputs and the result. Every function with `@task` has it."""
+    result_name: str = ""
+    """How errors refer to the result, as in "the result of charge"."""
+    heartbeat_timeout: float | None = None
+    is_final: Callable[[BaseException], bool] | None = None
+    """Returns whether a retry is useless after an exception."""
+    store_options: Callable[[LHConfig], None] | None = None
+    """Stores the options for the jobs of the task, unless a deployment has."""
+    activations: ActivationFunction | None = None
+    """Executes the activations of a Python workflow, whose tasks have a further input (03/E-1102)."""
+
+
+_DEFAULTS = TaskTraits()
+
+
+def traits_of(function: object) -> TaskTraits:
+    """Returns the traits of any function. A wrapper has those of its function if it has copied the attributes."""
+    traits = getattr(function, _ATTRIBUTE, None)
+    return traits if isinstance(traits, TaskTraits) else _DEFAULTS
+
+
+def set_traits(function: object, traits: TaskTraits) -> None:
+    """Gives a function its traits."""
+    setattr(function, _ATTRIBUTE, traits)

@@ -1,0 +1,312 @@
+"""Takes the attempts of one connection from their arrival to their reports (PY-34 to PY-36).
+
+    task:        arrives ──► asyncio task: turn, function ──► batch: next activation ──► report
+    activation:  arrives ─────────────────────────────────► batch: the activation ───► report
+
+An activation gets an asyncio task only if it is late, slow or fails.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Callable, Coroutine, Sequence
+from functools import partial
+from typing import TYPE_CHECKING
+
+import littlehorse.worker as settings  # read at use, so that tests can patch them
+from littlehorse.config import LHConfig
+from littlehorse.connection.admin.worker_views_pb2 import TaskDelivery
+from littlehorse.logs import Log
+from littlehorse.model.service_pb2 import ScheduledTask
+from littlehorse.worker.attempt import Cancellation, RunningAttempt
+from littlehorse.worker.attempt_watch import AttemptWatch
+from littlehorse.worker.batch import ReportBatch
+from littlehorse.worker.calling.activations import (
+    ActivationCall,
+    ActivationHost,
+    ActivationPreview,
+    CannotExecute,
+    call_admin,
+)
+from littlehorse.worker.calling.misfits import Misfits
+from littlehorse.worker.execution import await_activation, await_preview, run_task
+from littlehorse.worker.hand_back import report_of_cancelled
+from littlehorse.worker.progress import ProgressSender
+from littlehorse.worker.reporting import ReportSender
+from littlehorse.worker.reports import encode_report
+from littlehorse.worker.session.heartbeats import Heartbeats
+from littlehorse.worker.session.worker_session import WorkerSession
+from littlehorse.worker.slots import PollStream, Slots
+from littlehorse.worker.task import LHTask
+
+if TYPE_CHECKING:
+    from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub
+
+_log = Log("worker.connection", former="LHConnection")
+
+
+class Dispatcher:
+    """Executes and reports the attempts that one server delivers for a function. Must be created in the event loop.
+
+    Parameters: `servers` returns the addresses of all servers, its own one first; `heartbeat_timeout` is that of the
+    attempts that the `session` delivers, in seconds, or 0.
+
+    Attributes:
+        running: The attempts that wait for their turns or whose code runs, by their asyncio tasks.
+    """
+
+    def __init__(
+        self,
+        task: LHTask,
+        config: LHConfig,
+        servers: Callable[[], Sequence[str]],
+        session: WorkerSession | None,
+        slots: Slots,
+        misfits: Misfits,
+        heartbeat_timeout: float,
+    ) -> None:
+        self.slots = slots
+        self.running: dict[asyncio.Task[None], RunningAttempt] = {}
+        self._task = task
+        self._config = config
+        self._servers = servers
+        self._misfits = misfits
+        self._server = servers()[0]
+        self._loop = asyncio.get_running_loop()
+        self._input_count = len(task.task_def.input_vars)
+        self._unreported: set[RunningAttempt] = set()
+        self._has_reported = asyncio.Event()
+        self._spawned: set[asyncio.Task[None]] = set()
+        self._is_handing_back = self._is_closed = False
+        self._client = self._client_of(self._server)
+        self._call_admin = partial(call_admin, config, servers)
+        self._batch = ReportBatch.of_running_loop()
+        self._reports = ReportSender(session, self._clients, self._spawn, self._on_reported)
+        self._progress = ProgressSender(self._server, config, servers)
+        self._watch = AttemptWatch(self._server, config, f"watch {task.task_name}", self.running, servers)
+        self._watch.session = self._progress.session = session
+        self._heartbeats = None
+        if session is not None and heartbeat_timeout:
+            self._heartbeats = Heartbeats(session, self._watch, heartbeat_timeout, self._unreported)
+        self._hosts = {} if session is None else session.activation_hosts
+        self._host = None
+        if task.activate is not None:
+            self._host = ActivationHost(task.activate, task.task_name, config, servers, task.hooks)
+            self._hosts[task.task_name] = self._host
+        if slots.prefetch is not None:
+            slots.prefetch.timeouts.append(self._shortest_timeout)
+
+    def _shortest_timeout(self) -> float:
+        return self._watch.shortest_timeout
+
+    def _client_of(self, server: str) -> LittleHorseAsyncStub:
+        return self._config.stub(server, name=self._task.task_name, async_channel=True)
+
+    def _clients(self) -> list[LittleHorseAsyncStub]:
+        return [self._client, *map(self._client_of, self._servers()[1:])]
+
+    def connect(self) -> LittleHorseAsyncStub:
+        """Returns the client for a new stream of polls."""
+        self._watch.on_connected()
+        self._client = self._client_of(self._server)
+        return self._client
+
+    # ---- the way of an attempt
+
+    def on_deliveries(self, stream: PollStream, deliveries: Sequence[TaskDelivery]) -> None:
+        """Starts the tasks of responses. After a response without a task, the next poll is delayed (TW-34b)."""
+        for delivery in deliveries:
+            polled = stream.pending.popleft() if stream.pending else time.monotonic()
+            if not delivery.HasField("result"):
+                _log.of(self._task.task_name).info("no task at %s; polling again later", self._server)
+                self._loop.call_later(settings.POLL_TASK_INTERVAL_SECONDS, self.slots.release)
+                continue
+            attempt = RunningAttempt(delivery.result, self._progress, self._watch)
+            self._unreported.add(attempt)
+            self._watch.on_received(attempt, polled)
+            if self._heartbeats is not None and stream.is_in_session:
+                self._heartbeats.begin(attempt)
+            if self._is_handing_back:
+                attempt.cancel(Cancellation.SHUTDOWN)
+            if self._host is not None and len(attempt.delivered.variables) > self._input_count:
+                self._start_activation(attempt, self._host)
+            else:
+                self._start_task(attempt)
+
+    def _start_task(self, attempt: RunningAttempt) -> None:
+        attempt.is_extra = self.slots.unfinished >= self.slots.limit
+        self.slots.unfinished += 1
+        preview = None
+        if self._hosts and self._task.has_checked_result and settings.USE_EARLY_ACTIVATIONS:
+            delivered = attempt.delivered.activation_preview
+            if (host := self._hosts.get(delivered.task_def_id.name)) is not None:
+                preview = host.function.preview(host, delivered, attempt)
+        self.running[self._loop.create_task(self._work_on(attempt, preview, None))] = attempt
+
+    def _start_activation(self, attempt: RunningAttempt, host: ActivationHost) -> None:
+        call = ActivationCall(host, attempt.delivered)
+        if self._watch.needs_confirmation(attempt) or attempt.cancellation is not None or attempt.is_overdue():
+            self.running[self._loop.create_task(self._work_on(attempt, None, call))] = attempt
+            return
+        attempt.has_begun = True
+        attempt.activation = call
+        if self.slots.prefetch is not None:
+            self.slots.prefetch.count(0)  # if it turns out to be slow, it is counted again
+        self._batch.add(self, attempt)
+
+    async def _work_on(
+        self, attempt: RunningAttempt, preview: ActivationPreview | None, call: ActivationCall | None
+    ) -> None:
+        """Executes a task, or else the activation `call`, and has the outcome reported."""
+        work = attempt.work = asyncio.current_task()
+        assert work is not None
+        try:
+            if call is not None:
+                await self._run_activation(attempt, call)
+            else:
+                if not self.slots.take_turn(attempt):
+                    await self.slots.wait_for_turn(attempt)
+                if self._watch.needs_confirmation(attempt):
+                    await attempt.confirm()
+                await run_task(self._task, attempt, self._client, self._call_admin)
+        except CannotExecute as error:
+            attempt.work = None  # nothing is left to cancel
+            attempt.report = await self._misfits.decline(attempt.task, error, self._config.task_worker_id)
+        except GeneratorExit:  # the event loop was closed
+            raise
+        except BaseException:  # after a cancellation, functions may raise anything
+            if self._is_closed or not attempt.is_interrupted:
+                self.slots.release()
+                self._on_reported(attempt)
+                raise
+            self._spawn(self._hand_back(attempt))
+            return
+        finally:
+            attempt.work = None
+            del self.running[work]
+            if not attempt.is_in_thread:
+                attempt.ended = time.monotonic()
+            if call is None:
+                self.slots.end_turn(attempt)
+            if preview is not None and attempt.output is None:
+                preview.discard()
+        if attempt.output is not None:
+            attempt.activation = preview
+        if attempt.sent_progress is None:
+            self._batch.add(self, attempt)
+        else:
+            self._spawn(self._report_after_progress(attempt))
+
+    async def _run_activation(self, attempt: RunningAttempt, call: ActivationCall) -> None:
+        if not attempt.has_begun:
+            if self._watch.needs_confirmation(attempt) or attempt.is_overdue():
+                await attempt.confirm()
+            attempt.begin()
+            self._batch.threads.execute([call])
+        await await_activation(attempt, call)
+        if self.slots.prefetch is not None:
+            self.slots.prefetch.count(time.monotonic() - attempt.received)
+
+    def await_activation(self, attempt: RunningAttempt) -> None:
+        """See `Reporter`."""
+        if isinstance(call := attempt.activation, ActivationPreview):
+            self._spawn(self._report_after_preview(attempt, call))
+        elif not self._is_closed:
+            self.running[self._loop.create_task(self._work_on(attempt, None, call))] = attempt
+            self._watch.on_continued()
+
+    async def _report_after_preview(self, attempt: RunningAttempt, preview: ActivationPreview) -> None:
+        await await_preview(attempt, preview)
+        self._batch.add(self, attempt)
+
+    async def _report_after_progress(self, attempt: RunningAttempt) -> None:
+        assert attempt.sent_progress is not None
+        await attempt.sent_progress.flush()  # followers get the progress before the result
+        self._batch.add(self, attempt)
+
+    async def _hand_back(self, attempt: RunningAttempt) -> None:
+        """Returns an attempt whose function was interrupted or never called."""
+        self.slots.release()
+        report = report_of_cancelled(attempt)
+        if attempt.sent_progress is not None:
+            await attempt.sent_progress.flush()
+        if report is None:
+            self._on_reported(attempt)
+        else:
+            self._reports.hand_back(attempt, report)
+
+    def send_report(self, attempt: RunningAttempt, timestamp: bytes) -> None:
+        """See `Reporter`."""
+        self._reports.send(attempt, encode_report(attempt, timestamp))
+        attempt.activation = None  # a preview refers to its attempt, so both would wait for the garbage collector
+
+    def _on_reported(self, attempt: RunningAttempt) -> None:
+        self._unreported.discard(attempt)
+        if self._watch.is_draining:
+            self._has_reported.set()
+
+    def _spawn(self, coroutine: Coroutine[object, object, None]) -> None:
+        """Runs a coroutine until the dispatcher is closed."""
+        if self._is_closed:
+            coroutine.close()
+            return
+        spawned = self._loop.create_task(coroutine)
+        self._spawned.add(spawned)  # asyncio holds only weak references to its tasks
+        spawned.add_done_callback(self._spawned.discard)
+
+    # ---- the end
+
+    def drain(self) -> None:
+        """Must be called when the connection accepts no more tasks."""
+        self._watch.is_draining = True
+        if self._host is not None and self._hosts.get(self._task.task_name) is self._host:
+            del self._hosts[self._task.task_name]
+
+    async def wait_for_reports(self, ignores_running: bool = False) -> None:
+        """Returns when all attempts are reported. Must be called after `drain`."""
+        while len(self._unreported) > (len(self.running) if ignores_running else 0):
+            self._has_reported.clear()
+            await self._has_reported.wait()
+
+    async def hand_back(self) -> None:
+        """See `LHConnection.hand_back`."""
+        self._is_handing_back = True
+        for attempt in self.running.values():
+            attempt.cancel(Cancellation.SHUTDOWN)
+        if self.running:
+            await asyncio.wait(self.running, timeout=settings.HAND_BACK_SECONDS / 2)
+        for attempt in self._awaited_attempts():
+            _log.about(attempt.task).warning("it did not stop; the worker waits until it ends or times out")
+        while self._awaited_attempts():
+            await asyncio.wait(self.running, timeout=settings.WATCH_INTERVAL_SECONDS)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(settings.HAND_BACK_SECONDS):
+                await self.wait_for_reports(ignores_running=True)
+
+    def _awaited_attempts(self) -> list[RunningAttempt]:
+        """Returns the running attempts whose results the server would still accept."""
+        return [each for each in self.running.values() if not each.has_ended()]
+
+    def running_task(self, work: object) -> ScheduledTask | None:
+        """See `LHConnection.running_task`."""
+        attempt = self.running.get(work)  # type: ignore[call-overload]
+        return None if attempt is None else attempt.task
+
+    def close(self) -> None:
+        """Cancels all attempts, and reports none any more."""
+        self.drain()
+        self._is_closed = True
+        self._watch.close()
+        self._progress.close()
+        for work, attempt in self.running.items():
+            attempt.work = None  # it is cancelled below, even if it waits for a thread
+            attempt.cancel(Cancellation.SHUTDOWN)
+            work.cancel()
+        for spawned in self._spawned:
+            spawned.cancel()
+        if self._heartbeats is not None:
+            self._heartbeats.close()
+        if self.slots.prefetch is not None:
+            self.slots.prefetch.timeouts.remove(self._shortest_timeout)

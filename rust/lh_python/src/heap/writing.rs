@@ -1,0 +1,285 @@
+//! Writes rows as JSON, and gives a row to each object that a part refers to for the first time.
+
+use pyo3::{
+    exceptions::PyOverflowError,
+    prelude::*,
+    types::{PyBool, PyFloat, PyInt, PyList, PyString, PyTuple},
+};
+
+use super::{
+    Object,
+    entries::{Entries, HeapEntry, Slot},
+    id_of, json,
+    rules::{Context, has_class},
+    shapes::{self, Shape, ShapeKind},
+};
+
+/// The result of the latest write.
+#[derive(Default)]
+pub(super) struct WrittenRows {
+    /// The members of the JSON object with the rows.
+    text: Vec<u8>,
+    pub numbers: Vec<i64>,
+    /// The ids and descriptions of the objects that could not be stored.
+    pub lost: Vec<(usize, Py<PyString>)>,
+    /// Number of the writes so far.
+    writes: u64,
+    /// Number of the parts that all writes have compared or written.
+    pub visited_parts: usize,
+}
+
+impl WrittenRows {
+    pub fn contains(&self, entry: &HeapEntry) -> bool {
+        !self.numbers.is_empty() && entry.written_in == self.writes
+    }
+
+    /// Returns the rows, and frees them.
+    pub fn take_text(&mut self) -> Vec<u8> {
+        self.numbers = Vec::new();
+        std::mem::take(&mut self.text)
+    }
+}
+
+/// One write. `changes.rs` has the methods that write patches.
+pub(super) struct Writer<'a, 'py> {
+    pub context: Context<'a, 'py>,
+    pub entries: &'a mut Entries,
+    pub written: &'a mut WrittenRows,
+    /// The entries that have a number and no row yet.
+    unwritten: Vec<Slot>,
+}
+
+/// Whether a tuple is written in place.
+#[derive(PartialEq, Eq)]
+enum TupleForm {
+    Inline,
+    InRow,
+    /// It has an item about which only Python knows.
+    Unknown,
+}
+
+impl<'a, 'py> Writer<'a, 'py> {
+    /// Size of the rows of a usual activation, in bytes.
+    const USUAL_BYTES: usize = 4 << 10;
+
+    /// Begins a write, and drops the result of the previous one.
+    pub fn new(context: Context<'a, 'py>, entries: &'a mut Entries, written: &'a mut WrittenRows) -> Self {
+        written.text = Vec::with_capacity(Self::USUAL_BYTES);
+        written.numbers.clear();
+        written.lost.clear();
+        written.writes += 1;
+        Self { context, entries, written, unwritten: Vec::new() }
+    }
+
+    pub fn write_all(mut self, root: &Object<'py>) -> PyResult<()> {
+        self.register(root)?;
+        self.write_new_rows()
+    }
+
+    pub fn write_new_rows(&mut self) -> PyResult<()> {
+        let Context { py, rules, .. } = self.context;
+        let mut parts = Vec::new();
+        while let Some(slot) = self.unwritten.pop() {
+            let value = self.entries[slot].value.bind(py).clone();
+            if value.is_exact_instance_of::<PyString>() {
+                self.entries[slot].shape = rules.shapes.text.clone_ref(py);
+                self.write_text_row(slot, &value)?;
+                continue;
+            }
+            match self.describe(&value, &mut parts) {
+                Ok((shape, kind)) => {
+                    self.begin_row(slot);
+                    json::write(&shape.tag(py)?, &mut self.written.text, rules)?;
+                    self.end_row(&parts)?;
+                    let entry = &mut self.entries[slot];
+                    entry.shape = shape;
+                    entry.kind = kind;
+                    entry.parts = parts.drain(..).map(Bound::unbind).collect();
+                }
+                Err(error) if error.is_instance(py, rules.classes.not_storable.bind(py)) => {
+                    let description = error.value(py).str()?;
+                    self.write_text_row(slot, &description)?;
+                    self.written.lost.push((id_of(value.as_unbound()), description.unbind()));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the shape of an object that gets a row, and reads its parts.
+    fn describe(&self, value: &Object<'py>, parts: &mut Vec<Object<'py>>) -> PyResult<(Shape, ShapeKind)> {
+        let Context { py, rules, table } = self.context;
+        let shape = if has_class(value, &rules.classes.function) {
+            table.function_shape.clone_ref(py)
+        } else if let Some(shape) = table.plain_shapes.bind(py).get_item(value.get_type())? {
+            Shape::new(shape)?
+        } else {
+            let (shape, described): (Object<'py>, Bound<'py, PyList>) =
+                rules.describe_row.bind(py).call1((&table.object, value))?.extract()?;
+            parts.clear();
+            parts.extend(described);
+            let shape = Shape::new(shape)?;
+            let kind = shape.kind(self.context)?;
+            return Ok((shape, kind));
+        };
+        let kind = shape.kind(self.context)?;
+        shapes::read_parts(self.context, (&shape, kind), value, parts)?;
+        Ok((shape, kind))
+    }
+
+    /// Writes a row that has the tag of its entry and a text of any length.
+    fn write_text_row(&mut self, slot: Slot, text: &Object<'py>) -> PyResult<()> {
+        let tag = self.entries[slot].shape.tag(self.context.py)?;
+        self.begin_row(slot);
+        json::write(&tag, &mut self.written.text, self.context.rules)?;
+        self.written.text.push(b',');
+        json::write(text, &mut self.written.text, self.context.rules)?;
+        self.end_row(&[])
+    }
+
+    /// Writes the row that replaces the stored parts from `start` to `stop`.
+    pub fn write_patch_row(&mut self, slot: Slot, start: usize, stop: usize, parts: &[Object<'py>]) -> PyResult<()> {
+        self.begin_row(slot);
+        self.written.text.extend_from_slice(b"\"~\"");
+        for position in [start, stop] {
+            self.written.text.push(b',');
+            json::write_integer(position as i64, &mut self.written.text);
+        }
+        self.end_row(parts)
+    }
+
+    fn begin_row(&mut self, slot: Slot) {
+        let entry = &mut self.entries[slot];
+        let text = &mut self.written.text;
+        text.extend_from_slice(if self.written.numbers.is_empty() { b"\"" } else { b",\"" });
+        json::write_integer(entry.number, text);
+        text.extend_from_slice(b"\":[");
+        entry.written_in = self.written.writes;
+        self.written.numbers.push(entry.number);
+    }
+
+    fn end_row(&mut self, parts: &[Object<'py>]) -> PyResult<()> {
+        self.written.visited_parts += parts.len();
+        for part in parts {
+            self.written.text.push(b',');
+            self.write_part(part)?;
+        }
+        self.written.text.push(b']');
+        Ok(())
+    }
+
+    fn write_part(&mut self, part: &Object<'py>) -> PyResult<()> {
+        let Context { py, rules, table } = self.context;
+        if self.is_scalar(part)? {
+            return json::write(part, &mut self.written.text, rules);
+        }
+        let id = id_of(part.as_unbound());
+        if let Some(entry) = self.entries.of_object(id) {
+            self.write_reference(entry.number);
+            return Ok(());
+        }
+        let id = PyInt::new(py, id);
+        if let Some(named) = table.named_parts.bind(py).get_item(&id)? {
+            return json::write(&named, &mut self.written.text, rules);
+        }
+        let needs_row = match part.cast_exact::<PyTuple>() {
+            Ok(items) => match self.form_of(items, rules.inline_depth_max)? {
+                TupleForm::Inline => return self.write_inline(part),
+                form => form == TupleForm::InRow,
+            },
+            Err(_) if has_class(part, &rules.classes.decimal) => return self.write_inline(part),
+            Err(_) => self.is_plain(part)?,
+        };
+        if !needs_row || table.names.bind(py).contains(&id)? {
+            let form = rules.part_without_row.bind(py).call1((&table.object, part))?;
+            if !form.is_none() {
+                return json::write(&form, &mut self.written.text, rules);
+            }
+        }
+        let number = self.register(part)?;
+        self.write_reference(number);
+        Ok(())
+    }
+
+    fn write_reference(&mut self, number: i64) {
+        self.written.text.push(b'[');
+        json::write_integer(number, &mut self.written.text);
+        self.written.text.push(b']');
+    }
+
+    /// Returns whether a row contains a part as it is.
+    fn is_scalar(&self, part: &Object<'py>) -> PyResult<bool> {
+        if part.is_exact_instance_of::<PyString>() {
+            return Ok(part.len()? <= self.context.rules.inline_text_max);
+        }
+        Ok(part.is_none()
+            || part.is_exact_instance_of::<PyBool>()
+            || part.is_exact_instance_of::<PyFloat>()
+            || json::small_integer(part).is_some())
+    }
+
+    /// Returns whether an object that is neither a scalar nor a tuple certainly gets a row, unless the table has it.
+    fn is_plain(&self, value: &Object<'py>) -> PyResult<bool> {
+        if has_class(value, &self.context.rules.classes.function) {
+            return Ok(shapes::function_number(self.context, value)?.is_some());
+        }
+        Ok(value.is_exact_instance_of::<PyString>()
+            || self.context.table.plain_shapes.bind(value.py()).contains(value.get_type())?)
+    }
+
+    fn form_of(&self, items: &Bound<'py, PyTuple>, depth: usize) -> PyResult<TupleForm> {
+        let rules = self.context.rules;
+        if depth == 0 || items.len() > rules.inline_items_max {
+            return Ok(TupleForm::InRow);
+        }
+        let mut form = TupleForm::Inline;
+        for item in items {
+            let of_item = if self.is_scalar(&item)? || has_class(&item, &rules.classes.decimal) {
+                TupleForm::Inline
+            } else if let Ok(inner) = item.cast_exact::<PyTuple>() {
+                self.form_of(inner, depth - 1)?
+            } else if has_class(&item, &rules.classes.method) || self.is_plain(&item)? {
+                TupleForm::InRow
+            } else {
+                TupleForm::Unknown
+            };
+            match of_item {
+                TupleForm::InRow => return Ok(TupleForm::InRow),
+                TupleForm::Unknown => form = TupleForm::Unknown,
+                TupleForm::Inline => {}
+            }
+        }
+        Ok(form)
+    }
+
+    /// Writes a scalar, a Decimal, or a tuple whose form is [`TupleForm::Inline`].
+    fn write_inline(&mut self, value: &Object<'py>) -> PyResult<()> {
+        let rules = self.context.rules;
+        if let Ok(items) = value.cast_exact::<PyTuple>() {
+            self.written.text.extend_from_slice(b"[\"tuple\"");
+            for item in items {
+                self.written.text.push(b',');
+                self.write_inline(&item)?;
+            }
+        } else if has_class(value, &rules.classes.decimal) {
+            self.written.text.extend_from_slice(b"[\"decimal\",");
+            json::write_string(&value.str()?, &mut self.written.text, rules)?;
+        } else {
+            return json::write(value, &mut self.written.text, rules);
+        }
+        self.written.text.push(b']');
+        Ok(())
+    }
+
+    /// Gives an object the next row number, and returns it. The entry stands for a lost object until it is written.
+    fn register(&mut self, value: &Object<'py>) -> PyResult<i64> {
+        let number = self.entries.highest_number.checked_add(1);
+        let number = number.ok_or_else(|| PyOverflowError::new_err("the rows have no further number"))?;
+        self.entries.highest_number = number;
+        let shape = self.context.rules.shapes.lost.clone_ref(value.py());
+        let entry = HeapEntry::new(number, value.clone().unbind(), shape, ShapeKind::Unchanging);
+        self.unwritten.push(self.entries.insert(entry));
+        Ok(number)
+    }
+}

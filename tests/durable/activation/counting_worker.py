@@ -1,0 +1,48 @@
+"""Serves the order of the benchmark, and counts its Python calls. Each input line prints and resets the count."""
+
+import asyncio
+import logging
+import os
+import selectors
+import sys
+import threading
+from types import FrameType
+
+from bench.peers.programs.own_workflows import checkout
+from littlehorse.worker import Workers
+
+_EVENT_LOOP = os.path.dirname(asyncio.__file__), selectors.__file__
+"""The files whose calls depend on timing."""
+
+
+class CallCounter:
+    """Counts each entry into a Python frame, which includes resuming a coroutine."""
+
+    def __init__(self) -> None:
+        self.calls = 0
+
+    def on_event(self, frame: FrameType, event: str, _: object) -> None:
+        if event == "call" and not frame.f_code.co_filename.startswith(_EVENT_LOOP):
+            self.calls += 1
+
+    def answer(self) -> None:
+        """Returns at the end of the input."""
+        sys.setprofile(None)
+        for _ in sys.stdin:
+            calls, self.calls = self.calls, 0
+            print(calls, flush=True)
+
+
+async def work() -> None:
+    counter = CallCounter()
+    threading.setprofile(counter.on_event)
+    async with Workers([checkout]) as workers:
+        await workers.ready()
+        sys.setprofile(counter.on_event)
+        await asyncio.to_thread(counter.answer)
+
+
+if __name__ == "__main__":
+    logging.basicConfig(filename=os.devnull)
+    logging.getLogger("shop").setLevel(logging.INFO)
+    asyncio.run(work())

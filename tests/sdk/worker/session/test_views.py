@@ -1,0 +1,43 @@
+"""The views through which a worker reads and writes messages have the wire format of those messages."""
+
+import re
+from pathlib import Path
+
+import pytest
+from google.protobuf.descriptor import Descriptor, FieldDescriptor
+
+from littlehorse import model
+from littlehorse.connection.admin import admin_pb2, worker_views_pb2, workflow_activation_pb2
+
+ORIGINALS = {
+    "SessionNews": admin_pb2.WorkerSessionResponse,
+    "StreamNews": admin_pb2.PollStreamResponse,
+    "TaskDelivery": model.PollTaskResponse,
+    "DeliveredTask": model.ScheduledTask,
+    "EncodedReport": model.ReportTaskRun,
+    "EncodedEarlyActivation": workflow_activation_pb2.EarlyActivation,
+    "EncodedNode": model.Node,
+    "EncodedTaskNode": model.TaskNode,
+    "EncodedAssignment": model.VariableAssignment,
+}
+DELIMITED = (FieldDescriptor.TYPE_BYTES, FieldDescriptor.TYPE_STRING, FieldDescriptor.TYPE_MESSAGE)
+
+
+def added_fields(repository: Path, message: Descriptor) -> dict[str, int]:
+    """Returns the numbers of the texts and bytes that our server adds to a message of the contract."""
+    source = (repository / "rust/lh_proto/build.rs").read_text()
+    found = re.findall(rf'\("{message.name}", "(\w+)", (\d+), Type::(?:String|Bytes)\)', source)
+    return {name: int(number) for name, number in found}
+
+
+@pytest.mark.parametrize("name", worker_views_pb2.DESCRIPTOR.message_types_by_name)
+def test_a_view_has_fields_of_its_message(name: str, repository: Path) -> None:
+    original = ORIGINALS[name].DESCRIPTOR
+    for field in getattr(worker_views_pb2, name).DESCRIPTOR.fields:
+        if (own := original.fields_by_name.get(field.name)) is None:
+            assert (added_fields(repository, original)[field.name], field.type in DELIMITED) == (field.number, True)
+            continue
+        assert (field.number, field.is_repeated) == (own.number, own.is_repeated)
+        assert field.type == own.type or (field.type == FieldDescriptor.TYPE_BYTES and own.type in DELIMITED)
+        if field.message_type is not None and field.message_type is not own.message_type:
+            assert ORIGINALS[field.message_type.name].DESCRIPTOR is own.message_type
