@@ -5,7 +5,7 @@ import re
 import time
 import urllib.request
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from typing import Any
 from unittest import mock
@@ -63,6 +63,7 @@ class Served:
     client: Client
     stub: Any
     metrics_url: str
+    process: ServerProcess
 
     def counts(self, *patterns: str) -> list[int]:
         """Returns the sums of metrics; by default, the numbers of the reports and of the entries in the runs' log."""
@@ -95,7 +96,7 @@ def serving(process: ServerProcess) -> Iterator[Served]:
         portal.call(workers.ready)
         for workflow in (programs.rounds, programs.pairs):  # all connections poll after these
             client.start(workflow, 1).result(timeout=SECONDS)
-        yield Served(client, config.stub(), f"{url.rstrip('/')}/metrics")
+        yield Served(client, config.stub(), f"{url.rstrip('/')}/metrics", process)
 
 
 @pytest.fixture(scope="module")
@@ -273,3 +274,25 @@ def test_the_server_checks_the_right_and_the_assumptions(server: ServerProcess) 
         assert is_taken("both", lambda it: setattr(it, "now_ms", int(time.time() - 60) * 1000)) is False
         assert is_taken("both", lambda it: setattr(it.outcomes[0], "is_masked", True)) is False
         assert is_taken("task") is None
+
+
+def test_a_run_stays_with_the_worker_that_has_its_state(served: Served) -> None:
+    """04/E-2001: each new run goes to the oldest poll, and its tasks follow it."""
+    deployment = Deployment([programs.rounds])
+    with start_blocking_portal() as portal, ExitStack() as stack:
+        for _ in range(2):
+            workers = Workers(deployment.task_functions(), config_of(served.process))
+            stack.enter_context(portal.wrap_async_context_manager(workers))
+            portal.call(workers.ready)
+        workers_seen = set()
+
+        def stays() -> bool:
+            run = served.client.start(programs.rounds, 20)
+            run.result(timeout=SECONDS)
+            tasks = served.stub.ListTaskRuns(ListTaskRunsRequest(wf_run_id=WfRunId(id=run.id))).results
+            workers_of_run = {attempt.task_worker_id for task in tasks for attempt in task.attempts}
+            if len(workers_of_run) == 1:  # on a slow machine, a poll may be late
+                workers_seen.update(workers_of_run)
+            return len(workers_seen) == 3
+
+        eventually(stays, "each worker has served a whole run")

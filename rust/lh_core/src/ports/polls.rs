@@ -63,6 +63,8 @@ pub struct PollDemand<'a> {
     pub queued_tasks: usize,
     /// Number of tasks that the batch may add.
     pub expected_tasks: usize,
+    /// For each of those, the worker that has the state of its run. It may be shorter (04/E-2001).
+    pub holders: &'a [Option<&'a str>],
     /// Time when the oldest of them was scheduled, in ms since the epoch.
     pub since_ms: i64,
 }

@@ -216,7 +216,8 @@ impl Leader {
         let queue = (tenant, poll.task_def_id.as_ref().map(|id| id.name.clone()).unwrap_or_default());
         if let Some((queued, since_ms)) = self.remote_polls.on_poll_arrived(&core.parts.state, &queue) {
             let (shard, tenant, task_def) = (core.parts.shard, queue.0.as_str(), queue.1.as_str());
-            let demand = PollDemand { shard, tenant, task_def, queued_tasks: queued, expected_tasks: 0, since_ms };
+            let demand =
+                PollDemand { shard, tenant, task_def, queued_tasks: queued, expected_tasks: 0, holders: &[], since_ms };
             if core.parts.polls.accept_forwarded_poll(demand, poll, forwarded_poll) {
                 self.remote_polls.mark_remote(queue.clone());
             }

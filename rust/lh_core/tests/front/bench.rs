@@ -145,8 +145,15 @@ impl Bench {
 
     /// Claims up to `limit` waiting polls; returns their numbers.
     pub fn take(&self, task_def: &str, limit: usize) -> Vec<u64> {
-        let demand =
-            PollDemand { shard: 0, tenant: "default", task_def, queued_tasks: limit, expected_tasks: 0, since_ms: 0 };
+        let demand = PollDemand {
+            shard: 0,
+            tenant: "default",
+            task_def,
+            queued_tasks: limit,
+            expected_tasks: 0,
+            holders: &[],
+            since_ms: 0,
+        };
         self.dispatcher.take_polls(demand).into_iter().map(|claim| claim.poll_id).collect()
     }
 

@@ -66,7 +66,8 @@ impl CommandBehavior for internal::ClaimTask {
             if let Some(task) = &mut claimed {
                 if self.takes_preview && entry.reminder.is_none() {
                     let at = task_run_ref(&entry).node_run;
-                    let preview = run::activation::early::preview(&run, at, stamp.now_ms, &state.definitions);
+                    let preview =
+                        run::activation::early::preview(&run, at, &self.client_id, stamp.now_ms, &state.definitions);
                     task.activation_preview = preview.as_ref().map(prost::Message::encode_to_vec).unwrap_or_default();
                 }
                 let other = |it| misfits::other_schemas(&run, it, &fit.schemas_id, &state.definitions);

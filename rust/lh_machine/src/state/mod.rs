@@ -362,6 +362,15 @@ impl State {
         kind.map_or_else(Vec::new, |kind| command::behavior(kind).fed_queues(self, &command.tenant))
     }
 
+    /// Returns the id of the worker that will have the state of a Python workflow's run after this command, if known.
+    pub fn holder_after(&self, command: &Command) -> Option<&str> {
+        let Some(crate::internal::command::Kind::ReportTask(report)) = &command.kind else { return None };
+        let id = report.task_run_id.as_ref()?;
+        let run = self.run(&crate::key::run(&command.tenant, id.wf_run_id.as_ref()?))?;
+        run.history.activations.as_ref()?;
+        crate::run::activation::affinity::holder_after(run, crate::run::TaskRunRef::parse(&id.task_guid)?, report)
+    }
+
     /// Returns the non-empty queues with their lengths (tenant, name, length). The steps in the queues of workflows
     /// count for `python-step` as well, because its polls get them.
     pub fn queues(&self) -> Vec<(&str, &str, usize)> {

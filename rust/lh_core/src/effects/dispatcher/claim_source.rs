@@ -1,15 +1,25 @@
 //! Gives waiting polls to the shards that ask for them.
 
-use std::sync::atomic::Ordering;
+use std::{collections::BTreeMap, sync::atomic::Ordering};
 
 use lh_machine::{internal::ClaimTask, misfits, pb};
 
-use super::{Dispatcher, DispatcherState, PollReservation, notification::poll_waiting};
+use super::{Dispatcher, DispatcherState, PollReservation, WaitingPoll, notification::poll_waiting};
 use crate::ports::{ClaimSource, ForwardedPoll, PollDemand, TaskBacklog};
+
+/// Number of the oldest polls among which the poll of a particular worker is looked for.
+const SEARCHED_POLLS_MAX: usize = 2_048;
+
+/// Removes the oldest poll of a worker.
+fn take_poll_of(polls: &mut BTreeMap<u64, WaitingPoll>, worker: &str) -> Option<(u64, WaitingPoll)> {
+    let (number, _) = polls.iter().take(SEARCHED_POLLS_MAX).find(|(_, poll)| poll.client_id == worker)?;
+    let number = *number;
+    polls.remove_entry(&number)
+}
 
 impl ClaimSource for Dispatcher {
     fn take_polls(&self, demand: PollDemand<'_>) -> Vec<ClaimTask> {
-        let PollDemand { shard, tenant, task_def, queued_tasks, expected_tasks, since_ms } = demand;
+        let PollDemand { shard, tenant, task_def, queued_tasks, expected_tasks, holders, since_ms } = demand;
         let limit = queued_tasks + expected_tasks;
         self.regroup_step_polls(task_def);
         let mut guard = self.lock();
@@ -35,7 +45,11 @@ impl ClaimSource for Dispatcher {
         }
         let limit = limit.min(queue.polls.len() + queue.forwarded_polls.len());
         let mut reservation = PollReservation { streams, reserved, tenant: &tenant, task_def: &task_def };
-        let next_poll = || queue.polls.pop_first().or_else(|| queue.forwarded_polls.pop_first());
+        let mut holders = std::iter::repeat_n(None, queued_tasks).chain(holders.iter().copied());
+        let next_poll = || {
+            let preferred = holders.next().flatten().and_then(|worker| take_poll_of(&mut queue.polls, worker));
+            preferred.or_else(|| queue.polls.pop_first()).or_else(|| queue.forwarded_polls.pop_first())
+        };
         let (claims, skipped) = reservation.reserve(limit, next_poll);
         let mut removed = claims.len() + skipped;
         if claims.len() < queued_tasks + expected_tasks {

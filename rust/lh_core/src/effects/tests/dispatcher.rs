@@ -74,7 +74,15 @@ impl Bench {
 }
 
 fn demand(shard: u32, queued: usize, since_ms: i64) -> PollDemand<'static> {
-    PollDemand { shard, tenant: "default", task_def: "charge", queued_tasks: queued, expected_tasks: 0, since_ms }
+    PollDemand {
+        shard,
+        tenant: "default",
+        task_def: "charge",
+        queued_tasks: queued,
+        expected_tasks: 0,
+        holders: &[],
+        since_ms,
+    }
 }
 
 fn request(task_def: &str, client: &str) -> pb::PollTaskRequest {
@@ -118,6 +126,20 @@ fn first_come_first_served() {
     assert_eq!(bench.take(2).1, ["a", "b"]);
     assert_eq!(bench.take(9).1, ["c"]);
     assert_eq!(bench.take(9).1, [""; 0]);
+}
+
+/// 04/E-2001: a task that is about to be scheduled gets a poll of the worker that has its run, if that has one.
+#[test]
+fn a_run_stays_with_its_worker() {
+    let bench = Bench::new();
+    let (stream, _stream) = bench.dispatcher.open_stream("default");
+    for worker in ["a", "a", "b", "c", "c", "d"] {
+        bench.poll(stream, "charge", worker);
+    }
+    let holders = [Some("d"), None, Some("d"), Some("c")];
+    let claims = bench.dispatcher.take_polls(PollDemand { expected_tasks: 4, holders: &holders, ..demand(0, 1, 0) });
+    let workers: Vec<_> = claims.iter().map(|claim| claim.client_id.as_str()).collect();
+    assert_eq!(workers, ["a", "d", "a", "b", "c"]);
 }
 
 /// 04/TW-20: tasks of all shards, oldest first; a shard that requests polls too early is notified when it is its turn.

@@ -128,7 +128,15 @@ impl Server {
 }
 
 fn demand(shard: u32, queued: usize, since_ms: i64) -> PollDemand<'static> {
-    PollDemand { shard, tenant: "default", task_def: "charge", queued_tasks: queued, expected_tasks: 0, since_ms }
+    PollDemand {
+        shard,
+        tenant: "default",
+        task_def: "charge",
+        queued_tasks: queued,
+        expected_tasks: 0,
+        holders: &[],
+        since_ms,
+    }
 }
 
 fn task(guid: &str) -> pb::ScheduledTask {

@@ -26,6 +26,9 @@ pub type QueueKey = (String, String);
 /// and urgent tasks lose at most this share.
 const CLAIMS_PER_OLDEST_TASK: usize = 8;
 
+/// Number of the tasks of one command up to which they go to the worker that has their run. More are spread over all.
+const KEPT_TASKS_MAX: usize = 3;
+
 /// Claims of a queue that limits order.
 #[derive(Debug, Default)]
 struct OrderedClaims {
@@ -128,18 +131,23 @@ impl ClaimPlanner {
         let mut plan = ClaimPlan::default();
         let candidates = std::mem::take(&mut self.candidates);
         // Side queues come first: their tasks have waited longer, and fewer polls fit them.
-        let mut demand: BTreeMap<(bool, &str, &str), usize> = candidates
+        let mut demand: BTreeMap<(bool, &str, &str), Vec<Option<&str>>> = candidates
             .iter()
-            .map(|(tenant, name)| ((misfits::parts_of(name).is_none(), &**tenant, &**name), 0))
+            .map(|(tenant, name)| ((misfits::parts_of(name).is_none(), &**tenant, &**name), Vec::new()))
             .collect();
         // Candidates request polls even if other shards have taken them all, to report the age of their tasks.
         if source.has_waiting_polls() {
-            for (tenant, task_def) in commands.iter().flat_map(|command| state.feedable_queues(command)) {
-                *demand.entry((true, tenant, task_def)).or_default() += 1;
+            for command in commands {
+                let fed = state.feedable_queues(command);
+                let holder = if (1..=KEPT_TASKS_MAX).contains(&fed.len()) { state.holder_after(command) } else { None };
+                for (tenant, task_def) in fed {
+                    demand.entry((true, tenant, task_def)).or_default().push(holder);
+                }
             }
         }
         let mut step_hints: BTreeMap<&str, BTreeMap<&str, usize>> = BTreeMap::new();
-        for ((_, tenant, task_def), hints) in demand {
+        for ((_, tenant, task_def), holders) in demand {
+            let hints = holders.len();
             let queue = (tenant.to_owned(), task_def.to_owned());
             if plan.worker_bytes > limits::BATCH_BYTES {
                 self.candidates.insert(queue);
@@ -149,7 +157,7 @@ impl ClaimPlanner {
                 let queued = state.queue_length(tenant, task_def).min(limits::CLAIMS_PER_QUEUE);
                 if queued + hints > 0 || self.short_of_polls.contains(&queue) {
                     let since_ms = self.since_ms(state, &queue).unwrap_or(now_ms);
-                    let polls = self.take_polls(source, &queue, (queued, hints), since_ms);
+                    let polls = self.take_polls(source, &queue, (queued, hints), &holders, since_ms);
                     let polls = self.order_claims(now_ms, state, &queue, polls);
                     self.claim(state, queue, polls, &mut plan);
                 }
@@ -173,10 +181,12 @@ impl ClaimPlanner {
         source: &dyn ClaimSource,
         queue: &QueueKey,
         (queued_tasks, expected_tasks): (usize, usize),
+        holders: &[Option<&str>],
         since_ms: i64,
     ) -> Vec<ClaimTask> {
         let (shard, (tenant, task_def)) = (self.shard, queue);
-        let polls = source.take_polls(PollDemand { shard, tenant, task_def, queued_tasks, expected_tasks, since_ms });
+        let polls =
+            source.take_polls(PollDemand { shard, tenant, task_def, queued_tasks, expected_tasks, holders, since_ms });
         if polls.len() < queued_tasks + expected_tasks {
             self.short_of_polls.insert(queue.clone());
         } else {

@@ -5,7 +5,7 @@
 
 use prost::Message;
 
-use super::{SPARE_BRANCH, is_awaited, is_drawn_only, node_ref_of, outcomes, request};
+use super::{SPARE_BRANCH, affinity, is_awaited, is_drawn_only, node_ref_of, outcomes, request};
 use crate::{
     Effects, Stamp, State,
     admin::{ActivationRequest, EarlyActivation, OperationOutcome, operation_outcome::Kind},
@@ -33,8 +33,14 @@ const TIMEOUT_SECONDS_MIN: i32 = 5;
 const CLOCK_DIFFERENCE_MS_MAX: u64 = 5_000;
 
 /// Returns the task of the activation that would follow the success of a claimed task now, if one would. Its outcome has
-/// no value.
-pub fn preview(run: &Run, node_ref: NodeRunRef, now_ms: i64, definitions: &Definitions) -> Option<pb::ScheduledTask> {
+/// no value. It has no rows if the `worker` that claims the task has written them.
+pub fn preview(
+    run: &Run,
+    node_ref: NodeRunRef,
+    worker: &str,
+    now_ms: i64,
+    definitions: &Definitions,
+) -> Option<pb::ScheduledTask> {
     let activations = run.history.activations.as_deref().filter(|_| is_awaited(run, node_ref))?;
     let has_shortcuts = run.node_of(node_ref)?.outgoing_edges.iter().any(|edge| !is_drawn_only(edge));
     let is_quiet = activations.current.is_none()
@@ -58,7 +64,10 @@ pub fn preview(run: &Run, node_ref: NodeRunRef, now_ms: i64, definitions: &Defin
     let mut request = request::without_changes(run, activations, node_ref.thread, now_ms);
     let is_masked = task::is_masked(task_state);
     request.outcomes.push(OperationOutcome { is_masked, ..outcomes::outcome(run, node_ref, Kind::Finished) });
-    request::add_changes(&mut request, run, activations.state.as_ref());
+    match &activations.state {
+        Some(state) if affinity::holder(run) == Some(worker) => request.older = Some(request::cursor_at(state)),
+        state => request::add_changes(&mut request, run, state.as_ref()),
+    }
     if request.variables.len() < activations.written.len() || request.encoded_len() > PREVIEW_BYTES_MAX {
         return None;
     }

@@ -13,6 +13,7 @@
 //! `shortcuts` continues without a worker · `order` lets retries precede other outcomes ·
 //! `cancelled_children` lets a rescue continue child runs · `later_nodes` records what a refused rescue names.
 
+pub mod affinity;
 pub mod arguments;
 pub mod cancelled_children;
 pub mod commit;

@@ -2,7 +2,7 @@
 
 use prost::Message;
 
-use super::{early, only_fills_inbox};
+use super::only_fills_inbox;
 use crate::{
     extensions::ACTIVATION_NODE,
     next_tasks,
@@ -15,6 +15,13 @@ use crate::{
 struct ResultOutline {
     #[prost(message, repeated, tag = "3")]
     steps: Vec<StepOutline>,
+}
+
+/// The result of an `EarlyActivation`.
+#[derive(Message)]
+struct EarlyOutline {
+    #[prost(message, optional, tag = "3")]
+    result: Option<ResultOutline>,
 }
 
 /// The node of a `BranchStep`.
@@ -37,7 +44,10 @@ pub fn fed_queues<'a>(run: &'a Run, at: TaskRunRef, report: &pb::ReportTaskRun) 
             steps.into_iter().map(|step| step.node_name).chain(next).collect()
         }
         _ if only_fills_inbox(run, at) => Vec::new(),
-        _ => early::of_report(report)?.next_nodes,
+        _ => {
+            let steps = EarlyOutline::decode(report.early_activation.as_slice()).ok()?.result?.steps;
+            steps.into_iter().map(|step| step.node_name).collect::<Vec<_>>()
+        }
     };
     let nodes = names.iter().filter_map(|name| run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, name));
     Some(nodes.filter_map(next_tasks::task_def).map(|name| (&*run.tenant, name)).collect())

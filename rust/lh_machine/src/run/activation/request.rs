@@ -110,7 +110,7 @@ pub(super) fn add_changes<'a>(request: &mut ActivationRequest, run: &'a Run, mut
         let record = run.nodes.get(&at).and_then(|record| record.activation.as_deref());
         total += record.map_or(0, |record| record.parts.iter().map(Message::encoded_len).sum());
         let Some(record) = record.filter(|_| total <= ROWS_BYTES_MAX) else {
-            request.older = Some(StateCursor { thread_run_number: at.thread, position: at.position, part: 0 });
+            request.older = Some(cursor_at(state));
             return;
         };
         let rows = record.parts.iter().map(rows_of).collect::<Vec<_>>().concat();
@@ -118,6 +118,12 @@ pub(super) fn add_changes<'a>(request: &mut ActivationRequest, run: &'a Run, mut
         request.changes.push(StateChange { id: state.id.clone(), base, rows });
         next = record.base.as_ref();
     }
+}
+
+/// Returns the position from which a worker reads the rows of a state and of those before it.
+pub(super) fn cursor_at(state: &StoredState) -> StateCursor {
+    let at = node_ref_of(state.activation.unwrap_or_default());
+    StateCursor { thread_run_number: at.thread, position: at.position, part: 0 }
 }
 
 /// Returns the bytes of a stored part.

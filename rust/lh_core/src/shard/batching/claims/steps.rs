@@ -47,7 +47,7 @@ impl ClaimPlanner {
             let since_ms = self.since_ms(state, &key).unwrap_or(now_ms);
             let mut queue = StepQueue { key, queued, expected, since_ms, polls: Vec::new() };
             if name != COMPUTING_TASK {
-                queue.polls = self.take_polls(source, &queue.key, (queued, expected), since_ms);
+                queue.polls = self.take_polls(source, &queue.key, (queued, expected), &[], since_ms);
             } else if self.separates_steps {
                 // These claims only move the entries, so they need no polls.
                 queue.polls = vec![ClaimTask { task_def_name: name.to_owned(), ..ClaimTask::default() }; queued];
@@ -70,7 +70,7 @@ impl ClaimPlanner {
         let (queued, total): (usize, usize) = (queues.iter().map(unserved).sum(), queues.iter().map(unused).sum());
         let since_ms = queues.iter().find(|queue| unserved(queue) > 0).map_or(now_ms, |queue| queue.since_ms);
         let shared = (tenant.to_owned(), COMPUTING_TASK.to_owned());
-        let mut polls = self.take_polls(source, &shared, (queued, total - queued), since_ms).into_iter();
+        let mut polls = self.take_polls(source, &shared, (queued, total - queued), &[], since_ms).into_iter();
         for wanted in [unserved, unused] as [fn(&StepQueue) -> usize; 2] {
             for queue in &mut *queues {
                 let taken = polls.by_ref().take(wanted(queue));
