@@ -60,7 +60,10 @@ class ReportBatch:
         batch = self._ended[:BATCH_ATTEMPTS_MAX]
         del self._ended[:BATCH_ATTEMPTS_MAX]
         try:
-            activations = [call for _, attempt in batch if (call := attempt.activation) and not call.is_done]
+            activations = []
+            for _, attempt in batch:
+                if attempt.activation is not None and not attempt.activation.is_done:
+                    activations.append(attempt.activation)
             if activations:
                 self.threads.execute(activations)
             self._report(batch)

@@ -62,7 +62,7 @@ async def run_task(
         caller.adapt_inputs(attempt.task)
         variables = attempt.task.variables[:]
         call_admin = None if caller.renames_inputs else call_admin  # the stored inputs must keep the caller's names
-    if task.inputs.may_need_newer_function(variables):
+    if len(variables) > task.inputs.checked_count and task.inputs.may_need_newer_function(variables):
         await task.inputs.require_parameters(attempt.task, client)
     context = WorkerContext(attempt.task, client, attempt, task.resources) if task.takes_context else None
     log = TaskLog(variables) if context is None else context._log
@@ -78,7 +78,8 @@ async def run_task(
         output = VariableValue.FromString(attempt.output)
         caller.adapt_result(output)
         attempt.output = output.SerializeToString()
-    if not log.is_empty:
+    log.owner = None  # its context has the log, so both would wait for the garbage collector, with the whole response
+    if log.was_used and not log.is_empty:
         attempt.report = attempt.report or ReportTaskRun()
         attempt.report.log_output.str = log.text(text_limit(settings.LOG_MAX_BYTES, delivered.attempt_number))
     if context is not None and context.checkpoints:

@@ -66,14 +66,14 @@ class TaskArguments:
         """The positions of the inputs whose classes may compute a default."""
         self._task_def = task_def
         # Number of parameters that were compared with the TaskDef. It may gain further inputs while the worker runs.
-        self._checked = min(len(parameters), len(task_def.input_vars))
+        self.checked_count = min(len(parameters), len(task_def.input_vars))
 
     def read(self, variables: Sequence[VarNameAndVal]) -> list[Any]:
         """Returns a value for each parameter.
 
         Raises SerdeException for a value that cannot be converted, and ValueError if their number is wrong.
         """
-        if (count := len(variables)) > self._checked:
+        if (count := len(variables)) > self.checked_count:
             if unusable := self._unusable(variables):
                 raise ValueError(f"The function has no parameter for the input {', '.join(unusable)}")
             count = self._matching(variables)
@@ -114,7 +114,7 @@ class TaskArguments:
 
     def may_need_newer_function(self, variables: Sequence[VarNameAndVal]) -> bool:
         """Returns whether a task has an input that the function cannot take, and that is not known to be a default."""
-        return len(variables) > self._checked and bool(self._unusable(variables))
+        return len(variables) > self.checked_count and bool(self._unusable(variables))
 
     async def require_parameters(self, task: ScheduledTask, client: LittleHorseAsyncStub) -> None:
         """Raises CannotExecute for a task that needs a newer function. For any other one, `read` decides.
@@ -135,14 +135,14 @@ class TaskArguments:
 
     def _matching(self, variables: Sequence[VarNameAndVal]) -> int:
         """Returns the number of inputs that have a parameter. Those that were added later need one of their name."""
-        count, most = self._checked, min(len(variables), len(self._parameters))
+        count, most = self.checked_count, min(len(variables), len(self._parameters))
         while count < most and variables[count].var_name == input_name(self._parameters[count]):
             count += 1
         return min(count, most)
 
     def _unusable(self, variables: Sequence[VarNameAndVal]) -> list[str]:
         """Returns the names of the inputs without a parameter, except those that have their default."""
-        if len(variables) <= self._checked:
+        if len(variables) <= self.checked_count:
             return []
         declared = self._task_def.input_vars
         return [

@@ -14,7 +14,7 @@ import weakref
 from collections import deque
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from types import CodeType, FunctionType, ModuleType
+from types import CodeType, FunctionType, MappingProxyType, ModuleType
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE
@@ -135,6 +135,8 @@ class Entries(Table):
                 self._share({f"{entry}.{at}": it for at, it in enumerate(defaults) if isinstance(it, _CONTAINERS)})
         self.has_constants = bool(self._constants or self._class_attributes)
         """Whether all runs share objects that they could change."""
+        self._class_dicts = [vars(cls) for cls, _ in self._class_attributes]
+        self._attribute_names = [name for _, name in self._class_attributes]
         self._unchanged = self._shared_parts()
         self._originals = [
             (it[0], gc.get_referents(now)) for it, now in zip(self._originals, self._constants, strict=True)
@@ -159,7 +161,8 @@ class Entries(Table):
             self._originals.append((name, []))
 
     def _shared_parts(self) -> list[Any]:
-        return gc.get_referents(*self._constants) + [vars(cls).get(name) for cls, name in self._class_attributes]
+        attributes = map(MappingProxyType.get, self._class_dicts, self._attribute_names)
+        return [*gc.get_referents(*self._constants), *attributes]
 
     def _define(self, entry: str, value: Any) -> Any:
         for namespace, name in self._bindings.get(entry, ()):

@@ -94,7 +94,8 @@ class _Activation:
     def _enter(self) -> None:
         scope.host = self._host
         scope.loop = self._loop
-        scope.now = self._state.time_of(self._request.now_ms) / 1000
+        now_ms = self._request.now_ms
+        scope.now = (now_ms if now_ms >= self._state.notes.get("clock", 0) else self._state.time_of(now_ms)) / 1000
         scope.began = time.monotonic()
         decimal.setcontext(self._program.decimal_context.copy())
 
@@ -179,7 +180,8 @@ class _Activation:
         state = self._state
         result = ActivationResult()
         steps = Steps(result, self._program, self._masks)
-        self._delivery.report_events(result)
+        if self._program.plan.has_events or loop.unread:
+            self._delivery.report_events(result)
         if main is not None:
             steps.add(self._delivery.idle)
             if not (loop.operations or loop.conditions):

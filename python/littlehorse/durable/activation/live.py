@@ -24,7 +24,7 @@ import logging
 import sys
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping
-from types import MappingProxyType, ModuleType, SimpleNamespace
+from types import MappingProxyType, MethodType, ModuleType, SimpleNamespace
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE, stable_module_name
@@ -158,6 +158,8 @@ class LiveVariables:
         """Returns whether a class is a container or a record of the project."""
         if cls in self._data:
             return True
+        if cls is MethodType:  # every `gather` stores one
+            return False
         marks = ("_fields", "__dataclass_fields__", "__attrs_attrs__", "__pydantic_fields__")
         is_record = cls.__eq__ is not object.__eq__ and any(hasattr(cls, mark) for mark in marks)  # type: ignore[comparison-overlap]
         is_settings = is_record and any(base.__name__ == "BaseSettings" for base in cls.__mro__)

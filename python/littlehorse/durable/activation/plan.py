@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from types import NoneType
 from typing import Any
 
-from littlehorse.durable.machine.operations import TASK, Definition
+from littlehorse.durable.machine.operations import HANDLE, RECEIVE, TASK, Definition
 from littlehorse.durable.machine.scope import Fault
 from littlehorse.model.wf_spec_pb2 import Node
 from littlehorse.values.compiled import Reader, Writer, converter_for
@@ -42,6 +42,15 @@ class CallPlan:
         self.arguments = tuple(_argument_plan(definition, parameter, is_external) for parameter in self.parameters)
         self.is_positional = all(kind <= inspect.Parameter.POSITIONAL_OR_KEYWORD for _, kind, *_ in self.parameters)
         """Whether a call can give all arguments by position."""
+        self._task_node: tuple[object, bytes] = (None, b"")
+
+    def task_node(self, options: tuple[tuple[str, Any], ...]) -> bytes:
+        """Returns the serialized node of a task with the options of `with_options`, and without arguments."""
+        latest_options, node = self._task_node
+        if options != latest_options:
+            node = Node(task={"retries": -1, **dict(options)}).SerializeToString()
+            self._task_node = options, node
+        return node
 
     @functools.cached_property
     def signature(self) -> inspect.Signature:
@@ -61,14 +70,6 @@ def _argument_plan(definition: Definition, parameter: tuple[Any, ...], is_extern
     # Another program may read the contract's values in any way, so nothing counts as a loss.
     write = converter.plain_writer() if is_external else converter.argument_writer(description)
     return ArgumentPlan(name, input_name, description, write)
-
-
-def task_node(options: tuple[tuple[str, Any], ...]) -> bytes:
-    """Returns the serialized node of a task with the options of `with_options`, and without arguments."""
-    return Node(task={"retries": -1, **dict(options)}).SerializeToString()
-
-
-PLAIN_TASK_NODE = task_node(())
 
 
 @dataclass(frozen=True)
@@ -105,6 +106,7 @@ class VersionPlan:
             self._nodes[node["kind"], node["target"], node["place"]] = name
             self._nodes[node["kind"], node["target"], _ANY_PLACE] = name
         self.node_kinds: dict[str, str] = {name: node["kind"] for name, node in facts["nodes"].items()}
+        self.has_events = not {RECEIVE, HANDLE}.isdisjoint(self.node_kinds.values())
 
         parameters = {name: annotation for name, _, _, annotation, *_ in signature.parameters}
         self.annotations: dict[str, Any] = {**types, **parameters}

@@ -92,7 +92,7 @@ class Program(Entries):
     def changed_constant(self) -> str | None:
         """Returns the name of an object that all runs share, if a run has changed one."""
         now = self._shared_parts()
-        if _are_same(now, self._unchanged):
+        if len(now) == len(self._unchanged) and all(map(operator.is_, now, self._unchanged)):
             return None
         for (entry, before), value in zip(self._originals, self._constants, strict=True):
             if not _are_same(gc.get_referents(value), before):

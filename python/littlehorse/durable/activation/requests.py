@@ -17,7 +17,7 @@ from littlehorse.connection.admin.workflow_activation_pb2 import UserTaskPrefill
 from littlehorse.definitions.spec_extensions import REPLY_PREFIX
 from littlehorse.durable.activation.borders import CONVERSION_ERRORS, converting, raise_conversion_fault
 from littlehorse.durable.activation.masks import Masks
-from littlehorse.durable.activation.plan import PLAIN_TASK_NODE, CallPlan, VersionPlan, task_node
+from littlehorse.durable.activation.plan import CallPlan, VersionPlan
 from littlehorse.durable.machine import operations as kinds
 from littlehorse.durable.machine.operations import Call
 from littlehorse.durable.machine.scope import Request
@@ -50,7 +50,7 @@ class RequestContext(Protocol):
 def _task(call: Call, context: RequestContext) -> Request:
     definition = call.target
     plan = context.plan.call(call.kind, definition, call.place)
-    node = EncodedNode.FromString(task_node(definition.options) if definition.options else PLAIN_TASK_NODE)
+    node = EncodedNode.FromString(plan.task_node(definition.options))
     assignments = node.task.variables
     for _, value, is_masked in _inputs(call, plan, context.masks):
         if is_masked:

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import json
 import logging
-import os
 import random
+import threading
 import zlib
 from collections.abc import Sequence
 from types import CellType
@@ -48,12 +48,20 @@ _CHANGE_BYTES = 512
 _CLOCK_LEAD_MS_MAX = 1_000
 """How far a worker's clock can be ahead of the server's. A larger difference means a test has set the time back."""
 
-_ids = random.Random()
-"""Unlike `os.urandom`, it does not give up the interpreter's lock, which a busy worker would be slow to return."""
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_ids.seed)
-
 _log = logging.getLogger("littlehorse.workflow")
+
+
+class _StateIds(threading.local):
+    """Draws the ids of states. Unlike `os.urandom`, that does not give up the interpreter's lock.
+
+    The threads of activations do not survive a fork, so no two processes continue the same sequence.
+    """
+
+    def __init__(self) -> None:
+        self.random_bits = random.Random().getrandbits
+
+
+_ids = _StateIds()
 
 
 class _DecodedChange(NamedTuple):
@@ -170,7 +178,8 @@ class RunState:
         base = self.id
         header = {"machine": self._version() if self.loop.unread else 1, "count": self.heap.count, "notes": self.notes}
         text = self.heap.encode(header)
-        if base and self._is_whole_due(len(text)):
+        is_small = self.chain_bytes <= _CHAIN_BYTES_MIN and len(text) + self.whole_bytes <= STATE_BYTES_MAX
+        if base and (self.must_write_whole or (not is_small and self._is_whole_due(len(text)))):
             base = b""
             self.heap.write_all(self.loop)
             text = self.heap.encode(header | {"count": self.heap.count})
@@ -185,7 +194,7 @@ class RunState:
             self.whole_bytes = len(text)
             self.chain_bytes = 0
             self.must_write_whole = False
-        self.id = (_ids.getrandbits(96) ^ os.getpid()).to_bytes(12)  # a fork in C does not seed it again
+        self.id = _ids.random_bits(96).to_bytes(12)
         change = result.change
         change.id = self.id
         change.base = base
@@ -197,4 +206,4 @@ class RunState:
     def _is_whole_due(self, change_bytes: int) -> bool:
         """Returns whether the changes outweigh the state twice, or may have taken it well beyond its limit."""
         is_too_large = self.whole_bytes + self.chain_bytes + change_bytes > 1.25 * STATE_BYTES_MAX
-        return self.must_write_whole or is_too_large or self.chain_bytes > max(2 * self.whole_bytes, _CHAIN_BYTES_MIN)
+        return is_too_large or self.chain_bytes > max(2 * self.whole_bytes, _CHAIN_BYTES_MIN)

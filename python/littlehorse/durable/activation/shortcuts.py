@@ -173,7 +173,7 @@ class Shortcuts:
         main = touch(cast(Task, loop.main))
         frame = touch(cast(Frame, loop.frame))
         if isinstance(main.waiter, Operation):
-            loop.remove_operation(main.waiter)
+            del mark_changed(loop.operations)[main.waiter.number]
         call, frame.inner = self._call(outcome, point)
         main.waiter = call.operation = operation = Operation(call, MAIN_BRANCH, (outcome.node_name, b""))
         loop.operations[outcome.operation] = loop.operations.pop(operation.number)

@@ -121,7 +121,7 @@ class Waiting(Resumable):
         """As `Frame.resume`."""
         if error is not None:
             throw(error)
-        return ("return", self.future.result()) if self.future.done() else ("await", self.future)
+        return ("return", self.future.result()) if self.future.state != PENDING else ("await", self.future)
 
 
 class Task(Future):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import random
 from typing import Any
@@ -85,16 +86,6 @@ class Loop(Tracked):
     def remove_task(self, task: Task) -> None:
         """Forgets a task that is done."""
         del mark_changed(self.tasks)[task.branch]
-
-    def add_operation(self, operation: Operation) -> int:
-        """Registers an operation, and returns its number."""
-        touch(self).count += 1
-        mark_changed(self.operations)[self.count] = operation
-        return self.count
-
-    def remove_operation(self, operation: Operation) -> None:
-        """Forgets an operation that is done."""
-        del mark_changed(self.operations)[operation.number]
 
     def set_neglected(self, value: Any, is_neglected: bool) -> None:
         """Records whether the end of the run must close a generator, or log the exception of a task."""
@@ -237,10 +228,18 @@ class Loop(Tracked):
         """Returns True."""
         return True
 
-    def __getattr__(self, name: str) -> Any:
-        if name.startswith("_") or name in self.__slots__:
-            raise AttributeError(name)
+
+def _refusal(name: str) -> property:
+    def refuse(_: Loop) -> None:
         raise Fault(f"The event loop of a workflow has no {name}: do this in a task")
+
+    return property(refuse)
+
+
+# With a `__getattr__` instead, CPython would read every attribute of a loop more slowly.
+for _name in dir(asyncio.AbstractEventLoop):
+    if not _name.startswith("_") and not hasattr(Loop, _name):
+        setattr(Loop, _name, _refusal(_name))
 
 
 class Handle:

@@ -9,7 +9,7 @@ from littlehorse.durable.direct import UNFINISHED_HANDLER
 from littlehorse.durable.machine.frames import Awaiting, Resumable, throw
 from littlehorse.durable.machine.futures import CANCELLED, FINISHED, PENDING, Future
 from littlehorse.durable.machine.scope import Fault, Request, scope
-from littlehorse.durable.machine.tracking import T, Tracked, touch
+from littlehorse.durable.machine.tracking import T, Tracked, mark_changed, touch
 from littlehorse.durable.options import task_overrides, workflow_overrides
 
 TASK, CHILD, SLEEP, DEADLINE = "task", "child", "sleep", "deadline"
@@ -162,7 +162,9 @@ class Operation(Future):
         elif kind in (RECEIVE, HANDLE):
             self.detail = call.args
         self.is_stopping = self.is_late = False
-        self.number = scope.loop.add_operation(self)
+        loop = touch(scope.loop)
+        self.number = loop.count = loop.count + 1
+        mark_changed(loop.operations)[self.number] = self
         self.branch = self.number if branch is None else branch
         if branch is None:
             scope.moved[self.branch] = self
@@ -170,7 +172,7 @@ class Operation(Future):
     def settle(self, state: str, value: Any, error: BaseException | None) -> None:
         """Ends it, and schedules its callbacks."""
         super().settle(state, value, error)
-        scope.loop.remove_operation(self)
+        del mark_changed(scope.loop.operations)[self.number]
         if self.branch == self.number:
             scope.moved[self.branch] = self
 

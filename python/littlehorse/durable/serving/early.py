@@ -87,6 +87,7 @@ class EarlyActivation(ActivationPreview):
         self,
         host: ActivationHost,
         delivered: DeliveredTask,
+        request: bytes,
         attempt: RunningAttempt,
         activations: Activations,
         previews: Previews,
@@ -96,7 +97,7 @@ class EarlyActivation(ActivationPreview):
         self._attempt = attempt
         self._activations = activations
         self._previews = previews
-        self.request = ActivationRequest.FromString(delivered.variables[-1].value.bytes)
+        self.request = ActivationRequest.FromString(request)
         self._run_id = self.request.run_id
         self._assumed = self.request.outcomes[0]
         """The outcome of the attempt, which has no value yet."""
@@ -149,10 +150,8 @@ class EarlyActivation(ActivationPreview):
         return claimed_ms + int(1000 * max(age, elapsed)) if is_recent_and_clocks_agree else 0
 
     def _take_state(self) -> tuple[Version, RunState] | None:
-        """Returns the state if it has the worker's own version, and only this process can give it an outcome."""
+        """Returns the state if only the tasks of this process can give it an outcome."""
         versions = self._activations.versions
-        if self.delivered.variables[0].value.str != versions.own_header:
-            return None
         try:
             version = versions.get(self, self.delivered.source.wf_spec_id, versions.own_header)
             if (external := version.program.facts["external"]) and self._attempt.delivered.task_def_id.name in external:
@@ -175,7 +174,8 @@ class EarlyActivation(ActivationPreview):
         early = EncodedEarlyActivation()
         early.request = request.SerializeToString()
         self._assumed.value.MergeFromString(output)
-        state.notes["clock"] = state.time_of(now_ms)  # the next activation's time must not be earlier
+        if now_ms > state.notes.get("clock", 0) or state.time_of(now_ms) == now_ms:
+            state.notes["clock"] = now_ms  # the next activation's time must not be earlier
         self._has_begun_code = True
         try:
             result = self._outcome = self._activations.activate(self, version, state, request)
@@ -191,8 +191,6 @@ class EarlyActivation(ActivationPreview):
             self._previews.on_activated(request, state.id)
         early.task_def_name = self.host.task_def_name
         early.result = serialized
-        for step in result.steps[:]:
-            early.next_nodes.append(step.node_name)
         return early.SerializeToString()
 
     def _keep_for_its_task(self) -> None:

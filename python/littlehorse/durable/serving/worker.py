@@ -52,9 +52,14 @@ class Activations:
         self._previews.on_activated(request, state.id)
         return report_of(call, result)
 
-    def preview(self, host: ActivationHost, delivered: DeliveredTask, attempt: RunningAttempt) -> EarlyActivation:
+    def preview(
+        self, host: ActivationHost, delivered: DeliveredTask, attempt: RunningAttempt
+    ) -> EarlyActivation | None:
         """See `ActivationFunction`."""
-        return EarlyActivation(host, delivered, attempt, self, self._previews)
+        inputs = delivered.variables[:]
+        if inputs[0].value.str != self.versions.own_header:
+            return None
+        return EarlyActivation(host, delivered, inputs[-1].value.bytes, attempt, self, self._previews)
 
     def activate(
         self, call: ActivationCall, version: Version, state: RunState, request: ActivationRequest

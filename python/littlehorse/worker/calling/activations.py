@@ -177,5 +177,7 @@ class ActivationFunction(Protocol):
     def execute(self, call: ActivationCall) -> bytes:
         """Returns the output of the report. Raises CannotExecute, after which the task waits for another worker."""
 
-    def preview(self, host: ActivationHost, delivered: DeliveredTask, attempt: RunningAttempt) -> ActivationPreview:
-        """Registers the activation that would follow an attempt."""
+    def preview(
+        self, host: ActivationHost, delivered: DeliveredTask, attempt: RunningAttempt
+    ) -> ActivationPreview | None:
+        """Registers the activation that would follow an attempt, unless it has another version than the worker."""

@@ -32,16 +32,15 @@ class _SubtaskFactory:
         self._previous = previous
 
     def __call__(self, loop: asyncio.AbstractEventLoop, coroutine: Any, /, **options: Any) -> Any:
-        if current_attempt.get() is None or not asyncio.iscoroutine(coroutine):
-            return self._create(loop, coroutine, options)
-        task = self._create(loop, _without_exit(coroutine), options)
-        task.add_done_callback(lambda _: coroutine.close())  # a task may be cancelled before its first step
-        return task
-
-    def _create(self, loop: asyncio.AbstractEventLoop, coroutine: Any, options: dict[str, Any]) -> asyncio.Future[Any]:
+        is_of_attempt = current_attempt.get() is not None and asyncio.iscoroutine(coroutine)
+        guarded = _without_exit(coroutine) if is_of_attempt else coroutine
         if self._previous is None:
-            return asyncio.Task(coroutine, loop=loop, **options)
-        return self._previous(loop, coroutine, **options)
+            task: asyncio.Future[Any] = asyncio.Task(guarded, loop=loop, **options)
+        else:
+            task = self._previous(loop, guarded, **options)
+        if is_of_attempt:
+            task.add_done_callback(lambda _: coroutine.close())  # a task may be cancelled before its first step
+        return task
 
 
 async def _without_exit(coroutine: Coroutine[Any, Any, Any]) -> Any:

@@ -60,9 +60,11 @@ class TaskFunction:
         decimal.setcontext(shared_context.copy())  # all copies of the context variables have the same object
         try:
             if self.is_coroutine_function:
-                if attempt.is_overdue():
-                    await attempt.confirm()
-                attempt.begin()
+                if (is_overdue := attempt.is_overdue()) or attempt.cancellation is not None:
+                    if is_overdue:
+                        await attempt.confirm()
+                    attempt.begin()
+                attempt.has_begun = True
                 return await _within_lease(self._function(*arguments), attempt)
             attempt.work = None  # cancelling the wait would leave the function running
             loop, variables = asyncio.get_running_loop(), contextvars.copy_context()

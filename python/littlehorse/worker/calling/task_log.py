@@ -31,6 +31,8 @@ class TaskLog:
     _omitted_bytes = 0
     _of_branches: dict[asyncio.Task[Any], TaskLog] | None = None
 
+    was_used = False
+    """Whether any line or record has reached it."""
     level = logging.NOTSET
     """The lowest level of the records that it takes."""
     package = ""
@@ -61,6 +63,7 @@ class TaskLog:
     def add_lines(self, lines: bytes) -> None:
         """Adds lines as they are, and drops the middle of a log that has grown too long."""
         # Each change is one operation, so threads need no lock, which a fork or a signal handler could find taken.
+        self.was_used = True
         self._data.extend(lines + b"\n")
         kept = settings.LOG_MAX_BYTES // 2 + 1
         if (excess := len(self._data) - 2 * kept) > 2 * kept:
@@ -86,6 +89,7 @@ class TaskLog:
         branch = asyncio.current_task() if asyncio._get_running_loop() else None
         if branch is None or branch is self.owner:
             return self
+        self.was_used = True
         branches = self._of_branches = self._of_branches or {}
         if branch not in branches:
             branches[branch] = TaskLog()

@@ -11,6 +11,7 @@ import asyncio
 import time
 from collections.abc import Sequence
 
+import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.connection.admin.admin_pb2 import HeartbeatReceipt
 from littlehorse.worker.attempt import Cancellation, RunningAttempt
 from littlehorse.worker.attempt_watch import AttemptWatch
@@ -41,7 +42,7 @@ class Heartbeats:
 
     def begin(self, attempt: RunningAttempt) -> None:
         """Begins the heartbeat timeout of an attempt that the session has delivered."""
-        attempt.on_heartbeat_confirmed(attempt.claimed_after, self._timeout)
+        attempt.heartbeat_end = attempt.claimed_after + self._timeout - settings.SESSION_MARGIN_SECONDS
         if self._timer is None:
             self._timer = asyncio.get_running_loop().call_later(_CHECK_SECONDS, self._check)
 

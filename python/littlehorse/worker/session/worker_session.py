@@ -244,20 +244,21 @@ class WorkerSession:
             responses, end = (None, None) if self._pipe is None else self._pipe.take()
             try:
                 if responses is not None:
-                    self._on_read(SessionNews.FromString(responses))
+                    news = SessionNews.FromString(responses)
+                    self.responses += 1
+                    if news.receipts:
+                        self._pass_on_receipts(news)
+                    self._received.append(news)
             except DecodeError as error:  # the rest of the stream cannot be trusted either
                 end = SessionError(grpc.StatusCode.INTERNAL, f"a response cannot be read: {error}")
             if end is not None:
                 self._received.append(end)
             return bool(self._received)
 
-    def _on_read(self, news: SessionNews) -> None:
-        self.responses += 1
-        if news.receipts:
-            receipts = [HeartbeatReceipt.FromString(receipt) for receipt in news.receipts]
-            for listener in list(self.receipt_listeners):
-                listener(receipts)
-        self._received.append(news)
+    def _pass_on_receipts(self, news: SessionNews) -> None:
+        receipts = [HeartbeatReceipt.FromString(receipt) for receipt in news.receipts]
+        for listener in list(self.receipt_listeners):
+            listener(receipts)
 
     def _dispatch(self) -> None:
         self._read()
