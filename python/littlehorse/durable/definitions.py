@@ -16,6 +16,7 @@ from typing import (
     TYPE_CHECKING,
     Annotated,
     Any,
+    Final,
     Generic,
     NoReturn,
     ParamSpec,
@@ -432,14 +433,24 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
     def compile(self) -> CompiledWorkflow:
         """Returns the WfSpec with everything it needs. Raises CompileError. An agent has its own WfSpec instead."""
         from littlehorse.durable.compiler import compile_workflow  # clients need no compiler
+        from littlehorse.durable.serving.worker import step_functions
 
-        return compile_workflow(self)
+        compiled = compile_workflow(self)
+        assert compiled.code is not None
+        return replace(compiled, steps=step_functions(self, compiled.code))
 
     def task_functions(self) -> Mapping[str, Callable[..., Any]]:
         """Returns the functions that workers execute for it and its children. Raises CompileError."""
         from littlehorse.durable.deploying.deployment import Deployment  # clients need no compiler
 
         return Deployment([self]).task_functions()
+
+
+AnyTask = TaskDefinition[..., object]
+AnyWorkflow = WorkflowDefinition[..., object]
+AnyDefinition = AnyTask | AnyWorkflow
+DEFINITION_CLASSES: Final = (TaskDefinition, WorkflowDefinition)
+"""The same for `isinstance`."""
 
 
 def _require_known(options: Mapping[str, Any], known: Iterable[str], kind: str) -> None:

@@ -7,12 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.durable.compiler import CompiledWorkflow, compile_workflow
+from littlehorse.durable.compiler import CompiledWorkflow
 from tests.durable.compiler.sources import HEADER, main_with, module_of
 
 
 def compiled(source: str, folder: Path) -> CompiledWorkflow:
-    return compile_workflow(module_of(source, folder).main)
+    compiled: CompiledWorkflow = module_of(source, folder).main.compile()
+    return compiled
 
 
 def test_each_call_of_a_task_has_one_node(tmp_path: Path) -> None:

@@ -12,8 +12,8 @@ from unittest import mock
 
 import pytest
 
-from littlehorse.durable.activation.borders import json_data
 from littlehorse.durable.activation.program import Program
+from littlehorse.durable.values.failures import json_data
 from tests.durable.compiler.projects import PROJECTS, SECRET, imported, write
 from tests.durable.simulated import workers
 from tests.durable.simulated.runs import Failed, SimulatedRun, compiled, simulate

@@ -18,10 +18,11 @@ from typing import Any
 from littlehorse.connection.admin.admin_pb2 import ReportExtension
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, BranchStep, OperationOutcome
 from littlehorse.definitions.spec_extensions import RAISE, RETURN_NODE
-from littlehorse.durable.activation.borders import json_data, read_value
+from littlehorse.durable.activation.borders import read_value
 from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.machine.operations import HANDLE
+from littlehorse.durable.values.failures import json_data
 from littlehorse.model import VariableAssignment, VariableValue
 from littlehorse.model.wf_spec_pb2 import Node
 from littlehorse.values.converter.type_hints import json_value

@@ -10,8 +10,9 @@ from unittest import mock
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, StateChange
 from littlehorse.durable.activation import execution
-from littlehorse.durable.activation.program import OwnCode, Program
+from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.machine import clock, tracking
 from littlehorse.durable.machine.scope import scope
 from littlehorse.durable.state import heap

@@ -8,23 +8,17 @@ from __future__ import annotations
 import contextlib
 import inspect
 from collections.abc import Iterable, Iterator, Sequence
-from datetime import UTC
 from typing import Any, NoReturn
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable
 from littlehorse.durable.machine.scope import Fault
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableValue
-from littlehorse.utils import extract_value
 from littlehorse.values.compiled import converter_for
-from littlehorse.values.converter.json_values import to_json_value
 from littlehorse.values.passing.conditions import require_conditions
 from littlehorse.values.passing.losses import Unstorable
 from littlehorse.worker.calling.masked_texts import MASK
 from littlehorse.worker.task_definition import input_name
-
-UNREADABLE = "_lh_unreadable"
-"""Attribute of an exception from reading an event or a result: the number of its operation (03/E-1352, E-1373)."""
 
 CONVERSION_ERRORS = (SerdeException, TypeError, ValueError, RecursionError)
 """What the converters raise. The code of a class may raise anything else."""
@@ -54,12 +48,6 @@ def converting(problem: str, is_masked: bool) -> Iterator[None]:
         yield
     except Exception as error:
         raise_conversion_fault(error, problem, is_masked)
-
-
-def json_data(value: VariableValue) -> Any:
-    """Returns a value of the contract as JSON data."""
-    is_time = value.HasField("utc_timestamp")
-    return to_json_value(value.utc_timestamp.ToDatetime(UTC) if is_time else extract_value(value))
 
 
 def read_value(value: VariableValue, annotation: Any, what: str, is_masked: bool = False) -> Any:

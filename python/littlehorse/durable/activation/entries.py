@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import builtins
 import contextlib
-import decimal
 import functools
 import gc
 import itertools
@@ -12,8 +11,6 @@ import json
 import sys
 import weakref
 from collections import deque
-from collections.abc import Mapping
-from dataclasses import dataclass, field
 from types import CodeType, FunctionType, MappingProxyType, ModuleType
 from typing import Any
 
@@ -21,6 +18,7 @@ from littlehorse.definitions.spec_extensions import FROZEN_MODULE
 from littlehorse.durable.activation.live import PLACE, LiveVariables, module_named
 from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.format.functions import FUNCTION_LINE
+from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.format.trees import codes_of
 from littlehorse.durable.machine import runtime
 from littlehorse.durable.machine.operations import Definition
@@ -34,18 +32,6 @@ ATOMS = (type(None), bool, int, float, str, bytes, tuple)
 _programs = itertools.count(1)
 _unused_modules: list[str] = []
 """Modules of collected programs. A finalizer must not remove them, because it may interrupt a loop over all modules."""
-
-
-@dataclass(frozen=True)
-class OwnCode:
-    """The version of a workflow that this process has compiled."""
-
-    bundle: Bundle
-    classes: Mapping[str, type]
-    """The classes that need no frozen copy, by their entries."""
-    variables: Mapping[str, tuple[Any, str]]
-    """The namespace and the name of each live entry."""
-    decimal_context: decimal.Context = field(default_factory=lambda: decimal.getcontext().copy())
 
 
 def _live_places(units: list[dict[str, Any]], own: OwnCode) -> dict[str, tuple[Any, str]]:

@@ -31,6 +31,7 @@ from littlehorse.durable.activation.shortcuts import HIDDEN, Shortcuts
 from littlehorse.durable.activation.steps import MAIN_BRANCH, Steps, call_path, frames_of
 from littlehorse.durable.activation.unstorable import require_no_shared_effect, require_present, require_storable
 from littlehorse.durable.activation.variables import Variables
+from littlehorse.durable.machine.failures import is_rescuable
 from littlehorse.durable.machine.futures import PENDING, Task
 from littlehorse.durable.machine.operations import Operation
 from littlehorse.durable.machine.recorder import mark_changed, set_recording
@@ -283,7 +284,7 @@ class _Activation:
     def _raising(self, error: BaseException) -> tuple[bytes, list[int]]:
         """Returns the arguments of the node that fails the run, and the operations that a rescue retries."""
         failure, operations = failures.failure_data(error, self._masks)
-        self.own_error = error if failures.is_rescuable(failure) and failures.is_own(error) else None
+        self.own_error = error if is_rescuable(failure) and failures.is_own(error) else None
         content = argument(VariableValue(json_obj=json.dumps(failure)), self._masks.hides_error(error))
         return Node(exit={"failure_def": {"failure_name": RAISE, "content": content}}).SerializeToString(), operations
 

@@ -9,10 +9,10 @@ from typing import Any
 
 from littlehorse.connection.admin.schedule_options_pb2 import ScheduledTime
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest
-from littlehorse.durable.activation.borders import UNREADABLE
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.requests import REQUESTS
+from littlehorse.durable.machine.failures import UNREADABLE
 from littlehorse.durable.machine.operations import Call
 from littlehorse.durable.machine.scope import Request
 from littlehorse.durable.state import tracebacks

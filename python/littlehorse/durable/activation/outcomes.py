@@ -8,15 +8,17 @@ from typing import Any, NoReturn
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, OperationOutcome
 from littlehorse.durable.activation import failures
-from littlehorse.durable.activation.borders import UNREADABLE, json_data, raise_reading_fault, read_value
+from littlehorse.durable.activation.borders import raise_reading_fault, read_value
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.repairs import REPAIR_NOTES, Repairs
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.machine import operations as kinds
+from littlehorse.durable.machine.failures import UNREADABLE, is_rescuable
 from littlehorse.durable.machine.futures import FINISHED, PENDING, Task
 from littlehorse.durable.machine.operations import Operation, Renewing
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import touch
+from littlehorse.durable.values.failures import json_data
 from littlehorse.model import VariableValue
 from littlehorse.values.compiled import converter_for
 from littlehorse.values.passing.contents import form_name
@@ -123,7 +125,7 @@ class Delivery:
         if loop.main is None or loop.main.state == PENDING:
             return
         error = self.error
-        if error is not None and failures.is_rescuable(failures.failure_data(error)[0]):
+        if error is not None and is_rescuable(failures.failure_data(error)[0]):
             self.halting_error = error
         else:
             loop.wind_down(spares_work=error is None)

@@ -11,12 +11,10 @@ from types import CodeType, FunctionType, MethodType
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import class_name
-from littlehorse.durable.activation.entries import ATOMS, Entries, OwnCode
+from littlehorse.durable.activation.entries import ATOMS, Entries
 from littlehorse.durable.activation.plan import VersionPlan
 from littlehorse.durable.machine.tracking import Tracked
 from littlehorse.durable.state.instances import is_local_class
-
-__all__ = ["OwnCode", "Program"]
 
 _NEVER_LIVE = (*ATOMS, Tracked)
 

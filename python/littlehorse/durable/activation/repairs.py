@@ -12,10 +12,10 @@ from types import MethodType, NoneType
 from typing import Any
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationFailure, ActivationRequest, OperationOutcome
-from littlehorse.durable.activation.borders import UNREADABLE
-from littlehorse.durable.activation.failures import is_rescuable, related
+from littlehorse.durable.activation.failures import related
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.steps import MAIN_BRANCH, frames_of
+from littlehorse.durable.machine.failures import UNREADABLE, is_rescuable
 from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.futures import Future, Task
 from littlehorse.durable.machine.loop import Handle

@@ -9,6 +9,7 @@
 | `masking/` | finds which values derive from which, so that masks follow them |
 | `spec/` | finds the calls and awaits that become nodes, and builds the WfSpec with its interfaces and its source |
 | `lowering/` | rewrites coroutines and generators into blocks |
+| `frozen_workflow.py` | freezes a workflow function, and describes its interface |
 | `freezing/` | collects what the workflow reaches, and decides what stays the worker's own |
 | `syntax/` | walks, copies and builds syntax trees |
 | `refusal.py` | the error for a workflow that cannot be deployed |

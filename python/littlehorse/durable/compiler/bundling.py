@@ -1,4 +1,9 @@
-"""Writes the units of a workflow as the bundle that `activation/program.py` loads."""
+"""Assembles the lowered definitions of a workflow, and writes them in the form of `format/`.
+
+Functions are numbered through all units in their order. The trees of `library/` are most of a typical bundle, and
+differ between workflows only in these numbers. So each is lowered and written once per process, and a bundle gets a
+copy of only those nodes that lead to a function.
+"""
 
 from __future__ import annotations
 
@@ -7,168 +12,231 @@ import contextvars
 import decimal
 import inspect
 import random
-import threading
-from typing import Any
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from littlehorse.definitions.workflow_source import shown_path
-from littlehorse.durable.compiler.freezing.freezer import Freezer, Unit
-from littlehorse.durable.compiler.lowering.assembly import Assembly, Lowering
-from littlehorse.durable.compiler.lowering.blocks import Blocks, Site
+from littlehorse.durable.compiler.freezing.unit_table import UnitTable
+from littlehorse.durable.compiler.freezing.units import Unit
+from littlehorse.durable.compiler.lowering.assembly import AssembledTree, assemble
+from littlehorse.durable.compiler.lowering.blocks import LoweringOptions, Site
+from littlehorse.durable.compiler.lowering.functions import LoweredFunctions, lower_functions
 from littlehorse.durable.compiler.spec.graph import Graph
-from littlehorse.durable.compiler.spec.places import Numbering, Place
-from littlehorse.durable.compiler.syntax.names import FUNCTIONS, static_value
+from littlehorse.durable.compiler.spec.places import Numbering, Places, Target
+from littlehorse.durable.compiler.syntax.names import Function, is_lowered
+from littlehorse.durable.compiler.syntax.resolution import static_value
 from littlehorse.durable.compiler.syntax.templates import expression
-from littlehorse.durable.compiler.syntax.trees import Transformer, children, walk
-from littlehorse.durable.format.bundle import Bundle
-from littlehorse.durable.format.functions import FUNCTION_LINE
-from littlehorse.durable.format.trees import tree_data
-from littlehorse.durable.machine import runtime
+from littlehorse.durable.compiler.syntax.trees import Replacement, Transformer, children, copied, walk
+from littlehorse.durable.format.bundle import LIBRARY_FILE, UnitLines
+from littlehorse.durable.format.functions import FUNCTION_LINE, StoredAwait, StoredFunction, StoredSite
+from littlehorse.durable.format.nodes import StoredNode
+from littlehorse.durable.format.trees import MovableTree, tree_data
+from littlehorse.durable.format.units import Entry, StoredUnit
 from littlehorse.values.passing.contents import form_name
 
-_library: dict[Any, Any] = {}
-_numbering = threading.Lock()
+
+@dataclass
+class StoredCode:
+    """The parts of a bundle that come from its definitions. The lists of functions are indexed by their numbers."""
+
+    units: list[StoredUnit] = field(default_factory=list)
+    unit_lines: dict[Entry, UnitLines] = field(default_factory=dict)
+    functions: list[StoredFunction] = field(default_factory=list)
+    site_lines: list[dict[str, int]] = field(default_factory=list)
+    awaits: list[list[StoredAwait]] = field(default_factory=list)
+    main_step: int | None = None
 
 
-def _is_random(value: Any) -> bool:
-    """Returns whether a value is a function of the module `random`."""
-    return inspect.isroutine(value) and getattr(value, "__self__", None) is getattr(random.seed, "__self__")  # noqa: B009
+class _WrittenFunction(NamedTuple):
+    stored: StoredFunction
+    """Without the entry of its unit."""
+    site_lines: dict[str, int]
+    awaits: list[StoredAwait]
+    is_main_step: bool
 
 
-class _Seeded(Transformer):
-    """Gives the functions of `random` a generator that belongs to the run."""
+class _WrittenDefinition(NamedTuple):
+    """A definition in its stored form, with its functions numbered from 0."""
 
-    def visit(self, node: Any) -> Any:
-        if _is_random(function := static_value(node)):
-            return expression(f"_rt_.generator().{function.__name__}", node)
-        return self.generic_visit(node)
-
-
-def _library_tree(unit: Unit) -> Any:
-    """Returns the final tree of a part of `library/`, which is the same for all workflows but for its numbers."""
-    if unit.value not in _library:
-        Lowering(lambda reason, node: None, None, True).visit(unit.tree)
-        _library[unit.value] = Assembly().visit(unit.tree)
-    return _library[unit.value]
+    tree: MovableTree
+    lines: list[int]
+    functions: list[_WrittenFunction]
 
 
-def _site_data(site: Site, place: Place | None) -> dict[str, Any]:
+_library: dict[object, _WrittenDefinition] = {}
+"""The parts of `library/`, by their functions and classes."""
+
+
+def store_code(table: UnitTable, lowered: LoweredFunctions, places: Places) -> StoredCode:
+    """Returns the stored form of all units. The trees of the user's definitions must have been lowered."""
+    code = StoredCode()
+    numbering = Numbering(places.of_calls)
+    is_seeded = any(_random_function(unit.value) == "seed" for unit in table.units)
+    site_places = {id(place.site): place.number for place in places.all if place.site is not None}
+    for unit in table.units:
+        if unit.tree is None:
+            code.units.append(unit.stored)
+        elif unit.is_library:
+            _add_definition(code, unit, _library_definition(unit.value, unit.tree), LIBRARY_FILE)
+        else:
+            assembled = assemble(unit.tree, lowered)
+            assembled.tree = numbering.rewrite(assembled.tree)
+            if is_seeded:
+                assembled.tree = _Seeding().rewrite(assembled.tree)
+            _add_definition(code, unit, _written(assembled, site_places), shown_path(unit.file))
+    return code
+
+
+def _add_definition(code: StoredCode, unit: Unit, definition: _WrittenDefinition, file: str) -> None:
+    assert "tree" in unit.stored
+    unit.stored["tree"] = definition.tree.moved_by(len(code.functions))
+    code.units.append(unit.stored)
+    code.unit_lines[unit.entry] = UnitLines(file=file, lines=definition.lines)
+    for function in definition.functions:
+        if function.is_main_step:
+            code.main_step = len(code.functions)
+        code.functions.append({**function.stored, "unit": unit.entry})
+        code.site_lines.append(function.site_lines)
+        code.awaits.append(function.awaits)
+
+
+def _library_definition(value: object, shared_tree: ast.AST) -> _WrittenDefinition:
+    if value not in _library:
+        tree = copied(shared_tree)
+        lowered = lower_functions(tree, LoweringOptions(refuse=_refuse_library))
+        _library[value] = _written(assemble(tree, lowered, tracks_all=True), {})
+    return _library[value]
+
+
+def _refuse_library(reason: str, line: int) -> None:
+    raise AssertionError(f"line {line} of a file in library/ cannot be lowered: {reason}")
+
+
+def _written(assembled: AssembledTree, site_places: Mapping[int, int]) -> _WrittenDefinition:
+    """Numbers the functions of a definition from the outside in. `site_places` has the places by the ids of sites."""
+    functions: list[_WrittenFunction] = []
+    first_lines: dict[ast.AST, int] = {}
+    pending = [(assembled.tree, False)]
+    while pending:
+        node, is_tracked = pending.pop()
+        if isinstance(node, Function):
+            is_tracked = is_tracked or node in assembled.tracked
+            first_lines[node] = FUNCTION_LINE + len(functions)
+            functions.append(_written_function(node, is_tracked, assembled, site_places))
+        pending += [(child, is_tracked) for child in reversed(children(node))]
+    lines: list[int] = []
+    return _WrittenDefinition(MovableTree(tree_data(assembled.tree, lines, first_lines)), lines, functions)
+
+
+def _written_function(
+    node: Function, is_tracked: bool, assembled: AssembledTree, site_places: Mapping[int, int]
+) -> _WrittenFunction:
+    blocks = assembled.steps.get(node)
+    sites = blocks.sites if blocks else {}
+    stored = StoredFunction(
+        unit="",
+        kind=assembled.frame_kinds.get(node) or "",
+        is_tracked=is_tracked,
+        sites={str(pc): _stored_site(site, site_places.get(id(site))) for pc, site in sites.items()},
+    )
+    return _WrittenFunction(
+        stored,
+        site_lines={str(pc): site.line for pc, site in sites.items()},
+        awaits=[(pc, site.text, site.temporaries, site.calls, site.is_operation) for pc, site in sites.items()],
+        is_main_step=blocks is not None and blocks.is_main,
+    )
+
+
+def _stored_site(site: Site, place: int | None) -> StoredSite:
+    return StoredSite(
+        place=place,
+        live=sorted(site.live),
+        handlers=site.handlers,
+        again=site.again,
+        after=site.after,
+        replaced=list(site.replaced),
+    )
+
+
+def _random_function(value: object) -> str | None:
+    """Returns the name of a function of the module `random`, which is a method of its one hidden generator."""
+    if inspect.isroutine(value) and getattr(value, "__self__", None) is getattr(random.seed, "__self__"):  # noqa: B009
+        return value.__name__
+    return None
+
+
+class _Seeding(Transformer):
+    """Gives the functions of `random` a generator that belongs to the run, so that its seed affects no other run."""
+
+    def visit(self, node: ast.AST) -> Replacement:
+        name = _random_function(static_value(node))
+        return self.generic_visit(node) if name is None else expression(f"_rt_.generator().{name}", node)
+
+
+def stored_nodes(graph: Graph) -> dict[str, StoredNode]:
+    """Returns what a worker must know of the nodes of operations."""
     return {
-        "place": place and place.number,
-        "live": sorted(site.live),
-        "handlers": site.handlers,
-        "again": site.again,
-        "after": site.after,
-        "replaced": list(site.replaced),
+        step.name: StoredNode(
+            kind=step.kind,
+            target=_target_name(step.target),
+            place=step.place.number if step.place.unit else None,
+            awaited=step.awaited,
+        )
+        for step in graph.steps
     }
 
 
-class Bundling:
-    """Assembles lowered units. `sites` has the places of the awaits in the user's functions."""
-
-    def __init__(self, freezer: Freezer, sites: dict[tuple[Blocks, int], Place]) -> None:
-        self._freezer, self._sites = freezer, sites
-        self._functions: list[dict[str, Any]] = []
-        self._site_lines: list[dict[str, int]] = []
-        self._awaits: list[list[Any]] = []
-        self._first_lines: dict[ast.AST, int] = {}
-        self.main_step: int | None = None
-
-    def bundle(self, graph: Graph, facts: dict[str, Any]) -> Bundle:
-        """Returns the bundle. `facts` describe the workflow function."""
-        freezer = self._freezer
-        defined = [unit for unit in freezer.units if unit.tree is not None]
-        values = [unit.value for unit in freezer.units]
-        is_seeded = any(_is_random(each) and each.__name__ == "seed" for each in values)
-        uses_context = any(
-            type(it) is contextvars.ContextVar or it is decimal.getcontext or it is decimal.setcontext for it in values
-        )
-        lines = {unit.name: self._assemble(unit, is_seeded) for unit in defined}
-        nodes = {
-            step.name: {
-                "kind": step.place.kind,
-                "target": _target_name(step.target),
-                "place": step.place.number if step.place.unit else None,
-                "awaited": step.awaited,
-            }
-            for step in graph.steps
-        }
-        code = facts | {
-            "machine": runtime.VERSION,
-            "units": [unit.stored for unit in freezer.units],
-            "namespaces": freezer.namespaces,
-            "functions": self._functions,
-            "main_step": self.main_step,
-            "nodes": nodes,
-            "packages": sorted(freezer.packages),
-            "uses_context": uses_context,
-        }
-        data = {unit.name: unit.data for unit in freezer.units if unit.data is not None}
-        return Bundle(code, data, {"units": lines, "sites": self._site_lines, "awaits": self._awaits})
-
-    def _assemble(self, unit: Unit, is_seeded: bool) -> dict[str, Any]:
-        """Stores the final tree of a unit, and returns its file and its lines."""
-        lines: list[int] = []
-        with _numbering:
-            tree = _library_tree(unit) if unit.is_library else Numbering().visit(Assembly().visit(unit.tree))
-            tree = _Seeded().visit(tree) if is_seeded and not unit.is_library else tree
-            self._number(tree, unit, is_tracked=False)
-            unit.stored["tree"] = tree_data(tree, lines, self._first_lines)
-        return {"file": "<littlehorse>" if unit.is_library else shown_path(unit.file), "lines": lines}
-
-    def _number(self, node: Any, unit: Unit, is_tracked: bool) -> None:
-        """Gives each function the number by which rows refer to it, and lists what a worker must know of it."""
-        is_tracked |= hasattr(node, "kind_")
-        if isinstance(node, FUNCTIONS):
-            self._first_lines[node] = FUNCTION_LINE + len(self._functions)
-            blocks: Blocks | None = getattr(node, "step_of_", None)
-            sites = blocks.sites if blocks else {}
-            if blocks is not None and blocks.is_main:
-                self.main_step = len(self._functions)
-            self._awaits.append([[pc, it.text, it.temporaries, it.calls, it.is_operation] for pc, it in sites.items()])
-            self._site_lines.append({str(pc): site.line for pc, site in sites.items()})
-            listed = {str(pc): _site_data(site, self._sites.get((blocks, pc))) for pc, site in sites.items()}  # type: ignore[arg-type]
-            self._functions.append(
-                {"unit": unit.name, "kind": getattr(node, "kind_", ""), "is_tracked": is_tracked, "sites": listed}
-            )
-        for child in children(node):
-            self._number(child, unit, is_tracked)
+def _target_name(target: Target) -> str | None:
+    if target is None or isinstance(target, str):
+        return target
+    return form_name(target) if isinstance(target, type) else target.name
 
 
-def _target_name(target: Any) -> str | None:
-    return form_name(target) if isinstance(target, type) else getattr(target, "name", target)
+def uses_context(table: UnitTable) -> bool:
+    """Returns whether the code reads context variables, among which is the context of `decimal`."""
+    values = [unit.value for unit in table.units]
+    has_variable = any(type(value) is contextvars.ContextVar for value in values)
+    return has_variable or any(value is decimal.getcontext or value is decimal.setcontext for value in values)
 
 
-def shared_classes(freezer: Freezer) -> dict[str, type]:
+def shared_classes(table: UnitTable) -> dict[Entry, type]:
     """Returns the classes that a worker of this very version can use as they are, because freezing changes nothing.
 
     Their instances are then the same to the workflow as to the worker's tasks. Call it before lowering.
     """
-    classes = {id(unit.value): unit for unit in freezer.units if unit.stored["kind"] == "class"}
-    changed = {unit.name for unit in freezer.units if _is_changed(unit)}
+    classes = {unit.entry: unit.value for unit in table.units if unit.kind == "class" and isinstance(unit.value, type)}
+    entries = {id(cls): entry for entry, cls in classes.items()}
+    changed = {unit.entry for unit in table.units if _is_changed(unit)}
     while True:
-        more = {unit.name for unit in freezer.units if unit.uses & changed}
+        users = {unit.entry for unit in table.units if unit.uses & changed}
         # A copy must not appear among the subclasses of an original.
-        bases = (id(base) for unit in classes.values() if unit.name in changed for base in unit.value.__bases__)
-        more |= {classes[base].name for base in bases if base in classes}
+        bases = [base for entry in changed & classes.keys() for base in classes[entry].__bases__]
+        more = users | {entries[id(base)] for base in bases if id(base) in entries}
         if more <= changed:
-            return {unit.name: unit.value for unit in classes.values() if unit.name not in changed}
+            return {entry: cls for entry, cls in classes.items() if entry not in changed}
         changed |= more
 
 
 def _is_changed(unit: Unit) -> bool:
     """Returns whether a unit needs the machine, or has objects that a run must know by their names."""
-    if unit.is_library or any(it.startswith("rt:") and it != "rt:NoneType" for it in unit.uses):
+    if unit.is_library or any(entry.startswith("rt:") and entry != "rt:NoneType" for entry in unit.uses):
         return True
+    stored = unit.stored
+    if stored["kind"] == "value":
+        return len(stored.get("rows") or unit.data or ()) > 1
     if unit.tree is None:
-        return unit.stored["kind"] == "value" and len(unit.stored.get("rows") or unit.data) > 1
-    nodes = list(walk(unit.tree))
-    functions = [each for each in nodes if isinstance(each, FUNCTIONS)]
-    inner = (it for each in functions for it in walk(each) if it is not each)
-    watched = (vars(unit.value)[name] for name in unit.stored.get("watched", ()) if name != "model_config")
-    return (
-        any(vars(each).get("is_lowered_") for each in functions)
-        or any(isinstance(each, (*FUNCTIONS, ast.GeneratorExp)) for each in inner)
-        or any(_is_random(static_value(each)) for each in nodes)
-        or any(isinstance(each, (list, dict, set)) for each in watched)
-        or bool(unit.statement and unit.statement.is_registered)
-    )
+        return False
+    if unit.statement is not None and unit.statement.is_registered:
+        return True
+    watched = stored.get("watched", []) if stored["kind"] == "class" else []
+    if any(isinstance(vars(unit.value)[name], (list, dict, set)) for name in watched if name != "model_config"):
+        return True
+    return any(map(_needs_freezing, walk(unit.tree)))
+
+
+def _needs_freezing(node: ast.AST) -> bool:
+    """Returns whether a node is a function whose frames or closures a run may store, or draws a random number."""
+    if not isinstance(node, Function):
+        return _random_function(static_value(node)) is not None
+    return is_lowered(node) or any(isinstance(inner, (Function, ast.GeneratorExp)) for inner in walk(node)[1:])

@@ -1,54 +1,72 @@
-"""Applies the passes of the compiler to a workflow."""
+"""Applies the passes of the compiler to a workflow.
+
+| Pass | Result | Must follow, because |
+|---|---|---|
+| freeze | `FrozenWorkflow` | |
+| expand, if no worker may be needed | `Expansion` | it inlines frozen helpers |
+| analyse | `_Analysis` | it reads the source with its names resolved, before its statements are cut apart |
+| lower | `LoweredFunctions` | a site records the places in its operand; each await then gets a place of its own |
+| build the nodes | `Graph` | it has a node for each place |
+| mask | `MaskedSources` | it chooses among the nodes |
+| add shortcuts | `ShortcutsResult` | they execute the plain blocks, and a spared result forbids them |
+| complete the WfSpec | | shortcuts add variables and copy nodes, and their edges must precede those of the diagram |
+| bundle | `Bundle` | assembling adds tracking to the blocks, which shortcuts could not read |
+
+The digests of the bundle go into the WfSpec last. Passes record refusals instead of raising them, so that one error
+lists them all.
+"""
 
 from __future__ import annotations
 
 import ast
-import inspect
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from decimal import Decimal
-from functools import partial
-from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import WfSpecSource
 from littlehorse.definitions.spec_extensions import class_name, other_class_names
 from littlehorse.definitions.spec_schemas import set_schemas
-from littlehorse.durable.activation.program import OwnCode
-from littlehorse.durable.compiler.bundling import Bundling, shared_classes
-from littlehorse.durable.compiler.freezing.constants import ConstantTable, stand_in
-from littlehorse.durable.compiler.freezing.freezer import Freezer, Unit
-from littlehorse.durable.compiler.freezing.sources import Project
-from littlehorse.durable.compiler.lowering.assembly import Lowering
-from littlehorse.durable.compiler.lowering.blocks import Blocks
-from littlehorse.durable.compiler.masking.derivation import Derivation, mark_returns
-from littlehorse.durable.compiler.masking.masked_sources import MaskedSources
+from littlehorse.durable.compiler.bundling import shared_classes, store_code, stored_nodes, uses_context
+from littlehorse.durable.compiler.freezing.units import Unit
+from littlehorse.durable.compiler.frozen_workflow import FrozenWorkflow, freeze, location_of, stored_types
+from littlehorse.durable.compiler.lowering.blocks import LoweringOptions
+from littlehorse.durable.compiler.lowering.functions import LoweredFunctions, lower_functions
+from littlehorse.durable.compiler.masking.derivation import Derivation, derive
+from littlehorse.durable.compiler.masking.masked_sources import MaskedSources, find_masked_sources, mark_returns
 from littlehorse.durable.compiler.refusal import Location
-from littlehorse.durable.compiler.shortcuts import NeedsWorker, Shortcuts, may_stand_alone
 from littlehorse.durable.compiler.shortcuts.annotations import executes_code
-from littlehorse.durable.compiler.shortcuts.expansion import Expansion
-from littlehorse.durable.compiler.spec.flow import Flow
+from littlehorse.durable.compiler.shortcuts.expansion import Expansion, expand
+from littlehorse.durable.compiler.shortcuts.search import NeedsWorker, ShortcutsResult, add_shortcuts, may_stand_alone
+from littlehorse.durable.compiler.shortcuts.survey import Survey, survey
+from littlehorse.durable.compiler.spec.annotations import Annotation, helper_types
+from littlehorse.durable.compiler.spec.flow import Stop, find_flow
 from littlehorse.durable.compiler.spec.graph import Graph
 from littlehorse.durable.compiler.spec.guessed_types import guess_types
-from littlehorse.durable.compiler.spec.interfaces import (
-    Interfaces,
-    assigned_results,
-    helper_types,
+from littlehorse.durable.compiler.spec.interfaces import DefinitionRequest, Interfaces
+from littlehorse.durable.compiler.spec.masked_defaults import hidden_defaults, masked_defaults, without_defaults
+from littlehorse.durable.compiler.spec.places import Places
+from littlehorse.durable.compiler.spec.signatures import require_no_unset_fields, require_signature
+from littlehorse.durable.compiler.spec.source_map import map_source
+from littlehorse.durable.compiler.spec.variables import (
+    input_definition,
     local_annotations,
-    local_of,
+    local_definition,
     stated_annotations,
 )
-from littlehorse.durable.compiler.spec.masked_defaults import hidden_defaults, masked_defaults, without_defaults
-from littlehorse.durable.compiler.spec.places import Place, Places
-from littlehorse.durable.compiler.spec.source_map import map_source
-from littlehorse.durable.compiler.syntax.names import UNKNOWN, local_names, own_nodes
-from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
-from littlehorse.durable.format.outlines import HELPER_TYPES
-from littlehorse.durable.serving.worker import step_functions
+from littlehorse.durable.compiler.syntax.resolution import UNKNOWN
+from littlehorse.durable.definitions import (
+    DEFINITION_CLASSES,
+    AnyTask,
+    AnyWorkflow,
+    TaskDefinition,
+    WorkflowDefinition,
+)
+from littlehorse.durable.format.bundle import Bundle, Code, Interface, Lines
+from littlehorse.durable.format.own_code import OwnCode
+from littlehorse.durable.format.units import Entry
+from littlehorse.durable.machine import runtime
 from littlehorse.model.service_pb2 import PutWfSpecRequest
-from littlehorse.values.passing.annotations import type_of
 from littlehorse.values.passing.conditions import has_own_code
-from littlehorse.values.passing.unset_fields import unset_fields_refusal
-from littlehorse.worker.task_definition import input_name
 
 
 @dataclass(frozen=True)
@@ -57,11 +75,11 @@ class CompiledWorkflow:
 
     request: PutWfSpecRequest
     source: WfSpecSource | None
-    tasks: list[TaskDefinition[..., Any]]
-    steps: dict[str, Callable[..., Any]]
-    """The task functions that execute its code, by the names of their TaskDefs."""
-    children: list[WorkflowDefinition[..., Any]]
-    definitions: list[Any]
+    tasks: list[AnyTask]
+    steps: dict[str, Callable[..., object]]
+    """The task functions that execute it, by the names of their TaskDefs. `WorkflowDefinition.compile` adds them."""
+    children: list[AnyWorkflow]
+    definitions: list[DefinitionRequest]
     """Requests that register its events and forms."""
     code: OwnCode | None = None
     """Its frozen code."""
@@ -71,190 +89,253 @@ class CompiledWorkflow:
     """The exception classes of the project that it names."""
 
 
-def compile_workflow(definition: WorkflowDefinition[..., Any]) -> CompiledWorkflow:
+@dataclass(frozen=True)
+class _Analysis:
+    """What is read from the trees before they are lowered."""
+
+    variables: dict[str, str]
+    """As in `Interface`, with those that the expansion has added."""
+    annotations: dict[str, Annotation]
+    guessed_types: dict[str, Annotation]
+    stated_types: dict[str, Annotation]
+    places: Places
+    flow: set[tuple[Stop, Stop]]
+    survey: Survey
+    derivation: Derivation
+    shared_classes: dict[Entry, type]
+
+
+def compile_workflow(definition: AnyWorkflow) -> CompiledWorkflow:
     """Compiles a workflow. Raises CompileError with all places that a run could not execute as Python does."""
-    code = inspect.unwrap(definition.function).__code__
-    location = Location(code.co_filename, code.co_firstlineno)
     try:
-        return _compile(definition, location, may_expand=True)
-    except NeedsWorker as need:
-        compiled = _compile(definition, location, may_expand=False)
-        return replace(compiled, worker_location=Location(location.file, need.args[0]))
+        return _compile(definition, may_expand=True)
+    except NeedsWorker as need:  # the expansion has changed the trees, so all passes begin again
+        compiled = _compile(definition, may_expand=False)
+        return replace(compiled, worker_location=Location(location_of(definition).file, need.line))
 
 
-def _compile(definition: WorkflowDefinition[..., Any], location: Location, may_expand: bool) -> CompiledWorkflow:
-    freezer, annotations, facts = _freeze(definition, location)
-    main, interfaces, is_wrapped = freezer.main, Interfaces(freezer), freezer.main.value is not definition.function
-    named, declared, expansion = dict(facts["variables"]), dict(annotations), None
-    if may_expand and may_stand_alone(freezer):
-        if is_wrapped:
-            raise NeedsWorker(location.line)
-        expansion = Expansion(freezer)
-        facts["variables"] |= {name: name for name in expansion.variables}
-        annotations |= {name: it for name, it in local_annotations(main).items() if name not in named.values()}
-    places, shared = Places(freezer), shared_classes(freezer)
-    for place in places.all:
-        for target in (it for it in place.targets if isinstance(it, (TaskDefinition, WorkflowDefinition))):
-            interfaces.require_signature(target, Location(place.unit.file, place.line) if place.unit else location)
-    flow, shortcuts = Flow(places, main.tree), Shortcuts(definition, freezer, places, expansion)
-    _require_no_unset_fields(definition, freezer, location)
-    given = {name: each.annotation for name, each in definition.signature.parameters.items()}
-    guessed = {} if is_wrapped else guess_types(main.tree, annotations | given)
-    derivation = Derivation(freezer, definition.function, facts["variables"].values())
-    stated = {} if is_wrapped else stated_annotations(main)
-    sites = _lower(freezer, places, None if is_wrapped else main)
-    graph = Graph(definition, places.all, interfaces)
+def _compile(definition: AnyWorkflow, may_expand: bool) -> CompiledWorkflow:
+    workflow = freeze(definition)
+    freezer = workflow.freezer
+    expansion = _expand(workflow) if may_expand and may_stand_alone(freezer) else None
+    analysis = _analyse(workflow, expansion)
+    lowered = _lower(workflow, analysis, expansion)
+    interfaces = Interfaces(freezer)
+    graph = Graph(definition, analysis.places.all, interfaces)
     freezer.refusals.check()
-    flows = derivation.data()
-    masked_sources = MaskedSources(graph, definition, flows, derivation.returned_sources())
-    has_no_shortcuts = is_wrapped or masked_sources.spares_result or _starts_in_worker(definition)
-    if expansion and has_no_shortcuts:
-        raise NeedsWorker(location.line)
-    facts["shortcuts"] = {} if has_no_shortcuts else shortcuts.add_to(graph, facts["variables"], annotations)
-    facts["types"] |= _types(freezer, {name: it for name, it in annotations.items() if declared.get(name) is not it})
-    _declare_variables(definition, graph, interfaces, facts["variables"], annotations | guessed, location)
-    freezer.refusals.check()
-    masked_sources.mark_nodes()
-    graph.draw(flow)
-    typed = {name: stated[name] for name in named if name in stated and name not in given}
-    decimals = {it for it in definition.options.searchable if guessed.get(it) is Decimal and it not in given}
-    set_schemas(graph.request, interfaces.schemas(definition, typed, decimals))
-    facts |= {"unchecked_events": sorted(interfaces.unchecked)} if interfaces.unchecked else {}
-    source = map_source(main, graph, places.all, named)
-    for each in (it for it in source.functions if it.name == definition.__name__):
-        each.text = without_defaults(each.text, masked_defaults(definition))
-    mark_returns(main.tree)
-    facts["external"] = sorted(it.name for it in freezer.definitions.values() if getattr(it, "is_external", False))
-    classes = (it.value for it in freezer.units if isinstance(it.value, type) and not it.is_library)
-    exceptions = tuple(it for it in classes if issubclass(it, BaseException) and freezer.project.has_class(it))
-    facts["aliases"] = {alias: class_name(cls) for cls in exceptions for alias in other_class_names(cls)}
-    bundle = Bundling(freezer, sites).bundle(graph, facts)
-    bundle.lines["flows"] = flows
-    bundle.lines[HELPER_TYPES] = helper_types(freezer)
-    graph.finish(bundle.code_digest, bundle.data_digest)
-    own = OwnCode(
-        bundle, shared, {it.name: it.variable for it in freezer.units if it.variable and freezer.is_live(it.name)}
-    )
-    used = list(freezer.definitions.values())
+    masks = find_masked_sources(definition, graph, analysis.derivation)
+    shortcuts = _add_shortcuts(workflow, analysis, lowered, graph, masks, expansion)
+    interface = _final_interface(workflow, analysis, shortcuts)
+    _complete_spec(workflow, analysis, graph, interfaces, masks, shortcuts)
+    source = _source(workflow, analysis, graph, expansion)
+    bundle = _bundle(workflow, interface, analysis.places, lowered, graph, interfaces, masks, shortcuts)
+    graph.finish(bundle.header)
+    live = {unit.entry: unit.variable for unit in freezer.units if unit.variable and unit.kind == "live"}
+    callees = freezer.definitions.values()
     return CompiledWorkflow(
         request=graph.request,
         source=source,
-        tasks=[each for each in used if isinstance(each, TaskDefinition)],
-        steps=step_functions(definition, own),
-        children=[each for each in used if isinstance(each, WorkflowDefinition)],
+        tasks=[callee for callee in callees if isinstance(callee, TaskDefinition)],
+        steps={},
+        children=[callee for callee in callees if isinstance(callee, WorkflowDefinition)],
         definitions=interfaces.requests,
-        code=own,
-        exceptions=exceptions,
+        code=OwnCode(bundle, analysis.shared_classes, live),
+        exceptions=_exception_classes(workflow),
     )
 
 
-def _freeze(
-    definition: WorkflowDefinition[..., Any], location: Location
-) -> tuple[Freezer, dict[str, Any], dict[str, Any]]:
-    """Returns the units, the types of the variables, and the facts. Raises CompileError if the function is unfit."""
-    function = definition.function
-    project, findings = Project(str(function.__module__).partition(".")[0]), set[Any]()
-    while True:
-        count, freezer = len(findings), Freezer(function, project, findings)
-        main = freezer.main
-        if main.tree is None:
-            freezer.refusals.add(
-                f"{function.__name__} cannot be deployed: define it with `async def` in a file", location
-            )
-        elif freezer.is_live(freezer.entry):
-            freezer.refusals.add("a run cannot resume a decorator from a package: move it to a task", location)
-        if main.tree is None or not Interfaces(freezer).require_signature(definition, location):
-            freezer.refusals.check()
-        annotations = local_annotations(main) if main.value is function else {}
-        facts = _facts(definition, freezer, main, annotations) | {"main": freezer.entry}
-        freezer.finish()
-        if len(findings) == count:
-            return freezer, annotations, facts
+def _expand(workflow: FrozenWorkflow) -> Expansion:
+    if workflow.is_wrapped:
+        raise NeedsWorker(workflow.location.line)
+    return expand(workflow.freezer, workflow.tree)
 
 
-def _starts_in_worker(definition: WorkflowDefinition[..., Any]) -> bool:
+def _analyse(workflow: FrozenWorkflow, expansion: Expansion | None) -> _Analysis:
+    definition = workflow.definition
+    freezer = workflow.freezer
+    tree = workflow.tree
+    variables = dict(workflow.interface["variables"])
+    annotations = dict(workflow.annotations)
+    if expansion is not None:
+        written = set(variables.values())
+        variables |= {name: name for name in expansion.variables}
+        annotations |= {
+            name: found for name, found in local_annotations(tree, freezer.main).items() if name not in written
+        }
+    places = Places(freezer)
+    _require_signatures(workflow, places)
+    require_no_unset_fields(definition, freezer, workflow.location)
+    parameters = {name: parameter.annotation for name, parameter in definition.signature.parameters.items()}
+    return _Analysis(
+        variables=variables,
+        annotations=annotations,
+        guessed_types={} if workflow.is_wrapped else guess_types(tree, annotations | parameters),
+        stated_types={} if workflow.is_wrapped else stated_annotations(tree, freezer.main),
+        places=places,
+        flow=find_flow(places, tree),
+        survey=survey(freezer, tree, parameters, places, is_standalone=expansion is not None),
+        derivation=derive(freezer, places.of_calls, definition.function, tree, list(variables.values())),
+        shared_classes=shared_classes(freezer),
+    )
+
+
+def _require_signatures(workflow: FrozenWorkflow, places: Places) -> None:
+    """Refuses the calls of tasks and workflows whose arguments or results cannot be passed."""
+    for place in places.all:
+        location = Location(place.unit.file, place.line) if place.unit else workflow.location
+        for target in place.targets:
+            if isinstance(target, DEFINITION_CLASSES):
+                require_signature(target, location, workflow.freezer.refusals)
+
+
+def _lower(workflow: FrozenWorkflow, analysis: _Analysis, expansion: Expansion | None) -> LoweredFunctions:
+    """Lowers the user's code, and adds the places of its awaits."""
+
+    def lower(unit: Unit, tree: ast.AST) -> LoweredFunctions:
+        options = LoweringOptions(
+            refuse=lambda reason, line: workflow.freezer.refuse(reason, unit, line),
+            places=analysis.places.of_calls,
+            main=None if workflow.is_wrapped else workflow.tree,
+            closures=analysis.survey.closures.keys(),
+            is_standalone=expansion is not None,
+            outer_breaks=expansion.outer_breaks if expansion else {},
+        )
+        return lower_functions(tree, options)
+
+    lowered: LoweredFunctions = {}
+    for unit, tree in workflow.freezer.own_trees().items():
+        functions = lower(unit, tree)
+        for function in functions.values():
+            for site in function.sites.values():
+                analysis.places.add_site(unit, function, site)
+        lowered |= functions
+    return lowered
+
+
+def _add_shortcuts(
+    workflow: FrozenWorkflow,
+    analysis: _Analysis,
+    lowered: LoweredFunctions,
+    graph: Graph,
+    masks: MaskedSources,
+    expansion: Expansion | None,
+) -> ShortcutsResult:
+    """Adds the shortcuts unless the workflow cannot have any. Raises NeedsWorker."""
+    if not (workflow.is_wrapped or masks.spares_result or _starts_in_worker(workflow.definition)):
+        variables = analysis.variables
+        return add_shortcuts(workflow, analysis.survey, expansion, lowered, graph, variables, analysis.annotations)
+    if expansion is not None:
+        raise NeedsWorker(workflow.location.line)
+    return ShortcutsResult(stored={}, annotations=analysis.annotations)
+
+
+def _starts_in_worker(definition: AnyWorkflow) -> bool:
     """Returns whether only a worker can complete or check the inputs."""
     parameters = definition.signature.parameters.values()
-    is_validated = any(has_own_code(each) or executes_code(each.annotation) for each in parameters)
+    is_validated = any(has_own_code(parameter) or executes_code(parameter.annotation) for parameter in parameters)
     return is_validated or bool(hidden_defaults(definition))
 
 
-def _require_no_unset_fields(definition: WorkflowDefinition[..., Any], freezer: Freezer, location: Location) -> None:
-    """Refuses tasks, and code of the workflow, that would ask an arriving model which of its fields were set."""
-    used = list(freezer.definitions.values())
-    own = [it.value for it in freezer.units if it.tree and not (it.is_library or isinstance(it.value, type))]
-    results = [each.signature.return_annotation for each in used]
-    for each in (definition, *used):
-        annotations = [it.annotation for it in each.signature.parameters.values()]
-        arguments = (own, annotations + results) if each is definition else ([each.function], annotations)
-        if reason := unset_fields_refusal(*arguments):
-            freezer.refusals.add(reason, location)
+def _final_interface(workflow: FrozenWorkflow, analysis: _Analysis, shortcuts: ShortcutsResult) -> Interface:
+    """Returns the interface with the variables and types that the expansion and the shortcuts have added."""
+    annotations = shortcuts.annotations.items()
+    added = {name: annotation for name, annotation in annotations if workflow.annotations.get(name) is not annotation}
+    types = workflow.interface["types"] | stored_types(workflow.freezer, added)
+    return {**workflow.interface, "variables": analysis.variables, "types": types}
 
 
-def _facts(
-    definition: WorkflowDefinition[..., Any], freezer: Freezer, main: Unit, annotations: dict[str, Any]
-) -> dict[str, Any]:
-    """Returns what a worker must know of the workflow function. `variables` has its names by those in the WfSpec."""
+def _complete_spec(
+    workflow: FrozenWorkflow,
+    analysis: _Analysis,
+    graph: Graph,
+    interfaces: Interfaces,
+    masks: MaskedSources,
+    shortcuts: ShortcutsResult,
+) -> None:
+    """Adds the variables, the masks, the diagram and the schemas. Raises CompileError."""
+    definition = workflow.definition
+    _declare_variables(workflow, graph, analysis.variables, {**shortcuts.annotations, **analysis.guessed_types})
+    workflow.freezer.refusals.check()
+    masks.mark_nodes(graph)
+    graph.draw(analysis.flow)
     parameters = definition.signature.parameters
-    variables = {input_name(each): name for name, each in parameters.items()}
-    if main.value is definition.function:
-        hidden = {
-            getattr(it, "name", None)
-            for it in own_nodes(*main.tree.body)
-            if isinstance(it, (ast.stmt, ast.alias, ast.ExceptHandler))
-        }
-        variables |= {
-            name: name for name in local_names(main.tree) if name not in {*parameters, *variables, *hidden, "_"}
-        }
-    table = ConstantTable(freezer, Unit("", None))
-    # For any other parameter, the caller passes the default, since None is one of its values.
-    supplied = [name for name in hidden_defaults(definition) if not type_of(parameters[name].annotation).is_optional]
-    return {
-        **({"hidden_defaults": supplied} if supplied else {}),
-        "workflow": definition.name,
-        "signature": table.signature_rows(stand_in(definition)),
-        "variables": variables,
-        "types": _types(freezer, {name: each for name, each in annotations.items() if name in variables}),
-        "results": sorted(assigned_results(main)),
-        "masked": sorted(definition.options.masked),
-        "searchable": sorted(definition.options.searchable),
-    }
-
-
-def _types(freezer: Freezer, annotations: dict[str, Any]) -> dict[str, Any]:
-    table = ConstantTable(freezer, Unit("", None))
-    return {name: rows for name, each in annotations.items() if (rows := table.rows(each))}
-
-
-def _lower(freezer: Freezer, places: Places, main: Unit | None) -> dict[tuple[Blocks, int], Place]:
-    """Lowers the user's code, and returns the places of its awaits."""
-    sites: dict[tuple[Blocks, int], Place] = {}
-    for unit in (each for each in freezer.units if each.tree is not None and not each.is_library):
-        refuse = partial(lambda unit, reason, node: freezer.refuse(reason, unit, node.lineno), unit)
-        lowering = Lowering(refuse, main.tree if main else None, False)
-        lowering.visit(unit.tree)
-        for function in lowering.functions:
-            sites |= {(function, pc): places.add_site(unit, function, site) for pc, site in function.sites.items()}
-    return sites
+    written = [name for name in workflow.interface["variables"] if name not in parameters]
+    stated = {name: analysis.stated_types[name] for name in written if name in analysis.stated_types}
+    searchable = definition.options.searchable - parameters.keys()
+    decimals = [name for name in searchable if analysis.guessed_types.get(name) is Decimal]
+    set_schemas(graph.request, interfaces.schemas(definition, stated, decimals))
 
 
 def _declare_variables(
-    definition: WorkflowDefinition[..., Any],
-    graph: Graph,
-    interfaces: Interfaces,
-    variables: dict[str, str],
-    annotations: dict[str, Any],
-    location: Location,
+    workflow: FrozenWorkflow, graph: Graph, variables: Mapping[str, str], types: Mapping[str, Annotation]
 ) -> None:
-    options, parameters = definition.options, definition.signature.parameters
+    options = workflow.definition.options
+    parameters = workflow.definition.signature.parameters
+    hidden = hidden_defaults(workflow.definition)
     for name in variables.values():
         is_searchable = name in options.searchable
-        declared = (
-            interfaces.input_of(parameters[name], location, name in hidden_defaults(definition))
-            if name in parameters
-            else local_of(name, annotations.get(name, UNKNOWN), is_searchable)
-        )
+        if name in parameters:
+            declared = input_definition(parameters[name], name in hidden, workflow.location, workflow.freezer.refusals)
+        else:
+            declared = local_definition(name, types.get(name, UNKNOWN), is_searchable)
         declared.searchable = is_searchable
         declared.var_def.type_def.masked |= name in options.masked
         graph.thread.variable_defs.append(declared)
-    graph.thread.variable_defs.sort(key=lambda it: it.var_def.name not in variables)  # those of shortcuts come last
+    # Those of shortcuts come last.
+    graph.thread.variable_defs.sort(key=lambda declared: declared.var_def.name not in variables)
+
+
+def _source(workflow: FrozenWorkflow, analysis: _Analysis, graph: Graph, expansion: Expansion | None) -> WfSpecSource:
+    inlined = expansion.inlined_calls if expansion else {}
+    source = map_source(workflow.freezer.main, graph, analysis.places.all, workflow.interface["variables"], inlined)
+    for function in source.functions:
+        if function.name == workflow.definition.__name__:
+            function.text = without_defaults(function.text, masked_defaults(workflow.definition))
+    return source
+
+
+def _exception_classes(workflow: FrozenWorkflow) -> tuple[type, ...]:
+    classes = [unit.value for unit in workflow.freezer.units if isinstance(unit.value, type) and not unit.is_library]
+    return tuple(cls for cls in classes if issubclass(cls, BaseException) and workflow.freezer.project.has_class(cls))
+
+
+def _bundle(
+    workflow: FrozenWorkflow,
+    interface: Interface,
+    places: Places,
+    lowered: LoweredFunctions,
+    graph: Graph,
+    interfaces: Interfaces,
+    masks: MaskedSources,
+    shortcuts: ShortcutsResult,
+) -> Bundle:
+    freezer = workflow.freezer
+    if workflow.tree in lowered:
+        mark_returns(lowered[workflow.tree])
+    stored = store_code(freezer, lowered, places)
+    tasks = [callee for callee in freezer.definitions.values() if isinstance(callee, TaskDefinition)]
+    exceptions = _exception_classes(workflow)
+    code: Code = {
+        **interface,  # type: ignore[typeddict-item]  # mypy asks for the optional keys here
+        "shortcuts": shortcuts.stored,
+        "external": sorted(task.name for task in tasks if task.is_external),
+        "aliases": {alias: class_name(cls) for cls in exceptions for alias in other_class_names(cls)},
+        "machine": runtime.VERSION,
+        "units": stored.units,
+        "namespaces": freezer.namespaces,
+        "functions": stored.functions,
+        "main_step": stored.main_step,
+        "nodes": stored_nodes(graph),
+        "packages": sorted(freezer.packages),
+        "uses_context": uses_context(freezer),
+    }
+    if interfaces.unchecked:
+        code["unchecked_events"] = sorted(interfaces.unchecked)
+    lines = Lines(
+        units=stored.unit_lines,
+        sites=stored.site_lines,
+        awaits=stored.awaits,
+        flows=masks.flows,
+        helper_types=helper_types(freezer, freezer.main),
+    )
+    return Bundle(code, {unit.entry: unit.data for unit in freezer.units if unit.data is not None}, lines)

@@ -24,12 +24,17 @@ class CompileError(ValueError):
     def __init__(
         self, reason: str, location: Location, callers: Sequence[Location] = (), others: Sequence[CompileError] = ()
     ) -> None:
-        self.reason, self.callers, self.others = reason, callers, others
+        self.reason = reason
+        self.callers = callers
+        self.others = others
         self.file, self.line = location
         self.source_line = linecache.getline(self.file, self.line).strip()
-        lines = [f"{self.file}:{self.line}: {reason}", *([f"    {self.source_line}"] if self.source_line else [])]
+        lines = [f"{self.file}:{self.line}: {reason}"]
+        if self.source_line:
+            lines.append(f"    {self.source_line}")
         lines += [f"  called from {file}:{line}" for file, line in reversed(callers)]
-        super().__init__("\n".join([*lines, *map(str, others)]))
+        lines += map(str, others)
+        super().__init__("\n".join(lines))
 
 
 class Refusals:

@@ -24,6 +24,7 @@ from littlehorse.durable.format.rows import ConstantRows
 from littlehorse.durable.format.shortcuts import StoredShortcuts
 from littlehorse.durable.format.units import Entry, StoredNamespace, StoredUnit
 
+LIBRARY_FILE: Final = "<littlehorse>"
 RELIED_ON: Final = "relied_on"
 LIVE_PARAMETERS: Final = "live_parameters"
 
@@ -82,7 +83,7 @@ class UnitLines(TypedDict):
     """Where a unit was written."""
 
     file: str
-    """`<littlehorse>` for a part of `library/`."""
+    """`LIBRARY_FILE` for a part of `library/`."""
     lines: list[int]
     """The line of each node of its tree, in the order in which `trees.py` visits them."""
 

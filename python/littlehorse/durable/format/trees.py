@@ -75,6 +75,40 @@ def tree_data(node: ast.AST, lines: list[int], first_lines: Mapping[ast.AST, int
     return data
 
 
+class MovableTree:
+    """A stored tree whose functions can get other numbers. It is never changed, so bundles can share most of it."""
+
+    def __init__(self, tree: TreeData) -> None:
+        self._tree = tree
+        self._moving: set[int] = set()
+        """The ids of the functions, and of the nodes and lists that lead to one."""
+        self._find_functions(tree)
+
+    def _find_functions(self, data: TreeData | list[_Field]) -> bool:
+        has_function = type(data) is dict and _FIRST_LINE in data
+        for part in data.values() if isinstance(data, dict) else data:
+            if type(part) is dict or type(part) is list:
+                has_function |= self._find_functions(part)
+        if has_function:
+            self._moving.add(id(data))
+        return has_function
+
+    def moved_by(self, offset: int) -> TreeData:
+        """Returns the tree with an offset added to the first lines of its functions."""
+        return cast(TreeData, self._moved(self._tree, offset))
+
+    def _moved(self, data: _Field, offset: int) -> _Field:
+        if id(data) not in self._moving:
+            return data
+        if isinstance(data, list):
+            return [self._moved(item, offset) for item in data]
+        assert isinstance(data, dict)
+        moved = {name: self._moved(part, offset) for name, part in data.items()}
+        if _FIRST_LINE in data:
+            moved[_FIRST_LINE] = cast(int, data[_FIRST_LINE]) + offset
+        return moved
+
+
 def _constant_data(value: object) -> _Field:
     if value is None or type(value) is bool or type(value) is str:
         return value

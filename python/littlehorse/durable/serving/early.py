@@ -18,11 +18,11 @@ from typing import TYPE_CHECKING
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask, EncodedEarlyActivation
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult
-from littlehorse.durable.activation.borders import json_data
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.serving.cache import RUNS
 from littlehorse.durable.serving.states import state_for
 from littlehorse.durable.serving.versions import Version
+from littlehorse.durable.values.failures import json_data
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.activations import ActivationHost, ActivationPreview, CannotExecute
 

@@ -8,8 +8,9 @@ from dataclasses import dataclass, field, replace
 
 from littlehorse.connection.admin.workflow_code_pb2 import WfSpecCode
 from littlehorse.durable.activation.live import older_functions
-from littlehorse.durable.activation.program import OwnCode, Program
+from littlehorse.durable.activation.program import Program
 from littlehorse.durable.format.bundle import LIVE_PARAMETERS, Bundle, digests_in
+from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.serving.trust import Trust
 from littlehorse.model.object_id_pb2 import WfSpecId
 from littlehorse.worker.calling.activations import ActivationCall, CannotExecute

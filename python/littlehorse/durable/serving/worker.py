@@ -10,8 +10,8 @@ from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult
 from littlehorse.durable import compat
 from littlehorse.durable.activation.execution import activate
-from littlehorse.durable.activation.program import OwnCode
 from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.migration.rows import migrate, refusal
 from littlehorse.durable.serving.early import EarlyActivation, Previews
 from littlehorse.durable.serving.states import keep, state_for

@@ -1,11 +1,24 @@
-"""Collects what a workflow reaches, as the units of its version: definitions, constants, imports and live names.
+"""Collects what a workflow reaches, as the units of its version (`format/units.py`).
+
+A run must end with the code that it began with, long after the program was edited. So the compiler follows every global
+name from the workflow function on, and decides for each object how a later worker gets it:
+
+    RATE = 19                       frozen as rows, because it follows from the source
+    def fee(cents): ...             frozen as a syntax tree, whose names are followed in turn
+    from math import ceil           imported, because it is installed
+    client = Client()               live: each worker uses its own, because it belongs to that process
+    @task async def charge(): ...   a name and a signature; the code of a task is never frozen
 
 | File | Job |
 |---|---|
-| `units.py` | the units, and the closures and imports that they stand for |
-| `lookup.py` | finds what the names of a definition stand for |
-| `checks.py` | refuses what a coroutine cannot do in a run |
-| `references.py` | rewrites the names, and has what they stand for frozen too |
+| `freezer.py` | makes that decision: begin there |
+| `review.py` | revises it where only all units together show that something must stay live |
+| `references.py`, `checks.py`, `lookup.py` | rewrite the names in a definition, and refuse what a run cannot do |
+| `constants.py` | writes constants as rows |
+| `unit_table.py`, `units.py` | hold the units while they are collected |
 | `methods.py` | leaves out the `async` methods that nothing names |
-| `review.py` | finds what must stay the worker's own |
+| `classes.py` | decides whether the statement of a class can be executed again |
+| `live.py` | finds the classes that live code can reach |
+| `origins.py` | decides whether a global is a constant, is computed at import, or changes |
+| `sources.py` | reads the source of the project |
 """

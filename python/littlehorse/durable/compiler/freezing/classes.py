@@ -1,4 +1,14 @@
-"""Decides whether the statement of a class can be executed again, and rewrites it so that this has no other effect."""
+"""Decides whether the statement of a class can be executed again, and rewrites it so that this has no other effect.
+
+A worker gets a frozen class by executing its statement. That is harmless for a dataclass or a model, but not if
+something sees the class being defined:
+
+    @register                   # would put a second class into the worker's registry
+    class Card(Payment): ...
+
+Such a statement is frozen without its decorator or hook, and the attributes that these have set are frozen as
+constants. A class that an installed package would see again, such as that of an ORM, stays live.
+"""
 
 from __future__ import annotations
 
@@ -8,44 +18,50 @@ import enum
 import inspect
 import sys
 from types import FunctionType, MemberDescriptorType
-from typing import Any
 
 from littlehorse.durable.compiler.freezing.origins import contradicts, is_empty_container, variable_at
-from littlehorse.durable.compiler.freezing.sources import Module, Project, attribute, changed_path, globals_of, path_of
-from littlehorse.durable.compiler.syntax.names import bound_names
-from littlehorse.durable.compiler.syntax.trees import copied, walk
+from littlehorse.durable.compiler.freezing.sources import ClassSource, Project, attribute, changed_path, globals_of
+from littlehorse.durable.compiler.syntax.names import NamedFunction, bound_names, targets_of
+from littlehorse.durable.compiler.syntax.trees import copied, path_of, walk, without_call
 from littlehorse.durable.definitions import TaskMethod
 
-_DECORATORS = ("attr", "attrs", "dataclasses", "enum", "functools", "pydantic", "typing", "typing_extensions")
+_PLAIN_PACKAGES = ("attr", "attrs", "dataclasses", "enum", "functools", "pydantic", "typing", "typing_extensions")
 """Packages whose decorators and metaclasses change only the class."""
+_PLAIN_BASES = frozenset((*sys.stdlib_module_names, *_PLAIN_PACKAGES, "littlehorse"))
+_OWN_CLASS = ("cls", "type(self)", "self.__class__")
+"""How methods refer to their class."""
 
 
-def _package(value: Any) -> str:
+def _package(value: object) -> str:
     return str(getattr(value, "__module__", "")).partition(".")[0]
 
 
 class ClassStatement:
     """The statement of a class of the project."""
 
-    def __init__(self, cls: type, module: Module, tree: ast.ClassDef, project: Project) -> None:
-        self._cls, self._tree, self._project = cls, tree, project
-        self._has_hook = any("__init_subclass__" in vars(it) for it in cls.__mro__ if project.has_class(it))
-        self._own_decorators = [it for it in tree.decorator_list if project.has_function(self._decorator(it))]
-        later = module.bindings.get(cls.__qualname__, [])
-        self._later = [it for it in later if isinstance(it, ast.Assign) and path_of(it.targets[0])[1:]]
-        self._is_completed = any(it not in self._later and tree not in walk(it) for it in later)
-        self.values: dict[str, ast.expr] = {
-            target.id: each.value
-            for each in tree.body
-            if isinstance(each, (ast.Assign, ast.AnnAssign)) and each.value and not issubclass(cls, enum.Enum)
-            for target in (each.targets if isinstance(each, ast.Assign) else [each.target])
-            if isinstance(target, ast.Name) and target.id in vars(cls) and target.id[:2] != "__"
-            if type(vars(cls)[target.id]) is not MemberDescriptorType and not hasattr(cls, "_fields")
-        }
+    def __init__(self, cls: type, source: ClassSource, project: Project) -> None:
+        self._cls = cls
+        self._tree = source.tree
+        self._project = project
+        self._has_hook = any("__init_subclass__" in vars(base) for base in cls.__mro__ if project.has_class(base))
+        self._own_decorators = [
+            decorator for decorator in source.tree.decorator_list if project.has_function(self._decorator(decorator))
+        ]
+        self._completions: list[ast.stmt] = []
+        """The statements `Class.attribute = value` that follow it."""
+        self._is_changed_later = False
+        for statement in source.module.bindings.get(cls.__qualname__, []):
+            if isinstance(statement, ast.Assign) and len(path_of(statement.targets[0])) > 1:
+                self._completions.append(statement)
+            elif statement is not source.tree and source.tree not in walk(statement):
+                self._is_changed_later = True
+        self.values = _attribute_values(cls, source.tree)
         """The expressions of its attributes."""
 
-    def _decorator(self, node: ast.expr) -> Any:
-        if not (path := path_of(getattr(node, "func", node))):
+    def _decorator(self, node: ast.expr) -> object:
+        """Returns the function that a decorator names; None if it is no path."""
+        path = path_of(without_call(node))
+        if not path:
             return None
         variable, rest = variable_at(globals_of(self._cls.__module__), path)
         found = attribute(variable.value, *rest)
@@ -54,28 +70,27 @@ class ClassStatement:
     @property
     def is_registered(self) -> bool:
         """Whether code of the project sees the class being defined, and may put it into a registry."""
-        return self._has_hook or bool(self._own_decorators) or self._is_completed
+        return self._has_hook or bool(self._own_decorators) or self._is_changed_later
 
     def can_be_repeated(self) -> bool:
         """Returns whether no installed package, such as an ORM, would see a second class."""
-        cls, project = self._cls, self._project
-        packages = {_package(base) for base in cls.__mro__ if not project.has_class(base)}
-        are_plain = packages <= {*sys.stdlib_module_names, *_DECORATORS, "littlehorse"} or issubclass(cls, Exception)
-        decorators = (self._decorator(it) for it in self._tree.decorator_list if it not in self._own_decorators)
-        is_known = type(cls) in (type, abc.ABCMeta) or _package(type(cls)) in _DECORATORS
-        has_tasks = any(type(each) is TaskMethod for each in vars(cls).values())
-        return are_plain and is_known and not has_tasks and all(_package(each) in _DECORATORS for each in decorators)
+        cls = self._cls
+        packages = {_package(base) for base in cls.__mro__ if not self._project.has_class(base)}
+        if not (packages <= _PLAIN_BASES or issubclass(cls, Exception)):
+            return False
+        if not (type(cls) in (type, abc.ABCMeta) or _package(type(cls)) in _PLAIN_PACKAGES):
+            return False
+        if any(type(member) is TaskMethod for member in vars(cls).values()):
+            return False
+        installed = [node for node in self._tree.decorator_list if node not in self._own_decorators]
+        return all(_package(self._decorator(node)) in _PLAIN_PACKAGES for node in installed)
 
     def has_state(self) -> bool:
         """Returns whether the program changes attributes of the class itself."""
-        cls, owners = self._cls, ("cls", "type(self)", "self.__class__")
-        if any(contradicts(it, vars(cls)[name]) for name, it in self.values.items() if name != "model_config"):
-            return True
-        stores = (it for it in walk(self._tree) if isinstance(getattr(it, "ctx", None), ast.Store))
-        paths = map(changed_path, walk(self._tree))
-        return any(ast.unparse(it.value) in owners for it in stores if isinstance(it, ast.Attribute)) or any(
-            path[:1] == ("cls",) and any(path[1:]) for path in paths
-        )
+        for name, node in self.values.items():
+            if name != "model_config" and contradicts(node, vars(self._cls)[name]):
+                return True
+        return any(map(_changes_own_class, walk(self._tree)))
 
     def has_empty_containers(self) -> bool:
         """Returns whether it has attributes that are of use only if something fills them."""
@@ -85,50 +100,89 @@ class ClassStatement:
         """Returns the statement without what registers the class, and the assignments that complete it."""
         tree = copied(self._tree)
         decorators = zip(self._tree.decorator_list, tree.decorator_list, strict=True)
-        tree.decorator_list = [copy for each, copy in decorators if each not in self._own_decorators]
+        tree.decorator_list = [copy for original, copy in decorators if original not in self._own_decorators]
         if self._has_hook:
-            tree.keywords = [each for each in tree.keywords if each.arg == "metaclass"]
-            tree.body = [each for each in tree.body if getattr(each, "name", "") != "__init_subclass__"]
-        return ast.Module([tree, *copied(self._later)], [])
+            tree.keywords = [keyword for keyword in tree.keywords if keyword.arg == "metaclass"]
+            tree.body = [statement for statement in tree.body if not _defines_hook(statement)]
+        return ast.Module([tree, *map(copied, self._completions)], [])
 
-    def missing_attributes(self) -> dict[str, Any]:
+    def missing_attributes(self) -> dict[str, object]:
         """Returns the attributes that registering has given it, which `repeatable` leaves out."""
+        if not self.is_registered or issubclass(self._cls, enum.Enum):
+            return {}
         bound = set(bound_names(self._tree.body))
-        plain = {it.name for it in self._tree.body if getattr(it, "decorator_list", None) == []}  # type: ignore[attr-defined]
+        definitions = [node for node in self._tree.body if isinstance(node, (NamedFunction, ast.ClassDef))]
+        undecorated = {definition.name for definition in definitions if not definition.decorator_list}
 
-        def is_missing(name: str, value: Any) -> bool:
+        def is_missing(name: str, value: object) -> bool:
             if name.startswith(("__", "_abc_", "_is_protocol", "model_")) or type(value) is MemberDescriptorType:
                 return False
-            is_wrapped = name in plain and type(value) is FunctionType and value.__code__.co_name != name
+            is_wrapped = name in undecorated and type(value) is FunctionType and value.__code__.co_name != name
             return name not in bound or is_wrapped or isinstance(value, (list, dict, set))
 
-        members = vars(self._cls).items() if self.is_registered and not issubclass(self._cls, enum.Enum) else ()
-        return {name: value for name, value in members if is_missing(name, value)}
+        return {name: value for name, value in vars(self._cls).items() if is_missing(name, value)}
+
+
+def _attribute_values(cls: type, tree: ast.ClassDef) -> dict[str, ast.expr]:
+    """Returns the expressions of the attributes that the class itself has, as opposed to defaults of fields."""
+    values: dict[str, ast.expr] = {}
+    if issubclass(cls, enum.Enum) or hasattr(cls, "_fields"):
+        return values
+    for statement in tree.body:
+        if not isinstance(statement, (ast.Assign, ast.AnnAssign)) or statement.value is None:
+            continue
+        for target in targets_of(statement):
+            if not isinstance(target, ast.Name) or target.id.startswith("__"):
+                continue
+            if target.id in vars(cls) and type(vars(cls)[target.id]) is not MemberDescriptorType:
+                values[target.id] = statement.value
+    return values
+
+
+def _changes_own_class(node: ast.AST) -> bool:
+    if isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store) and ast.unparse(node.value) in _OWN_CLASS:
+        return True
+    path = changed_path(node)
+    return path[:1] == ("cls",) and any(path[1:])
+
+
+def _defines_hook(statement: ast.stmt) -> bool:
+    return isinstance(statement, NamedFunction) and statement.name == "__init_subclass__"
 
 
 def functions_of(cls: type) -> list[FunctionType]:
     """Returns the functions of the methods and properties that a class itself defines."""
-    members = (it.fget if type(it) is property else it for it in vars(cls).values())
-    found = (it.__func__ if type(it) in (classmethod, staticmethod) else it for it in members)  # type: ignore[union-attr]
-    return [each for each in found if type(each) is FunctionType]
+    functions = []
+    for member in vars(cls).values():
+        if type(member) is property:
+            member = member.fget
+        if type(member) is classmethod or type(member) is staticmethod:
+            member = member.__func__
+        if type(member) is FunctionType:
+            functions.append(member)
+    return functions
 
 
 def has_async_methods(cls: type) -> bool:
     """Returns whether a class or one of its bases has any."""
-    return any(is_async_function(each) for base in cls.__mro__ for each in functions_of(base))
+    return any(is_async_function(function) for base in cls.__mro__ for function in functions_of(base))
 
 
-def is_async_function(value: Any) -> bool:
+def is_async_function(value: object) -> bool:
     """Returns whether a value is a function that was written with `async def`, or a wrapper of one."""
-    inner = inspect.unwrap(value) if type(value) is FunctionType else None
-    return any(inspect.iscoroutinefunction(it) or inspect.isasyncgenfunction(it) for it in (inner, inner and value))
+    if type(value) is not FunctionType:
+        return False
+    candidates = (inspect.unwrap(value), value)
+    return any(inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function) for function in candidates)
 
 
 def mentioned_classes(cls: type) -> list[type]:
     """Returns the local classes that the statement of a local class has read."""
-    pending, found = [*cls.__bases__, *inspect.get_annotations(cls).values()], [cls]
+    found = [cls]
+    pending = [*cls.__bases__, *inspect.get_annotations(cls).values()]
     while pending:
-        each = pending.pop()
-        pending += getattr(each, "__args__", ())
-        found += [each] if isinstance(each, type) and "<locals>" in each.__qualname__ else []
+        annotation = pending.pop()
+        pending += getattr(annotation, "__args__", ())
+        if isinstance(annotation, type) and "<locals>" in annotation.__qualname__:
+            found.append(annotation)
     return found

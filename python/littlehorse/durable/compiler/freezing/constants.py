@@ -1,4 +1,10 @@
-"""Writes the constants of a workflow as rows, in the form in which a run stores its own objects."""
+"""Writes the constants of a workflow as rows, in the form in which a run stores its own objects.
+
+    LIMITS = [Decimal("9.99"), Tier.GOLD]     ["list", ["decimal", "9.99"], ["member", ["@", "u:4"], "GOLD"]]
+
+The classes and functions that a constant refers to become units in turn. An object that is a service rather than data,
+such as a client, has no rows, so the constant that holds it stays live.
+"""
 
 from __future__ import annotations
 
@@ -7,13 +13,17 @@ import functools
 import re
 import typing
 from collections.abc import Collection
+from inspect import Parameter
 from types import BuiltinFunctionType, FunctionType, MappingProxyType, ModuleType
-from typing import TYPE_CHECKING, Any
 
 from littlehorse.durable.compiler.freezing.classes import has_async_methods, is_async_function
 from littlehorse.durable.compiler.freezing.origins import Global, is_record_class
-from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
-from littlehorse.durable.machine.operations import CHILD, TASK, Definition
+from littlehorse.durable.compiler.freezing.unit_table import UnitTable
+from littlehorse.durable.compiler.freezing.units import Unit
+from littlehorse.durable.definitions import DEFINITION_CLASSES, AnyDefinition, TaskDefinition
+from littlehorse.durable.format.nodes import CHILD, TASK
+from littlehorse.durable.format.rows import ConstantRows
+from littlehorse.durable.machine import operations
 from littlehorse.durable.options import task_overrides
 from littlehorse.durable.state.heap import Heap
 from littlehorse.durable.state.instances import INSTANCE
@@ -23,51 +33,53 @@ from littlehorse.values.passing.annotations import plain_annotation
 from littlehorse.worker.calling.task_function import is_coroutine_function
 from littlehorse.worker.task_definition import input_name
 
-if TYPE_CHECKING:
-    from littlehorse.durable.compiler.freezing.freezer import Freezer, Unit
+_CODE = (type, FunctionType, ModuleType, *DEFINITION_CLASSES)
+_STATEFUL_CLASSES = ("Random", "Context", "Logger", "RootLogger", "LoggerAdapter", "KeyWrapper")
+"""A run can store instances of these, but as globals they belong to the worker."""
 
-_CODE = (type, FunctionType, ModuleType, TaskDefinition, WorkflowDefinition)
+_HOLDING_DEPTH_MAX = 3
+"""Number of levels of containers in which coroutine functions are looked for."""
 
 
-def is_annotation(value: Any) -> bool:
+def is_annotation(value: object) -> bool:
     """Returns whether a value is a type that is no class, such as a union or a type variable."""
     return type(value).__module__ in ("typing", "typing_extensions") or typing.get_origin(value) is not None
 
 
-def is_atom(value: Any) -> bool:
+def is_atom(value: object) -> bool:
     """Returns whether it depends on the interpreter if equal values of this kind are the same object."""
     return type(value) in (type(None), bool, int, float, complex, str, bytes, tuple, frozenset)
 
 
-def is_table(value: Any) -> bool:
+def is_table(value: object) -> bool:
     """Returns whether a value has nothing but code, so that it is frozen however it was filled."""
     items = _items(value)
-    return bool(items) and all(isinstance(each, _CODE) for each in items)
+    return bool(items) and all(isinstance(item, _CODE) for item in items)
 
 
-def holds_coroutines(value: Any, depth: int = 3) -> bool:
+def holds_coroutines(value: object, depth: int = _HOLDING_DEPTH_MAX) -> bool:
     """Returns whether a value has tasks or `async` functions, which a run can await only if it is frozen."""
-    if isinstance(value, (TaskDefinition, WorkflowDefinition)) or is_async_function(value):
+    if isinstance(value, DEFINITION_CLASSES) or is_async_function(value):
         return True
-    return (
-        has_async_methods(value)
-        if isinstance(value, type)
-        else depth > 0
-        and any(holds_coroutines(each, depth - 1) for each in _items(value) if type(each) not in (str, int, float))
-    )
+    if isinstance(value, type):
+        return has_async_methods(value)
+    if not depth:
+        return False
+    return any(holds_coroutines(item, depth - 1) for item in _items(value) if type(item) not in (str, int, float))
 
 
-def _items(value: Any) -> Collection[Any]:
+def _items(value: object) -> Collection[object]:
+    """Returns what a container or a record holds. It asks only the class, because a lazy object would be loaded."""
     cls = type(value)
-    if cls is functools.partial:
+    if type(value) is functools.partial:
         return [value.func, *value.args, *value.keywords.values()]
     if issubclass(cls, (dict, MappingProxyType)):
-        return list(value.values())
-    return value if issubclass(cls, (list, tuple)) else vars(value).values() if _is_record(value) else ()
-
-
-def _is_record(value: Any) -> bool:
-    return is_record_class(type(value)) and hasattr(value, "__dict__")
+        return list(typing.cast("dict[object, object]", value).values())
+    if issubclass(cls, (list, tuple)):
+        return typing.cast("list[object]", value)
+    if is_record_class(cls) and hasattr(value, "__dict__"):
+        return vars(value).values()
+    return ()
 
 
 def type_expression(statements: list[ast.stmt]) -> ast.AST | None:
@@ -80,74 +92,74 @@ def type_expression(statements: list[ast.stmt]) -> ast.AST | None:
     return None
 
 
-def stand_in(definition: TaskDefinition[..., Any] | WorkflowDefinition[..., Any]) -> Definition:
+def _stand_in(definition: AnyDefinition) -> operations.Definition:
     """Returns what frozen code calls in place of a task or a workflow."""
-    known: dict[Any, Any] = {}
-    parameters = tuple(
-        (
-            it.name,
-            int(it.kind),
-            input_name(it),
-            plain_annotation(it.annotation, known),
-            *([] if it.default is it.empty else [it.default]),
-        )
-        for it in definition.signature.parameters.values()
-    )
-    is_task = isinstance(definition, TaskDefinition)
-    is_interruptible = (
-        isinstance(definition, TaskDefinition)
-        and not definition.is_external
-        and is_coroutine_function(definition.function)
-    )
-    signature = parameters, plain_annotation(definition.signature.return_annotation, known)
-    found = Definition(TASK if is_task else CHILD, (definition.name, definition.__name__), signature, is_interruptible)
-    # A node without retries has no backoff, which a call with retries needs.
-    needs_backoff = isinstance(definition, TaskDefinition) and not definition.options.retries
-    backoff = task_overrides(backoff=definition.options.backoff) if needs_backoff else {}  # type: ignore[union-attr]
-    found.options = tuple((backoff | definition.overrides).items())
-    return found
+    plain_annotations: dict[object, object] = {}
+
+    def described(parameter: Parameter) -> tuple[object, ...]:
+        annotation = plain_annotation(parameter.annotation, plain_annotations)
+        fields = parameter.name, int(parameter.kind), input_name(parameter), annotation
+        return fields if parameter.default is parameter.empty else (*fields, parameter.default)
+
+    parameters = tuple(map(described, definition.signature.parameters.values()))
+    signature = parameters, plain_annotation(definition.signature.return_annotation, plain_annotations)
+    names = definition.name, definition.__name__
+    options = definition.overrides
+    if isinstance(definition, TaskDefinition):
+        is_interruptible = not definition.is_external and is_coroutine_function(definition.function)
+        stand_in = operations.Definition(TASK, names, signature, is_interruptible)
+        if not definition.options.retries:  # its node has no backoff, which a call with retries needs
+            options = task_overrides(backoff=definition.options.backoff) | options
+    else:
+        stand_in = operations.Definition(CHILD, names, signature, False)
+    stand_in.options = tuple(options.items())
+    return stand_in
 
 
 class ConstantTable(Table):
-    """Has the classes and functions frozen that a constant refers to."""
+    """Writes the rows of the constant of a unit. `variable` is where that was defined."""
 
-    def __init__(self, freezer: Freezer, unit: Unit, variable: Global | None = None) -> None:
+    def __init__(self, units: UnitTable, unit: Unit, variable: Global | None = None) -> None:
         super().__init__()
-        self._freezer, self._unit = freezer, unit
+        self._units = units
+        self._unit = unit
         namespace = variable.namespace if variable else {}
         self._siblings = {
-            id(it): Global(namespace, name)
-            for name, it in namespace.items()
-            if it is not unit.value and name[:2] != "__"
+            id(value): Global(namespace, name)
+            for name, value in namespace.items()
+            if value is not unit.value and not name.startswith("__")
         }
+        """The other variables of its module, by the ids of their objects. These keep their identity."""
 
-    def rows(self, value: Any) -> list[Any] | None:
+    def rows(self, value: object) -> ConstantRows | None:
         """Returns the rows of a list with the value; None if it is no data."""
         heap = Heap(self)
         rows = heap.write_all([value])
         return None if heap.lost else [rows[number] for number in sorted(rows)]
 
-    def signature_rows(self, definition: Definition) -> list[Any]:
-        """Returns the rows of a stand-in. A default that is no data is left to the function."""
-        rows = self.rows(definition)
-        if rows is None:
-            definition.parameters = tuple(
-                each[:4] if self.rows(each) is None else each for each in definition.parameters
-            )
-        return rows or self.rows(definition) or []
+    def signature_rows(self, definition: AnyDefinition) -> ConstantRows:
+        """Returns the rows that stand for a task or a workflow. A default that is no data is left to the function."""
+        stand_in = _stand_in(definition)
+        rows = self.rows(stand_in)
+        if rows is not None:
+            return rows
+        stand_in.parameters = tuple(
+            parameter[:4] if self.rows(parameter) is None else parameter for parameter in stand_in.parameters
+        )
+        return self.rows(stand_in) or []
 
-    def own_name(self, value: Any) -> str | None:
+    def own_name(self, value: object) -> str | None:
         """Returns the entry of code, or of another constant of the same module."""
         is_builtin = isinstance(value, BuiltinFunctionType) and isinstance(value.__self__, (ModuleType, type(None)))
-        is_special = is_annotation(value) and not typing.get_origin(value)
+        is_special_form = is_annotation(value) and not typing.get_origin(value)
+        if value is self._unit.value:
+            if is_special_form:
+                raise NotStorable("a type variable")
+            return None
         is_wrapper = callable(value) and "__wrapped__" in getattr(value, "__dict__", ())
         is_sibling = id(value) in self._siblings and not (is_atom(value) or isinstance(value, re.Pattern))
-        if value is self._unit.value and is_special:
-            raise NotStorable("a type variable")
-        if value is not self._unit.value and (
-            isinstance(value, _CODE) or is_builtin or is_special or is_wrapper or is_sibling
-        ):
-            return self._freezer.entry_of(value, self._siblings.get(id(value)), self._unit, True)
+        if isinstance(value, _CODE) or is_builtin or is_special_form or is_wrapper or is_sibling:
+            return self._units.entry_of(value, self._siblings.get(id(value)), self._unit, is_needed=True)
         return None
 
     def shape_of(self, cls: type) -> Shape:
@@ -155,12 +167,16 @@ class ConstantTable(Table):
         shape = super().shape_of(cls)
         if cls in (set, frozenset):  # their order differs between processes
             return shape._replace(parts=lambda items: sorted(items, key=repr))
-        if cls not in BY_CLASS and cls is not Definition and shape is INSTANCE:
-            is_data = is_record_class(cls) or cls.__module__.startswith(("pydantic.", "ipaddress"))
-            self.name_of(cls)
-            is_decorator = type(self._unit.value) is cls and "__wrapped__" in getattr(self._unit.value, "__dict__", ())
-            if not (is_data or is_decorator or self._freezer.has_methods(cls)):
+        if shape is INSTANCE and cls not in BY_CLASS and cls is not operations.Definition:
+            self.name_of(cls)  # freezes the class, so that its methods are known
+            if not self._is_frozen_with_instances(cls):
                 raise NotStorable(cls.__name__)
-        if cls.__name__ in ("Random", "Context", "Logger", "RootLogger", "LoggerAdapter", "KeyWrapper"):
+        if cls.__name__ in _STATEFUL_CLASSES:
             raise NotStorable(cls.__name__)
         return shape
+
+    def _is_frozen_with_instances(self, cls: type) -> bool:
+        constant = self._unit.value
+        is_data = is_record_class(cls) or cls.__module__.startswith(("pydantic.", "ipaddress"))
+        is_decorator = type(constant) is cls and "__wrapped__" in getattr(constant, "__dict__", ())
+        return is_data or is_decorator or self._units.has_methods(cls)

@@ -1,8 +1,14 @@
 """Finds the definitions and constants of a project that must stay the worker's own, although they could be frozen.
 
 A frozen copy of a class is another class. If a live object returned or raised the original, `except`, `isinstance` and
-`==` would fail without a word, so each class that live code can reach is live too. Only the source decides this,
-because the objects differ between processes.
+`==` would fail without a word:
+
+    client = Client()           # live, and its methods raise Declined
+    ...
+    except Declined:            # so this must be the worker's own class, too
+
+So each class that live code can reach is live. Only the source decides this, because the objects differ between
+processes.
 """
 
 from __future__ import annotations
@@ -11,83 +17,128 @@ import ast
 import gc
 from collections.abc import Iterable, Iterator
 from types import FunctionType, ModuleType
-from typing import Any
+from typing import NamedTuple
 
-from littlehorse.durable.compiler.freezing.origins import Global, Origins, imported_globals, variable_at
-from littlehorse.durable.compiler.freezing.sources import Namespace, Project, globals_of, path_of
-from littlehorse.durable.compiler.syntax.trees import children
-from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
+from littlehorse.durable.compiler.freezing.origins import Global, Origins, VariableKey, imported_globals, variable_at
+from littlehorse.durable.compiler.freezing.sources import Namespace, Project, globals_of
+from littlehorse.durable.compiler.syntax.trees import children, path_of
+from littlehorse.durable.definitions import DEFINITION_CLASSES
 
 
-def changed_by(namespaces: Iterable[Namespace], project: Project, origins: Origins) -> Iterator[Any]:
-    """Yields the keys of the variables and the ids of the classes that functions of some modules visibly change."""
-    for namespace in {id(each): each for each in namespaces}.values():
+class Changes(NamedTuple):
+    """What the functions of some modules visibly change."""
+
+    variables: set[VariableKey]
+    class_ids: set[int]
+
+
+def changed_by(namespaces: Iterable[Namespace], project: Project, origins: Origins) -> Changes:
+    """Returns what the functions of the modules with these globals change."""
+    changes = Changes(set(), set())
+    for namespace in {id(namespace): namespace for namespace in namespaces}.values():
         module = project.source(namespace)
-        for path in module.changes if module else ():
+        if module is None:
+            continue
+        for path in module.changes:
             variable, rest = variable_at(namespace, path)
             if not isinstance(variable.value, type):
-                yield origins.defining(variable).key
+                changes.variables.add(origins.defining(variable).key)
             elif any(rest):
-                yield id(variable.value)
+                changes.class_ids.add(id(variable.value))
+    return changes
 
 
 class Reach:
-    """What some live variables lead to: the project's `classes` by their ids, and the names of other `modules`."""
+    """What some roots lead to, each of which is a `Global`, a function or a class."""
 
-    def __init__(self, roots: Iterable[Global], project: Project, origins: Origins) -> None:
+    def __init__(self, roots: Iterable[object], project: Project, origins: Origins) -> None:
         self.classes: dict[int, type] = {}
+        """The classes of the project, by their ids."""
         self.modules: set[str] = set()
-        self._project, self._origins = project, origins
-        pending: list[Any] = list(roots)
-        seen: dict[Any, Any] = {}
+        """The names of the modules outside the project."""
+        self._project = project
+        self._origins = origins
+        pending = list(roots)
+        seen: dict[VariableKey | int, object] = {}  # it keeps the objects alive, so that their ids stay unique
         while pending:
-            each = pending.pop()
-            is_variable = isinstance(each, Global)
-            if (key := each.key if is_variable else id(each)) not in seen:
-                seen[key] = each
-                pending += self._of_variable(origins.defining(each)) if is_variable else self._of_code(each)
+            item = pending.pop()
+            key = item.key if isinstance(item, Global) else id(item)
+            if key in seen:
+                continue
+            seen[key] = item
+            if isinstance(item, Global):
+                pending += self._of_variable(origins.defining(item))
+            elif isinstance(item, type):
+                pending += self._of_class(item)
+            else:
+                pending += self._of_function(item)
 
-    def _of_variable(self, variable: Global) -> Iterator[Any]:
+    def _of_variable(self, variable: Global) -> Iterator[object]:
         """Yields the variables and the code that a variable leads to."""
-        value, statements = variable.value, self._origins.statements(variable)
+        value = variable.value
         if self._project.is_foreign(variable.namespace):
-            self.modules.add(variable.namespace["__name__"])
+            self.modules.add(variable.module)
         elif type(value) is ModuleType and self._project.has_module(value.__name__):
-            yield from (Global(vars(value), name) for name in vars(value) if name[:2] != "__")
-        elif not isinstance(value, (TaskDefinition, WorkflowDefinition)):
+            yield from (Global(vars(value), name) for name in vars(value) if not name.startswith("__"))
+        elif not isinstance(value, DEFINITION_CLASSES):
+            statements = self._origins.statements(variable)
             yield from _mentions([*statements, *self._origins.changers(variable)], variable.namespace)
-            items = value.values() if type(value) is dict else value if type(value) is list else ()  # a registry
-            yield from filter(_is_code, (value, *items, *([] if statements else [type(value)])))
+            held = [value, *_registered_in(value)]
+            if not statements:
+                held.append(type(value))
+            yield from filter(_is_code, held)
 
-    def _of_code(self, code: Any) -> Iterator[Any]:
-        """Does the same for a class, a function, or a wrapper of a function."""
-        project = self._project
-        if not isinstance(code, type):
-            registry = getattr(code, "registry", {})  # of `singledispatch`
-            cells = gc.get_referents(*code.__closure__ or ()) if project.has_function(code) else []
-            yield from filter(_is_code, (getattr(code, "__wrapped__", None), *registry, *registry.values(), *cells))
-            if project.has_function(code) and (function := project.function_tree(code)):
-                yield from _mentions([function[1]], code.__globals__)
-        elif project.has_class(code):
-            self.classes[id(code)] = code
-            yield from (*code.__bases__, *(project.family(code) if "__init_subclass__" in vars(code) else ()))
-            if found := project.class_tree(code):
-                yield from _mentions([found[1]], globals_of(code.__module__))
+    def _of_function(self, function: object) -> Iterator[object]:
+        """Does the same for a function, or a wrapper of one."""
+        registry = getattr(function, "registry", {})  # of `singledispatch`
+        yield from filter(_is_code, (getattr(function, "__wrapped__", None), *registry, *registry.values()))
+        if not self._project.has_function(function):
+            return
+        yield from filter(_is_code, gc.get_referents(*function.__closure__ or ()))
+        source = self._project.function_source(function)
+        if source is not None:
+            yield from _mentions([source.tree], function.__globals__)
+
+    def _of_class(self, cls: type) -> Iterator[object]:
+        """Does the same for a class."""
+        if not self._project.has_class(cls):
+            return
+        self.classes[id(cls)] = cls
+        yield from cls.__bases__
+        if "__init_subclass__" in vars(cls):
+            yield from self._project.family(cls)
+        source = self._project.class_source(cls)
+        if source is not None:
+            yield from _mentions([source.tree], globals_of(cls.__module__))
 
 
-def _is_code(value: Any) -> bool:
+def _registered_in(value: object) -> Iterable[object]:
+    """Returns the items of a value that may be a registry."""
+    if type(value) is dict:
+        return value.values()
+    return value if type(value) is list else ()
+
+
+def _is_code(value: object) -> bool:
     return issubclass(type(value), (type, FunctionType)) or type(value).__module__ == "functools"
 
 
-def _mentions(trees: list[Any], namespace: Namespace) -> Iterator[Global]:
+def _mentions(pending: list[ast.AST], namespace: Namespace) -> Iterator[Global]:
     """Yields the globals that some trees name, also in annotations that are text."""
-    while trees:
-        node = trees.pop()
-        is_text = isinstance(node, ast.Constant) and isinstance(namespace.get(str(node.value)), type)
-        if path := (node.value,) if is_text else path_of(node):
-            variable = variable_at(namespace, path)[0]
-            yield from [variable] if variable.name in variable.namespace else ()
-        elif isinstance(node, ast.ImportFrom) and node.col_offset:
-            yield from (Global(imported_globals(node, namespace), it.name) for it in node.names)
+    while pending:
+        node = pending.pop()
+        path = path_of(node)
+        if (
+            isinstance(node, ast.Constant)
+            and isinstance(node.value, str)
+            and isinstance(namespace.get(node.value), type)
+        ):
+            path = (node.value,)
+        if path:
+            variable, _ = variable_at(namespace, path)
+            if variable.name in variable.namespace:
+                yield variable
+        elif isinstance(node, ast.ImportFrom) and node.col_offset:  # inside a function
+            yield from (Global(imported_globals(node, namespace), alias.name) for alias in node.names)
         else:
-            trees += children(node)
+            pending += children(node)

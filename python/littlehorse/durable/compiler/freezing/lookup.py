@@ -1,4 +1,7 @@
-"""Finds what the names and paths in a frozen definition stand for, including those that it imports itself."""
+"""Finds what the names and paths in a frozen definition stand for, including those that it imports itself.
+
+`Lookup` is the first of three layers of one visitor: `Checks` adds the refusals, and `References` the rewriting.
+"""
 
 from __future__ import annotations
 
@@ -7,24 +10,28 @@ import builtins
 import importlib
 import inspect
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import NamedTuple
 
+from littlehorse.durable.compiler.freezing.methods import Methods
 from littlehorse.durable.compiler.freezing.origins import Global, Origin, is_record_class
-from littlehorse.durable.compiler.freezing.sources import path_of
+from littlehorse.durable.compiler.freezing.unit_table import UnitTable
+from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.syntax.names import (
-    UNKNOWN,
-    Scoped,
+    NamedFunction,
     bound_names,
+    imported_name,
     is_lowered,
     own_nodes,
     parameter_names,
 )
-from littlehorse.durable.definitions import TaskDefinition, TaskMethod, WorkflowDefinition
+from littlehorse.durable.compiler.syntax.resolution import UNKNOWN
+from littlehorse.durable.compiler.syntax.scopes import ScopedTransformer
+from littlehorse.durable.compiler.syntax.trees import path_of
+from littlehorse.durable.definitions import DEFINITION_CLASSES, TaskMethod
+from littlehorse.durable.format.units import Entry
 from littlehorse.durable.library.substitutes import substitute
 
-if TYPE_CHECKING:
-    from littlehorse.durable.compiler.freezing.freezer import Freezer, Unit
-
+Import = ast.Import | ast.ImportFrom
 
 _REPLACED_MODULES = ("asyncio", "contextlib", "datetime", "decimal", "itertools", "littlehorse", "random", "time")
 _OWN_VARIABLES = ("_rt_", "_live_", "__class__", "__module__", "__qualname__")
@@ -34,107 +41,169 @@ class StaysLive(Exception):
     """A definition works only in the worker's own program, for example because it uses a real event loop."""
 
 
-class Found(NamedTuple):
-    """What a name or a path stands for. `is_replaced` says that a path must become the name."""
+class Binding(NamedTuple):
+    """What a name or a path stands for."""
 
     name: str
-    value: Any
+    """For a path, its names with `__` between them."""
+    value: object
     variable: Global | None
-    is_replaced: bool = False
+    replaces_path: bool = False
+    """Whether frozen code has this name in place of the path, so that it does not need the rest of the module."""
 
 
-class Lookup(Scoped):
+class Use(NamedTuple):
+    """An object that a definition needs."""
+
+    value: object
+    variable: Global | None
+    is_needed: bool = False
+    line: int = 0
+    name: str | None = None
+    """Its name among the globals of the frozen definition, if it has one."""
+
+
+class Lookup(ScopedTransformer):
     """Visits the tree of one unit."""
 
-    def __init__(self, freezer: Freezer, unit: Unit) -> None:
+    def __init__(self, table: UnitTable, unit: Unit, methods: Methods) -> None:
         super().__init__()
-        self._freezer, self._unit, self._methods = freezer, unit, freezer.methods
-        self._decorators: list[ast.expr] = []
+        self.uses: list[Use] = []
+        """What it has asked the table for, in that order."""
+        self._table = table
+        self._unit = unit
+        self._methods = methods
+        self._executed_imports: dict[Import, list[Binding]] = {}
+        self._imported_names: dict[ast.AST, dict[str, Binding]] = {}
+        """For each function, the names that only its imports bind. They are treated as globals."""
 
     @property
     def _coroutine(self) -> ast.AsyncFunctionDef | None:
         """The outermost `async def` around the current node."""
-        return next((it for it, _, _ in self.scopes if isinstance(it, ast.AsyncFunctionDef)), None)
-
-    def _static(self, node: Any) -> Any:
-        """Returns what a path stands for, without executing any property; UNKNOWN if only a run knows it."""
-        path = path_of(node)
-        found = self._lookup(path[0]) if path else None
-        value = UNKNOWN if found is None else found.value
-        for name in path[1:]:
-            get = getattr if type(value) is ModuleType else inspect.getattr_static
-            value = value if value is UNKNOWN else get(value, name, UNKNOWN)
-        return value
-
-    def _lookup(self, name: str) -> Found | None:
-        """Returns what a name stands for; None if it is bound inside."""
-        if (owner := self.owner_of(name)) is not None or name in _OWN_VARIABLES:
-            found: Found | None = getattr(owner, "imports_", {}).get(name)
-            return found
-        for namespace in (self._unit.closure, self._unit.variables, vars(builtins)):
-            if name in namespace:
-                return Found(name, namespace[name], Global(namespace, name))
-        return Found(name, UNKNOWN, Global(self._unit.variables, name))
-
-    def _path(self, node: ast.expr) -> Found | None:
-        """Returns what a path through modules, classes and computed records stands for."""
-        if isinstance(node, ast.Name):
-            found = self._lookup(node.id)
-            return None if found is None or found.value is UNKNOWN else found
-        if not isinstance(node, ast.Attribute) or (outer := self._path(node.value)) is None:
-            return None
-        name, owner = f"{outer.name}__{node.attr}", outer.value
-        if type(inspect.getattr_static(owner, node.attr, None)) is TaskMethod:  # its instance is not frozen
-            return Found(name, getattr(owner, node.attr), None, True)
-        if issubclass(type(owner), (ModuleType, type)) and hasattr(owner, node.attr):
-            value = getattr(owner, node.attr)
-            if isinstance(owner, type):
-                is_definition = isinstance(value, (TaskDefinition, WorkflowDefinition))
-                return Found(name, value, None, is_definition or substitute(value) is not value)
-            is_own = self._freezer.project.has_module(owner.__name__) or owner.__name__.startswith("asyncio")
-            return Found(name, value, Global(vars(owner), node.attr), is_own or substitute(value) is not value)
-        is_record = is_record_class(type(owner)) or hasattr(type(owner), "model_fields")
-        is_field = is_record and node.attr in getattr(owner, "__dict__", ()) and self._coroutine
-        if is_field and outer.variable and self._freezer.origins.of(outer.variable) is Origin.COMPUTED:
-            return Found(name, vars(owner)[node.attr], Global(vars(owner), node.attr), True)  # others may be secrets
+        for scope in self.scopes:
+            if isinstance(scope.node, ast.AsyncFunctionDef):
+                return scope.node
         return None
 
-    def _imports(self, function: Any) -> dict[str, Found]:
-        """Executes the imports of a function now if they bring something that is frozen, or that a run would store.
+    def _entry_of(self, value: object, variable: Global | None, is_needed: bool = False, line: int = 0) -> Entry:
+        """Returns the entry for an object that the unit uses."""
+        self.uses.append(Use(value, variable, is_needed, line))
+        return self._table.entry_of(value, variable, self._unit, is_needed, line)
 
-        Returns the names that nothing else binds, which are then treated as globals.
-        """
-        imported: dict[str, Found] = {}
-        statements = [it for it in own_nodes(*function.body) if isinstance(it, (ast.Import, ast.ImportFrom))]
-        for statement in statements:
-            modules = [it.name for it in statement.names] if isinstance(statement, ast.Import) else [statement.module]
-            modules = ["." * getattr(statement, "level", 0) + (each or "") for each in modules]
+    def _global_name(self, name: str, entry: Entry) -> str:
+        """Returns the name under which frozen code has the object of the latest `_entry_of`."""
+        if self.uses:
+            self.uses[-1] = self.uses[-1]._replace(name=name)
+        return self._table.bind(self._unit, name, entry)
+
+    def _static(self, node: ast.expr) -> object:
+        """Returns what a path stands for, without executing any property; UNKNOWN if only a run knows it."""
+        path = path_of(node)
+        binding = self._lookup(path[0]) if path else None
+        if binding is None:
+            return UNKNOWN
+        value = binding.value
+        for name in path[1:]:
+            if type(value) is ModuleType:
+                value = getattr(value, name, UNKNOWN)
+            elif value is not UNKNOWN:
+                value = inspect.getattr_static(value, name, UNKNOWN)
+        return value
+
+    def _lookup(self, name: str) -> Binding | None:
+        """Returns what a name stands for; None if it is bound inside."""
+        owner = self.owner_of(name)
+        if owner is not None:
+            return self._imported_names.get(owner, {}).get(name)
+        if name in _OWN_VARIABLES:
+            return None
+        for namespace in (self._unit.closure, self._unit.variables, vars(builtins)):
+            if name in namespace:
+                return Binding(name, namespace[name], Global(namespace, name))
+        return Binding(name, UNKNOWN, Global(self._unit.variables, name))
+
+    def _follow_path(self, node: ast.expr) -> Binding | None:
+        """Returns what a path through modules, classes and computed records stands for."""
+        if isinstance(node, ast.Name):
+            binding = self._lookup(node.id)
+            return None if binding is None or binding.value is UNKNOWN else binding
+        if not isinstance(node, ast.Attribute):
+            return None
+        outer = self._follow_path(node.value)
+        return None if outer is None else self._member(outer, node.attr)
+
+    def _member(self, outer: Binding, attribute: str) -> Binding | None:
+        owner = outer.value
+        name = f"{outer.name}__{attribute}"
+        if type(inspect.getattr_static(owner, attribute, None)) is TaskMethod:  # its instance is not frozen
+            return Binding(name, getattr(owner, attribute), None, replaces_path=True)
+        # `isinstance` alone would load a lazy object.
+        if issubclass(type(owner), (ModuleType, type)) and hasattr(owner, attribute):
+            value = getattr(owner, attribute)
+            is_substituted = substitute(value) is not value
+            if not isinstance(owner, ModuleType):
+                return Binding(name, value, None, is_substituted or isinstance(value, DEFINITION_CLASSES))
+            is_frozen = self._table.project.has_module(owner.__name__) or owner.__name__.startswith("asyncio")
+            return Binding(name, value, Global(vars(owner), attribute), is_substituted or is_frozen)
+        if self._is_computed_field(outer, attribute):  # the other fields may be secrets
+            return Binding(name, vars(owner)[attribute], Global(vars(owner), attribute), replaces_path=True)
+        return None
+
+    def _is_computed_field(self, outer: Binding, attribute: str) -> bool:
+        """Returns whether a coroutine reads a field of a record that was computed at import, such as settings."""
+        cls = type(outer.value)
+        if not (is_record_class(cls) or hasattr(cls, "model_fields")):
+            return False
+        if attribute not in getattr(outer.value, "__dict__", ()) or self._coroutine is None:
+            return False
+        return outer.variable is not None and self._table.origins.of(outer.variable) is Origin.COMPUTED
+
+    def _execute_imports(self, function: NamedFunction) -> None:
+        """Executes the imports of a function now if they bring something that is frozen, or that a run would store."""
+        bindings: list[Binding] = []
+        for node in list(own_nodes(*function.body)):
+            if not isinstance(node, Import):
+                continue
+            modules = _modules_of(node)
             if is_lowered(function) or self._coroutine or any(map(self._is_frozen_module, modules)):
-                vars(statement)["found_"] = found = self._import(statement, str(modules[0]), function)
-                imported |= {each.name: each for each in found or ()}
-        others = {*bound_names(function.body, has_imports=False), *parameter_names(function.args)} if imported else ()
-        every = [each for statement in statements for each in getattr(statement, "found_", None) or ()]
-        ambiguous = {each.name for each in every if imported[each.name].value is not each.value}
-        return {name: found for name, found in imported.items() if name not in others and name not in ambiguous}
+                found = self._execute_import(node, modules[0], function)
+                if found is not None:
+                    self._executed_imports[node] = found
+                    bindings += found
+        if not bindings:
+            return
+        imported = {binding.name: binding for binding in bindings}
+        variables = {*bound_names(function.body, has_imports=False), *parameter_names(function.args)}
+        variables.update(binding.name for binding in bindings if imported[binding.name].value is not binding.value)
+        self._imported_names[function] = {name: binding for name, binding in imported.items() if name not in variables}
 
-    def _is_frozen_module(self, name: Any) -> bool:
+    def _is_frozen_module(self, name: str) -> bool:
         top = name.partition(".")[0]
-        return not top or top in _REPLACED_MODULES or self._freezer.project.has_module(name)
+        return not top or top in _REPLACED_MODULES or self._table.project.has_module(name)
 
-    def _import(self, statement: Any, module: str, function: Any) -> list[Found] | None:
+    def _execute_import(self, statement: Import, module: str, function: NamedFunction) -> list[Binding] | None:
+        """Returns what a statement binds; None if it fails. Raises StaysLive if it fails outside a coroutine."""
         package = self._unit.variables.get("__package__")
         names = {"__package__": package, "__name__": self._unit.module}
         try:
             exec(compile(ast.Module([statement], []), self._unit.file, "exec"), names)
-            source = vars(importlib.import_module(module, package))
+            source = vars(importlib.import_module(module, str(package or "")))
         except Exception as error:
             if not (isinstance(function, ast.AsyncFunctionDef) or self._coroutine):
                 raise StaysLive from error
-            if not isinstance(error, ImportError) or statement.col_offset == function.body[0].col_offset:
-                self._freezer.refuse(
+            may_be_expected = isinstance(error, ImportError) and statement.col_offset != function.body[0].col_offset
+            if not may_be_expected:
+                self._table.refuse(
                     f"this import fails with {error!r}: move it into a task", self._unit, statement.lineno
                 )
-            return None  # the code around it may expect that
-        aliases = {it.asname or it.name.partition(".")[0]: it.name for it in statement.names}
-        is_from = isinstance(statement, ast.ImportFrom)
-        return [Found(name, names[name], Global(source, it) if is_from else None) for name, it in aliases.items()]
+            return None
+        originals = {imported_name(alias): alias.name for alias in statement.names}
+        if isinstance(statement, ast.Import):
+            return [Binding(name, names[name], None) for name in originals]
+        return [Binding(name, names[name], Global(source, original)) for name, original in originals.items()]
+
+
+def _modules_of(statement: Import) -> list[str]:
+    if isinstance(statement, ast.Import):
+        return [alias.name for alias in statement.names]
+    return ["." * statement.level + (statement.module or "")]

@@ -1,38 +1,59 @@
-"""Decides which `async` methods of a frozen class are frozen with it."""
+"""Decides which `async` methods of a frozen class are frozen with it.
+
+    class Order:
+        def total(self): ...                        # always frozen
+        async def save(self): await db.put(self)    # frozen only if frozen code has the name `save`
+
+Only tasks call the other methods, so they may do anything, and an edit of them must not make a new version. The source
+does not show the class of an object, so any attribute or text with the name of a method counts.
+"""
 
 from __future__ import annotations
 
 import ast
 from collections.abc import Callable
-from typing import Any
+from typing import NamedTuple
 
 ANY_METHOD = "*"
 """Stands for the name of a method that the code computes."""
 
 
+class DeferredMethod(NamedTuple):
+    """A method whose names were not followed yet."""
+
+    owner: ast.ClassDef
+    tree: ast.AsyncFunctionDef
+    freeze: Callable[[], None]
+
+
 class Methods:
-    """Leaves out the `async` methods that no frozen code names. Only tasks call them, so they may do anything."""
+    """The names of methods that frozen code has, and the methods that wait for being named."""
 
     def __init__(self) -> None:
         self.named: set[str] = set()
         self.awaited: set[str] = set()
-        self.deferred: list[tuple[ast.ClassDef, ast.AsyncFunctionDef, Callable[[], Any]]] = []
-        """Methods with their classes, and with functions that freeze them."""
+        self.deferred: list[DeferredMethod] = []
         self.refusals: list[tuple[str, Callable[[], None]]] = []
         """What counts only if a method of that name is visibly awaited, since another object may have been meant."""
 
+    def add_mentions(self, other: Methods) -> None:
+        """Takes over what other code has named and awaited."""
+        self.named |= other.named
+        self.awaited |= other.awaited
+
     def freeze_named(self) -> bool:
         """Freezes the deferred methods that have been named since. Returns whether there were any."""
-        due = [each for each in self.deferred if self.named & {each[1].name, ANY_METHOD}]
-        for each in due:
-            self.deferred.remove(each)
-            each[2]()
+        due = [method for method in self.deferred if self.named & {method.tree.name, ANY_METHOD}]
+        for method in due:
+            self.deferred.remove(method)
+            method.freeze()
         return bool(due)
 
     def finish(self) -> None:
-        """Removes the other ones."""
-        for owner, method, _ in self.deferred:
-            owner.body = [each for each in owner.body if each is not method] or [ast.copy_location(ast.Pass(), owner)]
+        """Removes the other methods from their classes, and records the refusals that count."""
+        for owner, tree, _ in self.deferred:
+            remaining = [statement for statement in owner.body if statement is not tree]
+            owner.body = remaining or [ast.copy_location(ast.Pass(), owner)]
         for name, refuse in self.refusals:
             if name in self.awaited:
                 refuse()

@@ -1,4 +1,13 @@
-"""Rewrites the names that a frozen definition finds outside itself, and has what they stand for frozen too."""
+"""Rewrites the names that a frozen definition finds outside itself, and has what they stand for frozen too.
+
+    def total(items: list[Item]):                   def total(items):
+        '''Adds the prices.'''
+        log.info("adding")                              _live_["u:3"].info("adding")
+        return prices.net(items) * RATE                 return prices__net(items) * RATE
+
+`prices__net` and `RATE` become globals of the frozen function, and the rest of the module `prices` is not frozen. What
+has no effect on a run is left out, so that an edit of it makes no new version.
+"""
 
 from __future__ import annotations
 
@@ -6,199 +15,222 @@ import ast
 import contextlib
 from functools import partial
 from types import ModuleType
-from typing import TYPE_CHECKING, Any
 
-from littlehorse.durable.compiler.freezing.checks import (
-    ANNOTATIONS,
-    CONTEXT_METHODS,
-    NOT_A_VARIABLE,
-    Checks,
-    needs_event_loop,
-)
-from littlehorse.durable.compiler.freezing.lookup import Found, StaysLive
+from littlehorse.durable.compiler.freezing.checks import CONTEXT_METHODS, NOT_A_VARIABLE, Checks, needs_event_loop
+from littlehorse.durable.compiler.freezing.lookup import Binding, Import, StaysLive
+from littlehorse.durable.compiler.freezing.methods import DeferredMethod
 from littlehorse.durable.compiler.freezing.origins import Global
-from littlehorse.durable.compiler.freezing.sources import path_of
-from littlehorse.durable.compiler.syntax.names import UNKNOWN
-from littlehorse.durable.compiler.syntax.trees import children, walk
-
-if TYPE_CHECKING:
-    from littlehorse.durable.compiler.freezing.freezer import Freezer, Unit
+from littlehorse.durable.compiler.syntax.names import Definition, Function, NamedFunction, is_lowered
+from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, keep_annotation, resolve
+from littlehorse.durable.compiler.syntax.trees import NodeT, Replacement, children, path_of, walk, without_call
 
 _READERS_OF_ANNOTATIONS = ("__annotations__", "annotation", "get_annotations", "get_type_hints", "return_annotation")
 
 
 class References(Checks):
-    """Rewrites the tree of one unit. An expression whose value is known gets it as `static_`."""
+    """Rewrites the tree of one unit, and resolves each name and path whose value is known."""
 
-    def __init__(self, freezer: Freezer, unit: Unit) -> None:
-        super().__init__(freezer, unit)
-        self._annotation_depth = 0
+    _annotation_depth = 0
 
-    def rewritten(self) -> Any:
-        """Returns the tree. Raises StaysLive."""
-        tree = self._unit.tree
-        is_type = self._unit.stored["kind"] != "function" and not isinstance(tree, ast.Module)
-        return self._annotation(tree) if is_type else self.visit(tree)
+    def rewritten(self, tree: ast.AST) -> ast.AST:
+        """Returns the tree of the unit. Raises StaysLive."""
+        is_type = self._unit.kind != "function" and not isinstance(tree, ast.Module)
+        return self._annotation(tree) if is_type else self.rewrite(tree)
 
-    def visit_scope(self, node: Any) -> Any:
+    def visit_definition(self, node: Definition) -> None:
         """Visits a definition, unless it is a method that the workflow may not need."""
-        owner = self.scopes[0][0] if len(self.scopes) == 1 and not self._unit.is_library else None
-        if not (isinstance(owner, ast.ClassDef) and isinstance(node, ast.AsyncFunctionDef) and node in owner.body):
-            return self._visit_definition(node)
-        decorators = (self._static(getattr(each, "func", each)) for each in node.decorator_list)
-        is_implicit = node.name.endswith("__") and node.name not in CONTEXT_METHODS
-        if is_implicit or any(it is UNKNOWN or self._freezer.project.has_function(it) for it in decorators):
-            return self._visit_definition(node)
-        later = References(self._freezer, self._unit)
-        later.scopes = list(self.scopes)
-        self._methods.deferred.append((owner, node, partial(later._visit_method, node)))
-        return node
+        owner = self.scopes[0].node if len(self.scopes) == 1 else None
+        if isinstance(owner, ast.ClassDef) and isinstance(node, ast.AsyncFunctionDef) and self._may_defer(owner, node):
+            later = References(self._table, self._unit, self._methods)
+            later.scopes = list(self.scopes)
+            self._methods.deferred.append(DeferredMethod(owner, node, partial(later._visit_deferred, node)))
+        else:
+            self._visit_now(node)
 
-    def _visit_method(self, node: ast.AsyncFunctionDef) -> None:
+    def _may_defer(self, owner: ast.ClassDef, method: ast.AsyncFunctionDef) -> bool:
+        """Returns whether only code that has the name of a method can call it."""
+        is_implicit = method.name.endswith("__") and method.name not in CONTEXT_METHODS
+        if self._unit.is_library or is_implicit or method not in owner.body:
+            return False
+        decorators = [self._static(without_call(decorator)) for decorator in method.decorator_list]
+        return not any(value is UNKNOWN or self._table.project.has_function(value) for value in decorators)
+
+    def _visit_deferred(self, method: ast.AsyncFunctionDef) -> None:
         try:
-            self._visit_definition(node)
+            self._visit_now(method)
         except StaysLive:
-            self._freezer.findings.add(id(self._unit.value))
+            self._table.revisions.live_ids.add(id(self._unit.value))
 
-    def _visit_definition(self, node: Any) -> Any:
-        """Removes what has no effect on a run: docstrings, and annotations that nothing reads."""
-        if isinstance(node.body, list):
-            body = [it for it in node.body if not (isinstance(it, ast.Expr) and isinstance(it.value, ast.Constant))]
-            node.body = body or [ast.copy_location(ast.Pass(), node)]
-            vars(node)["imports_"] = {} if isinstance(node, ast.ClassDef) else self._imports(node)
-        if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
-            self._decorators += node.decorator_list
-            is_read = node.decorator_list or (ANNOTATIONS in self._freezer.findings and not self._unit.is_library)
-            for each in (it for it in walk(node.args) if isinstance(it, ast.arg) and not is_read):
-                each.annotation = None
-            returns, node.returns = node.returns if is_read else None, None
-            super().visit_scope(node).returns = returns and self._annotation(returns)
-            return node
-        for each in getattr(node, "body", ()) if isinstance(node, ast.ClassDef) else ():
-            self._methods.named.update(path_of(each.value) if isinstance(each, ast.Assign) else ())  # an alias
-        return super().visit_scope(node)
+    def _visit_now(self, node: Definition) -> None:
+        if not isinstance(node, ast.Lambda):
+            _remove_docstrings(node)
+        if isinstance(node, NamedFunction):
+            self._visit_function(node)
+            return
+        if isinstance(node, ast.ClassDef):
+            for statement in node.body:
+                if isinstance(statement, ast.Assign):  # it may give a method a second name
+                    self._methods.named.update(path_of(statement.value))
+        super().visit_definition(node)
 
-    def visit_Import(self, node: Any) -> Any:
-        """Replaces an import that was executed by assignments of the names that are variables."""
-        if getattr(node, "found_", None) is None:
+    def _visit_function(self, function: NamedFunction) -> None:
+        """Visits a function, and removes its annotations unless something may read them."""
+        self._execute_imports(function)
+        self._note_decorators(function)
+        may_be_read = function.decorator_list or (self._table.revisions.reads_annotations and not self._unit.is_library)
+        if not may_be_read:
+            function.returns = None
+            for node in walk(function.args):
+                if isinstance(node, ast.arg):
+                    node.annotation = None
+        # Units are numbered in the order of their first use, and the annotation of the result comes first.
+        result = function.returns and self._annotation(function.returns)
+        function.returns = None
+        super().visit_definition(function)
+        function.returns = result
+
+    def visit_Import(self, node: Import) -> Replacement:
+        """Replaces an import that was executed by assignments of the names that are variables of the function."""
+        if node not in self._executed_imports:
             return node
-        variables = [it for it in node.found_ if it.name not in vars(self.scopes[-1][0])["imports_"]]
-        read = ast.copy_location(ast.Name("", ast.Load()), node)
-        assignments: list[ast.stmt] = [
-            ast.Assign([ast.Name(it.name, ast.Store())], self._bind(read, it._replace(name=f"{it.name}__imported")))
-            for it in variables
-        ]
-        return [ast.fix_missing_locations(ast.copy_location(each, node)) for each in assignments or [ast.Pass()]]
+        as_globals = self._imported_names.get(self.scopes[-1].node, {})
+        position = ast.copy_location(ast.Name("", ast.Load()), node)
+        assignments: list[ast.stmt] = []
+        for binding in self._executed_imports[node]:
+            if binding.name not in as_globals:
+                value = self._reference(position, binding._replace(name=f"{binding.name}__imported"))
+                assignments.append(ast.Assign([ast.Name(binding.name, ast.Store())], value))
+        replacement = assignments or [ast.Pass()]
+        return [ast.fix_missing_locations(ast.copy_location(statement, node)) for statement in replacement]
 
     visit_ImportFrom = visit_Import
 
-    def visit_AnnAssign(self, node: ast.AnnAssign) -> Any:
+    def visit_AnnAssign(self, node: ast.AnnAssign) -> ast.stmt:
         """Keeps the annotation of a field. That of a variable only gives the type of its corrections."""
-        if self.scopes and not isinstance(self.scopes[-1][0], ast.ClassDef):
-            annotation, node.annotation = node.annotation, ast.copy_location(ast.Constant(None), node)
-            vars(node.target)["annotation_"] = annotation
+        if self.scopes and not isinstance(self.scopes[-1].node, ast.ClassDef):
+            keep_annotation(node.target, node.annotation)
+            node.annotation = ast.copy_location(ast.Constant(None), node)
         else:
             node.annotation = self._annotation(node.annotation)
-        node.target, node.value = self.visit(node.target), node.value and self.visit(node.value)
+        self.visit_fields(node, ("target", "value"))
         return node
 
-    def visit_arg(self, node: ast.arg) -> Any:
+    def visit_arg(self, node: ast.arg) -> ast.arg:
         """Resolves the annotation of a parameter."""
-        node.annotation = node.annotation and self._annotation(node.annotation)
+        if node.annotation is not None:
+            node.annotation = self._annotation(node.annotation)
         return node
 
-    def _annotation(self, node: Any) -> Any:
+    def _annotation(self, annotation: NodeT) -> NodeT:
         """Resolves an annotation, including the names in its strings."""
-        pending = [node]
+        pending: list[ast.AST] = [annotation]
         while pending:
-            each = pending.pop()
-            name = path_of(each.value)[-1:] if isinstance(each, ast.Subscript) else ()
-            if isinstance(each, ast.Constant) and isinstance(each.value, str):
+            node = pending.pop()
+            form = path_of(node.value)[-1:] if isinstance(node, ast.Subscript) else ()
+            if isinstance(node, ast.Constant) and isinstance(node.value, str):
                 with contextlib.suppress(SyntaxError):  # it is no type
-                    parsed = ast.increment_lineno(ast.parse(each.value, mode="eval").body, each.lineno - 1)
-                    each.value = ast.unparse(self._annotation(parsed))
-            elif name == ("Annotated",):
-                pending += getattr(each.slice, "elts", ())[:1]
-            elif name != ("Literal",) and not isinstance(each, ast.Call):
-                pending += children(each)
+                    parsed = ast.increment_lineno(ast.parse(node.value, mode="eval").body, node.lineno - 1)
+                    node.value = ast.unparse(self._annotation(parsed))
+            elif isinstance(node, ast.Subscript) and form == ("Annotated",):  # the texts in its metadata are no types
+                if isinstance(node.slice, (ast.Tuple, ast.List)):
+                    pending += node.slice.elts[:1]
+            elif form != ("Literal",) and not isinstance(node, ast.Call):
+                pending += children(node)
         self._annotation_depth += 1
-        node = self.visit(node)
+        resolved = self.rewrite(annotation)
         self._annotation_depth -= 1
-        return node
+        return resolved
 
-    def visit_Global(self, node: Any) -> Any:
-        """Removes the declaration of a variable that belongs to the worker."""
-        node.names = [name for name in node.names if isinstance(node, ast.Nonlocal) and self.owner_of(name)]
+    def visit_Global(self, node: ast.Global) -> ast.stmt:
+        """Removes the declaration, because the variable belongs to the worker."""
+        return ast.copy_location(ast.Pass(), node)
+
+    def visit_Nonlocal(self, node: ast.Nonlocal) -> ast.stmt:
+        """Does the same for the variables of a function that is not frozen."""
+        node.names = [name for name in node.names if self.owner_of(name)]
         return node if node.names else ast.copy_location(ast.Pass(), node)
 
-    visit_Nonlocal = visit_Global
-
-    def visit_Constant(self, node: ast.Constant) -> Any:
+    def visit_Constant(self, node: ast.Constant) -> ast.expr:
         """Notes a text that may be the name of a method."""
         if isinstance(node.value, str) and node.value.isidentifier() and not self._unit.is_library:
             self._methods.named.add(node.value)
         return node
 
-    def visit_Subscript(self, node: ast.Subscript) -> Any:
+    def visit_Subscript(self, node: ast.Subscript) -> Replacement:
         """Adds the class that Pydantic makes for `Page[Item]`, so that a run can store its instances."""
         if "__pydantic_generic_metadata__" in getattr(self._static(node.value), "__dict__", ()):
-            names = (self._lookup(it.id) for it in walk(node) if isinstance(it, ast.Name))
+            bindings = [self._lookup(inner.id) for inner in walk(node) if isinstance(inner, ast.Name)]
+            known = {binding.name: binding.value for binding in bindings if binding and binding.value is not UNKNOWN}
             made = UNKNOWN
             with contextlib.suppress(NameError, TypeError):  # only a run knows the arguments
-                known = {it.name: it.value for it in names if it and it.value is not UNKNOWN}
                 made = eval(ast.unparse(node), known)
             if isinstance(made, type):
-                self._freezer.entry_of(made, None, self._unit)
+                self._entry_of(made, None)
         return self.generic_visit(node)
 
-    def visit_Name(self, node: ast.Name) -> Any:
+    def visit_Name(self, node: ast.Name) -> ast.expr:
         """Resolves a name."""
-        variables, is_read = self._unit.variables, isinstance(node.ctx, ast.Load)
+        variables = self._unit.variables
+        is_read = isinstance(node.ctx, ast.Load)
         if is_read and node.id in variables and isinstance(self.owner_of(node.id), ast.ClassDef):  # `date: date = None`
-            entry = self._freezer.entry_of(variables[node.id], Global(variables, node.id), self._unit)
-            self._freezer.bind(self._unit, node.id, entry)
-        found = self._lookup(node.id)
-        if found is None or (self._annotation_depth and (found.value is UNKNOWN or not is_read)):
+            self._global_name(node.id, self._entry_of(variables[node.id], Global(variables, node.id)))
+        binding = self._lookup(node.id)
+        if binding is None or (self._annotation_depth and (binding.value is UNKNOWN or not is_read)):
             return node
-        if found.value is UNKNOWN and not any(hasattr(scope, "args") for scope, _, _ in self.scopes):
+        if binding.value is UNKNOWN and not any(isinstance(scope.node, Function) for scope in self.scopes):
             raise StaysLive  # the statement has read a variable that no longer exists
         if not is_read and self._coroutine:
             self._refuse(NOT_A_VARIABLE.format(node.id), node)
-        return self._bind(node, found)
+        return self._reference(node, binding)
 
-    def visit_Attribute(self, node: ast.Attribute) -> Any:
+    def visit_Attribute(self, node: ast.Attribute) -> ast.expr:
         """Resolves `module.name`, so that only this name of the module is frozen."""
         if not self._unit.is_library or node.attr in (*CONTEXT_METHODS, "aclose"):
             self._methods.named.add(node.attr)
-            self._freezer.findings.update([ANNOTATIONS] if node.attr in _READERS_OF_ANNOTATIONS else [])
-        found = self._path(node) if isinstance(node.ctx, ast.Load) else None
-        if found is not None and found.is_replaced:
-            return self._bind(node, found)
+            if node.attr in _READERS_OF_ANNOTATIONS:
+                self._table.revisions.reads_annotations = True
+        binding = self._follow_path(node) if isinstance(node.ctx, ast.Load) else None
+        if binding is not None and binding.replaces_path:
+            return self._reference(node, binding)
         self.generic_visit(node)
-        if found is not None:
-            vars(node)["static_"] = found.value
-            if found.variable is not None and (callable(found.value) or isinstance(found.value, ModuleType)):
-                self._freezer.entry_of(found.value, found.variable, self._unit)  # a run can store it, a worker has it
+        if binding is not None:
+            resolve(node, binding.value)
+            if binding.variable is not None and (callable(binding.value) or isinstance(binding.value, ModuleType)):
+                self._entry_of(binding.value, binding.variable)  # so that a run can store it
         return node
 
-    def _bind(self, node: Any, found: Found) -> Any:
+    def _reference(self, node: ast.Name | ast.Attribute, binding: Binding) -> ast.expr:
         """Returns the expression by which frozen code gets an object."""
-        name, value, variable, _ = found
-        if needs_event_loop(value):
-            self._refuse(f"a workflow has no real event loop for asyncio.{value.__name__}: move this into a task", node)
-        if any(value is each for each in (globals, eval, exec)) or (value is locals and self.is_in_lowered):
-            self._refuse(f"{name}() cannot see the variables of a run: name them", node)
-        if name in _READERS_OF_ANNOTATIONS and callable(value):
-            self._freezer.findings.add(ANNOTATIONS)
-        if isinstance(node.ctx, ast.Load) and value is not UNKNOWN:
-            is_needed = self._coroutine is not None and not name.startswith("__")
-            entry = self._freezer.entry_of(value, variable, self._unit, is_needed, node.lineno)
+        self._check_reference(node, binding)
+        value = binding.value
+        is_read = isinstance(node.ctx, ast.Load)
+        if is_read and value is not UNKNOWN:
+            is_needed = self._coroutine is not None and not binding.name.startswith("__")
+            entry = self._entry_of(value, binding.variable, is_needed, node.lineno)
         else:
-            entry = self._freezer.live(variable, value).name
-        is_variable = self._freezer.is_live(entry) and not (isinstance(value, type) and isinstance(node.ctx, ast.Load))
+            entry = self._table.live(binding.variable, value).entry
+        is_variable = self._table.is_live(entry) and not (isinstance(value, type) and is_read)
         if is_variable and not self._annotation_depth:  # the worker's program may assign it at any time
             looked_up = ast.Subscript(ast.Name("_live_", ast.Load()), ast.Constant(entry), node.ctx)
             return ast.fix_missing_locations(ast.copy_location(looked_up, node))
-        replaced = ast.copy_location(ast.Name(self._freezer.bind(self._unit, name, entry), ast.Load()), node)
-        vars(replaced)["static_"] = value
-        return replaced
+        name = ast.copy_location(ast.Name(self._global_name(binding.name, entry), ast.Load()), node)
+        resolve(name, value)
+        return name
+
+    def _check_reference(self, node: ast.expr, binding: Binding) -> None:
+        value = binding.value
+        if needs_event_loop(value):
+            name = getattr(value, "__name__", binding.name)
+            self._refuse(f"a workflow has no real event loop for asyncio.{name}: move this into a task", node)
+        sees_frame = value is locals and any(is_lowered(scope.node) for scope in self.scopes)
+        if sees_frame or value is globals or value is eval or value is exec:
+            self._refuse(f"{binding.name}() cannot see the variables of a run: name them", node)
+        if binding.name in _READERS_OF_ANNOTATIONS and callable(value):
+            self._table.revisions.reads_annotations = True
+
+
+def _remove_docstrings(definition: NamedFunction | ast.ClassDef) -> None:
+    body = [
+        node for node in definition.body if not (isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant))
+    ]
+    definition.body = body or [ast.copy_location(ast.Pass(), definition)]

@@ -1,52 +1,65 @@
-"""Finds what must stay the worker's own, as far as only all units together show that."""
+"""Finds what must stay the worker's own, as far as only all units together show that.
+
+A constant looks frozen until a function of a later module turns out to change it, and a class until a live object turns
+out to use it (`live.py`). The review records these as revisions, with which freezing begins again.
+"""
 
 from __future__ import annotations
 
 import ast
 import sys
 from types import ModuleType
-from typing import TYPE_CHECKING
 
 from littlehorse.definitions.spec_extensions import stable_module_name
 from littlehorse.durable.compiler.freezing.live import Reach, changed_by
 from littlehorse.durable.compiler.freezing.origins import Global
 from littlehorse.durable.compiler.freezing.sources import attribute, globals_of
+from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
 
-if TYPE_CHECKING:
-    from littlehorse.durable.compiler.freezing.freezer import Freezer
 
-
-def review(freezer: Freezer) -> None:
-    """Adds the findings that only all units together show, and the packages."""
-    project, frozen = freezer.project, [unit for unit in freezer.units if not freezer.is_live(unit.name)]
-    modules = {unit.stored["module"]: unit.value for unit in frozen if unit.stored["kind"] == "import"}
-    roots = [unit.variable for unit in freezer.units if freezer.is_live(unit.name) and unit.variable]
-    roots += [Global({"": each}, "") for each in modules.values() if isinstance(each, ModuleType)]
-    reach = Reach(roots, project, freezer.origins)
-    namespaces = [globals_of(each.function.__module__) for each in freezer.definitions.values()]
-    changed = set(changed_by([*namespaces, *(unit.variables for unit in frozen)], project, freezer.origins))
+def review(table: UnitTable) -> set[str]:
+    """Adds revisions, and the classes that live code may give a run. Returns the installed packages that are used."""
+    frozen = [unit for unit in table.units if unit.kind != "live"]
+    imports = {unit.stored["module"]: unit.value for unit in frozen if unit.stored["kind"] == "import"}
+    roots = [unit.variable for unit in table.units if unit.kind == "live" and unit.variable]
+    roots += [Global({"": value}, "") for value in imports.values() if isinstance(value, ModuleType)]
+    reach = Reach(roots, table.project, table.origins)
+    namespaces = [globals_of(definition.function.__module__) for definition in table.definitions.values()]
+    namespaces += [unit.variables for unit in frozen]
+    changes = changed_by(namespaces, table.project, table.origins)
     for unit in frozen:
-        if unit.stored["kind"] == "value" and unit.variable:
-            freezer.findings |= changed & {freezer.origins.defining(unit.variable).key}
-        elif isinstance(unit.value, type) and not unit.is_library and unit.stored["kind"] != "import":
-            _review_class(freezer, unit, id(unit.value) in reach.classes or id(unit.value) in changed)
-    for cls in sorted(reach.classes.values(), key=lambda it: (stable_module_name(it.__module__), it.__qualname__)):
-        if not freezer.knows(cls):  # a run may get instances from live code
-            freezer.live(None, cls)
-    packages = {name.partition(".")[0] for name in (*modules, *reach.modules) if not project.has_module(name)}
-    freezer.packages = packages - sys.stdlib_module_names - {"littlehorse"}
+        if unit.kind == "value" and unit.variable:
+            key = table.origins.defining(unit.variable).key
+            if key in changes.variables:
+                table.revisions.changing_variables.add(key)
+        elif isinstance(unit.value, type) and not unit.is_library and unit.kind != "import":
+            is_shared = id(unit.value) in reach.classes or id(unit.value) in changes.class_ids
+            _review_class(table, unit, unit.value, is_shared)
+    for cls in sorted(reach.classes.values(), key=lambda cls: (stable_module_name(cls.__module__), cls.__qualname__)):
+        if not table.knows(cls):
+            table.live(None, cls)
+    installed = [name for name in (*imports, *reach.modules) if not table.project.has_module(name)]
+    return {name.partition(".")[0] for name in installed} - sys.stdlib_module_names - {"littlehorse"}
 
 
-def _review_class(freezer: Freezer, unit: Unit, is_shared: bool) -> None:
+def _review_class(table: UnitTable, unit: Unit, cls: type, is_shared: bool) -> None:
     """Leaves a class to the worker if its program shares or changes it, unless a run awaits its methods."""
-    cls, statement = unit.value, unit.statement
+    statement = unit.statement
     is_registered = statement is not None and statement.is_registered
     has_state = statement is not None and (
         statement.has_state() or (statement.has_empty_containers() and not unit.is_needed)
     )
-    if is_shared or is_registered or has_state:
-        family = freezer.project.family(cls) if is_registered else [cls]
-        if not any(freezer.has_methods(each, lambda it: isinstance(it, ast.AsyncFunctionDef)) for each in family):
-            outer = attribute(sys.modules[cls.__module__], cls.__qualname__.partition(".")[0])
-            freezer.findings.add(id(outer if unit.stored["kind"] == "member" else cls))
+    if not (is_shared or is_registered or has_state):
+        return
+    family = table.project.family(cls) if is_registered else [cls]
+    if any(table.has_methods(member, _is_coroutine) for member in family):
+        return
+    if unit.kind == "member":  # it is frozen as a part of the outermost class
+        table.revisions.live_ids.add(id(attribute(sys.modules[cls.__module__], cls.__qualname__.partition(".")[0])))
+    else:
+        table.revisions.live_ids.add(id(cls))
+
+
+def _is_coroutine(node: ast.AST) -> bool:
+    return isinstance(node, ast.AsyncFunctionDef)

@@ -12,12 +12,15 @@ import sys
 import sysconfig
 from collections.abc import Iterator, Mapping
 from types import FunctionType
-from typing import Any
+from typing import NamedTuple, TypeGuard
 
-from littlehorse.durable.compiler.syntax.trees import children, walk
+from littlehorse.durable.compiler.syntax.names import Function, first_line, imported_name
+from littlehorse.durable.compiler.syntax.trees import children, path_of, walk
 
-Function = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
-Namespace = Mapping[str, Any]
+Namespace = Mapping[str, object]
+"""The globals of a module, or the variables of a closure."""
+
+Path = tuple[str, ...]
 
 LIBRARY = "littlehorse.durable.library."
 
@@ -30,90 +33,129 @@ _INSTALLED = ("<frozen", *(folder + os.sep for folder in _FOLDERS))
 
 
 class Module:
-    """The source of a module."""
+    """The source of a module, with indexes. All workflows share it, so its trees must be copied before a change."""
 
     def __init__(self, text: str) -> None:
-        self.lines, self.tree = text.splitlines(keepends=True), ast.parse(text)
-        self.has_lazy_annotations = any(
-            isinstance(node, ast.ImportFrom) and "annotations" in [it.name for it in node.names]
-            for node in self.tree.body
-            if getattr(node, "module", "") == "__future__"
-        )
+        self.lines = text.splitlines(keepends=True)
+        self.tree = ast.parse(text)
+        self.has_lazy_annotations = any(map(_imports_lazy_annotations, self.tree.body))
         self.functions: dict[tuple[str, int], list[Function]] = {}
         """The functions by the name and the first line of their code."""
         self.classes: dict[str, list[ast.ClassDef]] = {}
         """The classes by their qualified names."""
         self.bindings: dict[str, list[ast.stmt]] = {}
         """The statements of the module itself that bind each name, or change its object."""
-        self.changes: dict[tuple[str, ...], list[ast.AST]] = {}
+        self.changes: dict[Path, list[Function]] = {}
         """The functions that assign a global or visibly change its object, by what `changed_path` returns."""
-        self.declared: dict[type, set[str]] = {ast.Global: set(), ast.Nonlocal: set()}
-        """The names in all statements of these kinds."""
+        self.global_names: set[str] = set()
+        """The names in all its `global` statements."""
+        self.nonlocal_names: set[str] = set()
         self.literals: set[tuple[str, str]] = set()
         """The names and the representations of the values in all statements such as `x = 1`."""
         for statement in self.tree.body:
             for name in dict.fromkeys(path[0] for path in self._index(statement, "")):
                 self.bindings.setdefault(name, []).append(statement)
 
-    def _index(self, node: Any, prefix: str) -> list[tuple[str, ...]]:
-        """Lists the definitions in a node, and returns what it binds or changes in its own scope."""
-        name = getattr(node, "name", "<lambda>")
+    def _index(self, node: ast.AST, prefix: str) -> list[Path]:
+        """Lists the definitions in a node, and returns what it binds or changes in its own scope.
+
+        `prefix` begins the qualified names of the classes there.
+        """
         if isinstance(node, ast.Name):
             return [] if isinstance(node.ctx, ast.Load) else [(node.id,)]
         if isinstance(node, ast.alias):
-            return [(node.asname or name.partition(".")[0],)]
-        if isinstance(node, (ast.Global, ast.Nonlocal)):
-            self.declared[type(node)].update(node.names)
-        if isinstance(node, (ast.Assign, ast.AnnAssign)) and isinstance(node.value, ast.Constant):
+            return [(imported_name(node),)]
+        if isinstance(node, ast.ClassDef):
+            self._index_children(node, f"{prefix}{node.name}.")
+            self.classes.setdefault(prefix + node.name, []).append(node)
+            return [(node.name,)]
+        if isinstance(node, Function):
+            return [(self._index_function(node, prefix),)]
+        self._index_statement(node)
+        paths = self._index_children(node, prefix)
+        changed = changed_path(node)
+        return [*paths, changed] if changed else paths
+
+    def _index_children(self, node: ast.AST, prefix: str) -> list[Path]:
+        paths: list[Path] = []
+        for child in children(node):
+            paths += self._index(child, prefix)
+        return paths
+
+    def _index_function(self, function: Function, prefix: str) -> str:
+        """Lists a function with the globals that it changes, and returns its name."""
+        name = "<lambda>" if isinstance(function, ast.Lambda) else function.name
+        paths = self._index_children(function, f"{prefix}{name}.<locals>.")
+        self.functions.setdefault((name, first_line(function)), []).append(function)
+        own_names = {path[0] for path in paths if len(path) == 1}
+        own_names.update(
+            node.arg for node in walk(function.args) if isinstance(node, (ast.arg, ast.keyword)) and node.arg
+        )
+        own_names -= self.global_names
+        for path in paths:
+            if path[0] not in own_names:
+                self.changes.setdefault(path, []).append(function)
+        return name
+
+    def _index_statement(self, node: ast.AST) -> None:
+        if isinstance(node, ast.Global):
+            self.global_names.update(node.names)
+        elif isinstance(node, ast.Nonlocal):
+            self.nonlocal_names.update(node.names)
+        elif isinstance(node, (ast.Assign, ast.AnnAssign)) and isinstance(node.value, ast.Constant):
             target = node.targets[0] if isinstance(node, ast.Assign) else node.target
-            self.literals.add((getattr(target, "id", ""), repr(node.value.value)))
-        is_class, is_function = isinstance(node, ast.ClassDef), isinstance(node, Function)
-        inner = f"{prefix}{name}." if is_class else f"{prefix}{name}.<locals>." if is_function else prefix
-        paths = [path for child in children(node) for path in self._index(child, inner)]
-        if is_class:
-            self.classes.setdefault(prefix + name, []).append(node)
-        elif is_function:
-            self.functions.setdefault((name, first_line(node)), []).append(node)
-            own = {it[0] for it in paths if len(it) == 1} | {it.arg for it in walk(node.args) if hasattr(it, "arg")}
-            for path in (it for it in paths if it[0] not in own - self.declared[ast.Global]):
-                self.changes.setdefault(path, []).append(node)
-        else:
-            return [*paths, changed] if (changed := changed_path(node)) else paths
-        return [(name,)]
+            if isinstance(target, ast.Name):
+                self.literals.add((target.id, repr(node.value.value)))
 
 
-def path_of(node: ast.AST) -> tuple[str, ...]:
-    """Returns the names of `a.b.c`; none for any other expression."""
-    if isinstance(node, ast.Attribute):
-        return (*outer, node.attr) if (outer := path_of(node.value)) else ()
-    return (node.id,) if isinstance(node, ast.Name) else ()
+def _imports_lazy_annotations(statement: ast.stmt) -> bool:
+    if not isinstance(statement, ast.ImportFrom) or statement.module != "__future__":
+        return False
+    return any(alias.name == "annotations" for alias in statement.names)
 
 
-def changed_path(node: Any) -> tuple[str, ...]:
+def changed_path(node: ast.AST) -> Path:
     """Returns `x, a` for `x.a = v`, and `x, a, ""` for `x.a[k] = v` and `x.a.append(v)`; nothing for other nodes."""
-    if isinstance(node, ast.Call) and getattr(node.func, "attr", "") in _MUTATORS:
-        node = ast.Subscript(node.func.value, node, ast.Store())  # type: ignore[attr-defined]
-    if not isinstance(node, (ast.Attribute, ast.Subscript)) or isinstance(node.ctx, ast.Load):
+    if isinstance(node, ast.Call):
+        if not (isinstance(node.func, ast.Attribute) and node.func.attr in _MUTATORS):
+            return ()
+        holder = node.func.value
+    elif isinstance(node, (ast.Attribute, ast.Subscript)) and not isinstance(node.ctx, ast.Load):
+        if path_of(node):
+            return path_of(node)
+        holder = node.value
+    else:
         return ()
-    owner = node
-    while not (path := path_of(owner)) and isinstance(owner, (ast.Attribute, ast.Subscript)):
-        owner = owner.value  # type: ignore[assignment]
-    return (*path, "") if path and owner is not node else path
+    while not path_of(holder) and isinstance(holder, (ast.Attribute, ast.Subscript)):
+        holder = holder.value
+    path = path_of(holder)
+    return (*path, "") if path else ()
 
 
-def first_line(node: Any) -> int:
-    """Returns the first line of a definition with its decorators."""
-    return int(min(each.lineno for each in (node, *getattr(node, "decorator_list", ()))))
-
-
-def globals_of(module: str) -> dict[str, Any]:
+def globals_of(module: str) -> Namespace:
     """Returns the globals of a module; none unless it is imported."""
     return getattr(sys.modules.get(module), "__dict__", {})
 
 
-def attribute(owner: Any, *path: str) -> Any:
+def attribute(owner: object, *path: str) -> object:
     """Returns `owner.a.b`; None if there is none."""
-    return functools.reduce(lambda outer, name: getattr(outer, name, None), path, owner)
+    for name in path:
+        owner = getattr(owner, name, None)
+    return owner
+
+
+class FunctionSource(NamedTuple):
+    """The definition of a function."""
+
+    module: Module
+    tree: Function
+
+
+class ClassSource(NamedTuple):
+    """The statement of a class."""
+
+    module: Module
+    tree: ast.ClassDef
 
 
 _parsed = functools.lru_cache(maxsize=256)(Module)
@@ -130,22 +172,26 @@ class Project:
         top = module.partition(".")[0]
         if file is None or top == "littlehorse":
             return module.startswith(LIBRARY)
-        return top == self._package or not (file.startswith(_INSTALLED) or f"-packages{os.sep}" in file)
+        is_installed = file.startswith(_INSTALLED) or f"-packages{os.sep}" in file
+        return top == self._package or not is_installed
 
     def has_module(self, name: str) -> bool:
         """Returns whether a module is one of these. It need not have been imported."""
-        top, variables = name.partition(".")[0], globals_of(name)
+        variables = getattr(sys.modules.get(name), "__dict__", {})
         if variables:
-            return self._has(name, variables.get("__file__") or next(iter(variables.get("__path__", ())), None))
+            first_folder = next(iter(variables.get("__path__", ())), None) if not variables.get("__file__") else None
+            return self._has(name, variables.get("__file__") or first_folder)
+        top = name.partition(".")[0]
         if top in sys.modules:
             return top != name and self.has_module(top)
-        found = importlib.util.find_spec(top) if top.isidentifier() else None
-        return found is not None and self._has(top, found.origin if found.has_location else None)
+        spec = importlib.util.find_spec(top) if top.isidentifier() else None
+        return spec is not None and self._has(top, spec.origin if spec.has_location else None)
 
-    def has_function(self, value: Any) -> bool:
+    def has_function(self, value: object) -> TypeGuard[FunctionType]:
         """Returns whether a value is a function of these modules."""
-        is_function = type(value) is FunctionType
-        return is_function and self._has(str(value.__globals__.get("__name__")), value.__code__.co_filename)
+        if type(value) is not FunctionType:
+            return False
+        return self._has(str(value.__globals__.get("__name__")), value.__code__.co_filename)
 
     def has_class(self, cls: type) -> bool:
         """Returns whether a class is from one of these modules."""
@@ -158,40 +204,50 @@ class Project:
 
     def source(self, namespace: Namespace, file: str | None = None) -> Module | None:
         """Returns the source of the module with these globals; None if it is foreign or cannot be read."""
-        file = file or namespace.get("__file__") or ""
+        file = file or str(namespace.get("__file__") or "")
         if file not in self._modules:
-            linecache.checkcache(file)
-            text = "" if self.is_foreign(namespace) else "".join(linecache.getlines(file, dict(namespace)))
-            try:
-                self._modules[file] = _parsed(text) if text else None
-            except SyntaxError:  # the file has changed since it was imported
-                self._modules[file] = None
+            self._modules[file] = None if self.is_foreign(namespace) else _read(file, namespace)
         return self._modules[file]
 
-    def function_tree(self, function: FunctionType) -> tuple[Module, Function] | None:
+    def function_source(self, function: FunctionType) -> FunctionSource | None:
         """Returns the definition of a function; None if it cannot be read."""
         code = function.__code__
         module = self.source(function.__globals__, code.co_filename)
-        found = module.functions.get((code.co_name, code.co_firstlineno), []) if module else []
-        if len(found) > 1:  # lambdas in one line: the innermost one that has all instructions
-            starts = [(line, column) for line, _, column, end in code.co_positions() if line and end]
-            found = [each for each in found if starts and _contains(each.body, starts)][:1]
-        return (module, found[0]) if module and found else None
+        if module is None:
+            return None
+        trees = module.functions.get((code.co_name, code.co_firstlineno), [])
+        if len(trees) > 1:  # lambdas in one line: the innermost one that has all instructions
+            starts = [(line, column or 0) for line, _, column, end in code.co_positions() if line and end]
+            trees = [tree for tree in trees if starts and isinstance(tree, ast.Lambda) and _contains(tree.body, starts)]
+        return FunctionSource(module, trees[0]) if trees else None
 
-    def class_tree(self, cls: type) -> tuple[Module, ast.ClassDef] | None:
-        """Returns the definition of a class; None if it has none, or if it is unclear which one."""
-        module, name = self.source(globals_of(cls.__module__)), cls.__qualname__
-        found = module.classes.get(name, []) if module else []
+    def class_source(self, cls: type) -> ClassSource | None:
+        """Returns the statement of a class; None if it has none, or if it is unclear which one."""
+        module = self.source(globals_of(cls.__module__))
+        name = cls.__qualname__
+        if module is None or len(module.classes.get(name, [])) != 1:
+            return None
         is_current = "<locals>" in name or attribute(sys.modules.get(cls.__module__), *name.split(".")) is cls
-        return (module, found[0]) if module and len(found) == 1 and is_current else None
+        return ClassSource(module, module.classes[name][0]) if is_current else None
 
     def family(self, cls: type) -> Iterator[type]:
         """Yields a class, and the project's classes that derive from it."""
         yield cls
         subclasses: list[type] = type.__subclasses__(cls)
-        for each in filter(self.has_class, subclasses):
-            yield from self.family(each)
+        for subclass in filter(self.has_class, subclasses):
+            yield from self.family(subclass)
 
 
-def _contains(node: Any, positions: list[Any]) -> bool:
-    return all((node.lineno, node.col_offset) <= each < (node.end_lineno, node.end_col_offset) for each in positions)
+def _read(file: str, namespace: Namespace) -> Module | None:
+    linecache.checkcache(file)
+    text = "".join(linecache.getlines(file, dict(namespace)))
+    try:
+        return _parsed(text) if text else None
+    except SyntaxError:  # the file has changed since it was imported
+        return None
+
+
+def _contains(node: ast.expr, positions: list[tuple[int, int]]) -> bool:
+    start = node.lineno, node.col_offset
+    end = node.end_lineno or 0, node.end_col_offset or 0
+    return all(start <= position < end for position in positions)

@@ -1,4 +1,4 @@
-"""Defines the entries of a version's table while they are collected."""
+"""Defines a unit while it is collected, and the closures and imports that units stand for."""
 
 from __future__ import annotations
 
@@ -8,91 +8,115 @@ import inspect
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from types import FunctionType
-from typing import Any
+from types import CellType, FunctionType
 
-from littlehorse.durable.compiler.freezing import classes, sources
+from littlehorse.durable.compiler.freezing.classes import ClassStatement
 from littlehorse.durable.compiler.freezing.origins import Global, Origin, Origins
-from littlehorse.durable.compiler.freezing.sources import Namespace, Project, attribute
+from littlehorse.durable.compiler.freezing.sources import LIBRARY, Module, Namespace, Project, attribute
 from littlehorse.durable.compiler.refusal import Location
+from littlehorse.durable.compiler.syntax.names import Function
+from littlehorse.durable.format.rows import ConstantRows
+from littlehorse.durable.format.units import Entry, StoredUnit, ValueUnit
 
-_WRAPPERS = ("functools", "typing", "typing_extensions")
+_WRAPPER_MODULES = ("functools", "typing", "typing_extensions")
 
 
 @dataclass(eq=False)
 class Unit:
-    """An entry of a version's table. `stored` is its form in the bundle, and `value` the object in this process."""
+    """An object that the workflow reaches."""
 
-    name: str
-    value: Any
-    stored: dict[str, Any] = field(default_factory=dict)
-    tree: Any = None
-    source: sources.Module | None = None
-    file: str = ""
-    module: str = ""
-    variables: Namespace = field(default_factory=dict)
-    closure: Namespace = field(default_factory=dict)
-    callers: tuple[Location, ...] = ()
-    uses: set[str] = field(default_factory=set)
-    data: Any = None
+    value: object
+    """The object in this process."""
+    entry: Entry = ""
+    stored: StoredUnit = field(default_factory=lambda: ValueUnit(kind="value"))
+    """Its form in the bundle. That of a definition gets its tree last."""
+    data: ConstantRows | None = None
     """The rows of a computed constant, which are no part of the code."""
+    uses: set[Entry] = field(default_factory=set)
+
+    # How the workflow has reached it
     variable: Global | None = None
-    """The variable through which the workflow has reached it."""
+    callers: tuple[Location, ...] = ()
     origin: Origin = Origin.COMPUTED
     """That of a constant, or of the variables in the closure of a function."""
     is_needed: bool = False
     """Whether a coroutine names it."""
-    statement: classes.ClassStatement | None = None
+
+    # Only for a definition
+    tree: ast.AST | None = None
+    """The passes change it in place. All workflows share those of `library/`, which they must not change."""
+    source: Module | None = None
+    file: str = ""
+    module: str = ""
+    namespace: int = -1
+    """The index of its globals in the bundle."""
+    variables: Namespace = field(default_factory=dict)
+    closure: Namespace = field(default_factory=dict)
+    statement: ClassStatement | None = None
+
+    @property
+    def kind(self) -> str:
+        """That of its stored form."""
+        return self.stored["kind"]
 
     @property
     def is_library(self) -> bool:
         """Whether it is part of `library/`."""
-        return self.module.startswith(sources.LIBRARY)
+        return self.module.startswith(LIBRARY)
 
 
-class Cells(dict[str, Any]):
+class Cells(dict[str, object]):
     """The closure of functions, as a namespace that reads and writes their cells. Workers know it by its `label`."""
 
     def __init__(self, label: str, *functions: FunctionType) -> None:
         self.label = label
-        self.cells = {
+        self.cells: dict[str, CellType] = {
             name: cell
-            for each in functions
-            for name, cell in zip(each.__code__.co_freevars, each.__closure__ or (), strict=True)
+            for function in functions
+            for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True)
             if not name.startswith("__class")
         }
         super().__init__((name, cell.cell_contents) for name, cell in self.cells.items() if gc.get_referents(cell))
 
-    def __getitem__(self, name: str) -> Any:
+    def __getitem__(self, name: str) -> object:
         return self.cells[name].cell_contents if name in self.cells else super().__getitem__(name)
 
-    def __setitem__(self, name: str, value: Any) -> None:
+    def __setitem__(self, name: str, value: object) -> None:
         self.cells[name].cell_contents = value
 
 
-def name_defaults(tree: Any, function: FunctionType, closure: Cells) -> None:
+def name_defaults(tree: Function, function: FunctionType, closure: Cells) -> None:
     """Replaces the defaults of an inner function by names for their values, because their scope has ended."""
-    values = [*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values()]
-    blocks = tree.args.defaults, tree.args.kw_defaults
-    places = [(block, index) for block in blocks for index, each in enumerate(block) if each]
-    for number, ((block, index), value) in enumerate(zip(places, values, strict=True)):
-        if not isinstance(block[index], ast.Constant):
-            closure.update({f"_default{number}_": value})
-            block[index] = ast.copy_location(ast.Name(f"_default{number}_", ast.Load()), block[index])
+    values = enumerate([*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values()])
+
+    def named(default: ast.expr) -> ast.expr:
+        number, value = next(values)
+        if isinstance(default, ast.Constant):
+            return default
+        name = f"_default{number}_"
+        closure.update({name: value})
+        return ast.copy_location(ast.Name(name, ast.Load()), default)
+
+    tree.args.defaults = [named(default) for default in tree.args.defaults]
+    tree.args.kw_defaults = [default and named(default) for default in tree.args.kw_defaults]
 
 
 def import_places(unit: Unit, project: Project, origins: Origins) -> Iterator[tuple[str, str]]:
     """Yields the installed modules that have an object, each with its name there. Public ones come first."""
     value = unit.value
-    if unit.variable and project.is_foreign((source := origins.defining(unit.variable)).namespace):
-        yield source.namespace["__name__"], source.name
-    if not (isinstance(value, type) or inspect.isroutine(value) or type(value).__module__ in _WRAPPERS):
+    if unit.variable is not None:
+        source = origins.defining(unit.variable)
+        if project.is_foreign(source.namespace):
+            yield source.module, source.name
+    if not (isinstance(value, type) or inspect.isroutine(value) or type(value).__module__ in _WRAPPER_MODULES):
         return
-    path = str(getattr(value, "__qualname__", None) or getattr(value, "__name__", ""))
+    qualified_name = str(getattr(value, "__qualname__", None) or getattr(value, "__name__", ""))
     owner = getattr(value, "__self__", None) or getattr(value, "__objclass__", object)
-    module = str(getattr(value, "__module__", None) or owner.__module__)
-    for name in (module.lstrip("_").partition(".")[0], module):
-        for tried in (path, path.rpartition(".")[2]):
-            found = attribute(sys.modules.get(name), *tried.split("."))
-            if (found is value or (inspect.isroutine(found) and found == value)) and not project.has_module(name):
-                yield name, tried
+    own_module = str(getattr(value, "__module__", None) or owner.__module__)
+    public_module = own_module.lstrip("_").partition(".")[0]
+    for module in (public_module, own_module):
+        for path in (qualified_name, qualified_name.rpartition(".")[2]):
+            found = attribute(sys.modules.get(module), *path.split("."))
+            is_same = found is value or (inspect.isroutine(found) and found == value)
+            if is_same and not project.has_module(module):
+                yield module, path

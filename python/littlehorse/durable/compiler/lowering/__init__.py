@@ -10,12 +10,15 @@
 
 Statements that cannot suspend stay as they are, and variables are cells, so CPython does all the rest.
 
+This takes two passes, because the shortcuts are found in between, from the plain blocks.
+
 | File | Job |
 |---|---|
+| `functions.py` | the first pass: gives each function of a definition its blocks |
 | `comprehensions.py` | turns comprehensions that await or outlive their statement into functions |
-| `blocks.py`, `expressions.py`, `statements.py` | build the blocks of one function |
-| `liveness.py` | finds the variables that are read after each await |
+| `statements.py`, `expressions.py`, `blocks.py` | build the blocks of one function |
 | `repetition.py` | decides which statements a repair may evaluate again |
-| `tracked.py` | makes the blocks report which objects they use |
-| `assembly.py` | applies all this to a definition |
+| `liveness.py` | finds the variables that are read after each await |
+| `assembly.py` | the second pass: turns the blocks into Python functions |
+| `tracked.py` | makes them report which objects they use |
 """

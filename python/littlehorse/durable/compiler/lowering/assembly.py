@@ -1,127 +1,107 @@
-"""Lowers all functions of a definition, and assembles their blocks to Python again."""
+"""Replaces each function that has blocks by one that returns a frame, whose step chooses the block to execute."""
 
 from __future__ import annotations
 
 import ast
-import inspect
-from collections.abc import Callable
-from typing import Any
+from dataclasses import dataclass, field
 
-from littlehorse.durable.compiler.lowering.comprehensions import Comprehensions
-from littlehorse.durable.compiler.lowering.liveness import find_live_variables
-from littlehorse.durable.compiler.lowering.statements import Statements
+from littlehorse.durable.compiler.lowering.blocks import Blocks
+from littlehorse.durable.compiler.lowering.functions import LoweredFunctions
 from littlehorse.durable.compiler.lowering.tracked import Tracking
-from littlehorse.durable.compiler.syntax.names import (
-    declared_names,
-    is_lowered,
-    own_nodes,
-    parameter_names,
-    static_value,
-)
-from littlehorse.durable.compiler.syntax.templates import expression, statements
+from littlehorse.durable.compiler.syntax.names import NamedFunction, own_nodes, parameter_names, type_parameter_names
+from littlehorse.durable.compiler.syntax.templates import statement, statements
 from littlehorse.durable.compiler.syntax.trees import Transformer
-from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
+from littlehorse.durable.format.functions import STEP_NAME, FrameKind
 
 _LINEAR_BLOCKS_MAX = 4
+"""Number of blocks that a step tests one after the other. It finds one of more by bisection."""
 
 
-class Lowering(Transformer):
-    """Gives each coroutine function and generator function its blocks, as `blocks_` and as its body."""
+@dataclass
+class AssembledTree:
+    """A definition that is valid Python again, and what its functions are."""
 
-    def __init__(self, refuse: Callable[[str, Any], None], main: ast.AST | None, tracks_all: bool = False) -> None:
-        """With `tracks_all`, plain functions report what they use too. Those inside lowered ones always do."""
-        self.functions: list[Statements] = []
-        self._refuse, self._main, self._tracks_all = refuse, main, tracks_all
+    tree: ast.AST
+    frame_kinds: dict[ast.AST, FrameKind] = field(default_factory=dict)
+    """The functions that return frames."""
+    steps: dict[ast.AST, Blocks] = field(default_factory=dict)
+    tracked: set[ast.AST] = field(default_factory=set)
+    """The functions that report which objects they use, as do all functions inside them."""
 
-    def visit_FunctionDef(self, node: Any) -> Any:
-        """Lowers a function, and those in it."""
-        needs_blocks, tracks_all, self._tracks_all = is_lowered(node), self._tracks_all, False
-        nodes = list(own_nodes(*node.body))
-        for call in nodes if needs_blocks else ():
-            if isinstance(call, ast.Call) and getattr(call.func, "id", "") == "super" and not call.args:
-                call.args = [expression(name, call) for name in ("__class__", *parameter_names(node.args)[:1])]
-        for statement in nodes if isinstance(node, ast.AsyncFunctionDef) else ():
-            if isinstance(statement, ast.Expr) and _returns_coroutine(statement.value):
-                self._refuse("this call does nothing unless it is awaited: put `await` before it", statement)
-        hoisting = Comprehensions()
-        body = [hoisting.visit(statement) for statement in node.body]
-        node.body = hoisting.functions + body
-        self.generic_visit(node)
+
+def assemble(tree: ast.AST, functions: LoweredFunctions, tracks_all: bool = False) -> AssembledTree:
+    """Assembles the lowered functions in a tree. With `tracks_all`, the other functions report what they use too."""
+    result = AssembledTree(tree)
+    result.tree = _Assembly(functions, result, tracks_all).rewrite(tree)
+    return result
+
+
+class _Assembly(Transformer):
+    def __init__(self, functions: LoweredFunctions, result: AssembledTree, tracks_all: bool) -> None:
+        self._functions = functions
+        self._result = result
         self._tracks_all = tracks_all
-        if not needs_blocks:
-            vars(node).update({"kind_": ""} if tracks_all else {})
-            return node
-        yields = any(isinstance(each, (ast.Yield, ast.YieldFrom)) for each in nodes)
-        function = Statements(node, self._refuse, node is self._main)
-        vars(node)["outer_"] = sorted(declared_names(node, ast.Nonlocal))
-        vars(node)["kind_"] = (
-            "Generator" if isinstance(node, ast.FunctionDef) else "AsyncGenerator" if yields else "Coroutine"
-        )
-        function.add(node.body)
-        function.at = node.body[-1]
-        function.emit("return 'return', None")
-        find_live_variables(function)
-        # The function around it still needs the names that it reads.
-        node.body = [statement for block in function.blocks for statement in block]
-        vars(node)["blocks_"] = function
-        self.functions.append(function)
+        self._tracking = Tracking(functions.keys())
+        self._depth = 0
+
+    def visit_FunctionDef(self, node: NamedFunction) -> ast.stmt:
+        is_outermost = not self._depth
+        self._depth += 1
+        if node in self._functions:
+            node = self._assembled(self._functions[node])
+        else:
+            if self._tracks_all and is_outermost:
+                self._tracking.visit(node)
+                self._result.tracked.add(node)
+            self.generic_visit(node)
+        self._depth -= 1
         return node
 
     visit_AsyncFunctionDef = visit_FunctionDef
 
+    def _assembled(self, function: Blocks) -> ast.FunctionDef:
+        node = function.node
+        blocks = [self.visit_all(self._reporting(block, function)) for block in function.blocks]
+        variables = sorted({*function.locals, *function.temporaries} - {*type_parameter_names(node)})
+        cells = [*variables, *function.nonlocals]
+        step_body = [statement(f"nonlocal {', '.join(cells)}", node)] if cells else []
+        step_body += _dispatch(blocks, 0, node)
+        step = statement(f"def {STEP_NAME}(_f_, _v_): BODY", node, BODY=step_body)
+        parameters = parameter_names(node.args)
+        assembled = ast.AST.__new__(ast.FunctionDef)
+        vars(assembled).update(vars(node))
+        assembled.body = [
+            # An annotation makes a variable local without giving it a value.
+            *(statement(f"{name}: ...", node) for name in variables if name not in parameters),
+            step,
+            statement(f"return _rt_.{function.kind}({STEP_NAME})", node),
+        ]
+        self._result.steps[step] = function
+        self._result.frame_kinds[assembled] = function.kind
+        self._result.tracked.add(assembled)
+        return assembled
 
-def _returns_coroutine(call: ast.expr) -> bool:
-    callee = static_value(getattr(call, "func", None))
-    return isinstance(callee, (TaskDefinition, WorkflowDefinition)) or inspect.iscoroutinefunction(callee)
+    def _reporting(self, block: list[ast.stmt], function: Blocks) -> list[ast.stmt]:
+        """Returns the statements of a block with their tracking, and with the hook for corrected variables."""
+        reporting: list[ast.stmt] = []
+        for node in block:
+            assigned = _assigned_names(node).intersection(function.locals) if function.is_main else set()
+            reporting += self._tracking.visit_all([node])
+            reporting += (statement(f"_f_.pin({name!r})", node) for name in sorted(assigned))
+        return reporting
 
 
-class Assembly(Transformer):
-    """Replaces each function that has blocks by one that returns a frame."""
-
-    def visit_FunctionDef(self, node: Any) -> Any:
-        """Assembles a function, and those in it."""
-        if not hasattr(node, "blocks_"):
-            return self.generic_visit(Tracking().visit(node) if hasattr(node, "kind_") else node)
-        function: Statements = node.blocks_
-        blocks = [[self.visit(it) for it in _reported(block, function)] for block in function.blocks]
-        names = sorted({*function.locals, *function.temporaries} - {it.name for it in getattr(node, "type_params", ())})
-        cells = statements(f"nonlocal {', '.join((*names, *node.outer_))}", node) if names or node.outer_ else []
-        declared = "".join(f"{name}: ...\n" for name in names if name not in parameter_names(node.args))
-        body = statements(
-            f"{declared}def _step_(_f_, _v_): STEP\nreturn _rt_.{node.kind_}(_step_)",
-            node,
-            STEP=cells + _dispatch(blocks, 0, node),
-        )
-        vars(body[-2])["step_of_"] = function
-        fields: dict[str, Any] = {name: getattr(node, name, None) for name in node._fields} | {"body": body}
-        assembled = ast.FunctionDef(**fields)
-        vars(assembled)["kind_"] = node.kind_
-        return ast.copy_location(assembled, node)
-
-    visit_AsyncFunctionDef = visit_FunctionDef
-
-
-def _reported(block: list[ast.stmt], function: Statements) -> list[ast.stmt]:
-    """Returns the statements of a block with their tracking, and with the hook for corrected variables."""
-    result: list[ast.stmt] = []
-    for statement in block:
-        names = (it for it in own_nodes(statement) if isinstance(it, ast.Name) and isinstance(it.ctx, ast.Store))
-        assigned = sorted({it.id for it in names if function.is_main} & set(function.locals))
-        result += Tracking().visit_all([statement])
-        for name in assigned:
-            result += statements(f"_f_.pin({name!r})", statement)
-    return result
+def _assigned_names(node: ast.stmt) -> set[str]:
+    return {inner.id for inner in own_nodes(node) if isinstance(inner, ast.Name) and isinstance(inner.ctx, ast.Store)}
 
 
 def _dispatch(blocks: list[list[ast.stmt]], first: int, at: ast.AST) -> list[ast.stmt]:
-    """Returns statements that find the current block by bisection."""
+    """Returns statements that execute the current one of some blocks, whose numbers begin at `first`."""
     if len(blocks) <= _LINEAR_BLOCKS_MAX:
-        tests = (
-            statements(f"if _f_.pc == {number}: BODY", at, BODY=block)
-            for number, block in enumerate(blocks, first)
-            if block
-        )
-        return [test for each in tests for test in each] or statements("pass", at)
+        numbered = enumerate(blocks, first)
+        tests = [statement(f"if _f_.pc == {number}: BODY", at, BODY=block) for number, block in numbered if block]
+        return tests or statements("pass", at)
     half = len(blocks) // 2
-    lower, upper = _dispatch(blocks[:half], first, at), _dispatch(blocks[half:], first + half, at)
+    lower = _dispatch(blocks[:half], first, at)
+    upper = _dispatch(blocks[half:], first + half, at)
     return statements(f"if _f_.pc < {first + half}: A\nelse: B", at, A=lower, B=upper)

@@ -1,27 +1,64 @@
-"""Holds the blocks of a function while they are built."""
+"""Holds the blocks of a function while they are built.
+
+`Blocks` is the first of three layers of one builder: `Expressions` and `Statements` add the rules for lowering.
+"""
 
 from __future__ import annotations
 
 import ast
 import copy
-from collections.abc import Callable
-from dataclasses import dataclass
-from typing import Any
+from collections.abc import Callable, Mapping, Set
+from dataclasses import dataclass, field
+from typing import NamedTuple, Protocol
 
-from littlehorse.durable.compiler.syntax.names import local_names, own_nodes
-from littlehorse.durable.compiler.syntax.templates import expression, statements
+from littlehorse.durable.compiler.syntax.names import NamedFunction, declared_names, local_names
+from littlehorse.durable.compiler.syntax.resolution import is_resolved, static_value
+from littlehorse.durable.compiler.syntax.templates import Filling, expression, statements
+from littlehorse.durable.format.functions import FrameKind, Handler
 
-Handlers = tuple[tuple[str, int | None], ...]
+Handlers = tuple[Handler, ...]
+"""The open `try` statements, as in `Frame.blocks`."""
+
+_NESTED_FIELDS = ("body", "orelse", "handlers", "finalbody", "cases")
+
+
+class CallPlace(Protocol):
+    """The place of a call that starts an operation."""
+
+    @property
+    def number(self) -> int:
+        """Its number in the workflow."""
+
+    @property
+    def kind(self) -> str | None:
+        """That of the operation."""
+
+
+@dataclass(frozen=True)
+class LoweringOptions:
+    """What lowering must know from earlier passes. The defaults are those of `library/`."""
+
+    refuse: Callable[[str, int], None]
+    """Records a reason and a line."""
+    places: Mapping[ast.AST, CallPlace] = field(default_factory=dict)
+    """By their calls."""
+    main: ast.AST | None = None
+    """The workflow function, whose variables a correction can replace."""
+    closures: Set[ast.AST] = frozenset()
+    """The coroutine functions inside it, which such a correction reaches too."""
+    is_standalone: bool = False
+    """Whether shortcuts are to execute the whole workflow function, so that each of its branches must be a block."""
+    outer_breaks: Mapping[ast.AST, int] = field(default_factory=dict)
+    """The `break` statements that stand for the `return` of an inlined helper, with the inner loops that they skip."""
 
 
 @dataclass
 class Site:
-    """A place at which a function is suspended. Its block begins with the result in `_v_`."""
+    """A place at which a function is suspended. Its block begins with the result in `_v_`. See `StoredSite`."""
 
     operand: ast.expr
     statement: ast.stmt
     handlers: Handlers
-    """The open `try` statements, as in `Frame.blocks`."""
     temporaries: tuple[str, ...]
     """The first lines of the statements whose hidden variables are in use."""
     is_await: bool
@@ -31,35 +68,43 @@ class Site:
     calls: list[int]
     """The places of the operations that the operand calls."""
     is_operation: bool
-    again: int | None = None
-    """The block that evaluates the statement again, if that has no effect."""
+    """Whether the operand itself is such a call."""
     is_correctable: bool = False
     """Whether a correction of what the statement reads must reach the await, or else fail the run."""
+    again: int | None = None
     after: int | None = None
-    """The block after the statement, if that only assigns the result or ignores it."""
     replaced: tuple[str, ...] = ()
-    """The variables that such a statement assigns without reading them."""
     live: frozenset[str] = frozenset()
-    """The variables that may be read later."""
 
 
-def _head(statement: Any) -> str:
-    """Returns the first line of a statement."""
+class OpenLoop(NamedTuple):
+    """A lowered loop around the current statement."""
+
+    continue_block: int
+    break_block: int
+    depth: int
+    """The number of the `try` statements around it."""
+
+
+def _first_line(statement: ast.stmt) -> str:
     head = copy.copy(statement)
-    vars(head).update(
-        (name, []) for name in ("body", "orelse", "handlers", "finalbody", "cases") if hasattr(head, name)
-    )
+    for name in _NESTED_FIELDS:
+        if hasattr(head, name):
+            setattr(head, name, [])
     return ast.unparse(head).partition("\n")[0]
 
 
 class Blocks:
     """The blocks of one function. A block ends with a `return` of an action of `machine/frames.py`."""
 
-    def __init__(self, node: Any, refuse: Callable[[str, Any], None], is_main: bool) -> None:
-        self.node, self.refuse, self.is_main = node, refuse, is_main
+    def __init__(self, node: NamedFunction, kind: FrameKind, options: LoweringOptions) -> None:
+        self.node = node
+        self.kind = kind
+        self.is_main = node is options.main
         self.locals = local_names(node)
-        self.generators = {vars(it)["name"] for it in own_nodes(*node.body) if getattr(it, "kind_", "") == "Generator"}
-        """The names of its inner generator functions."""
+        self.nonlocals = sorted(declared_names(node, ast.Nonlocal))
+        self.temporaries: set[str] = set()
+        """Its hidden variables."""
         self.blocks: list[list[ast.stmt]] = [[]]
         self.handlers_of: dict[int, Handlers] = {0: ()}
         """The `try` statements that are open at some point of each block."""
@@ -67,45 +112,57 @@ class Blocks:
         """By the block that follows."""
         self.live: list[set[str]] = []
         """The variables that may be read from the start of each block on."""
-        self.temporaries: set[str] = set()
-        self.at: Any = node
-        self.current = 0
-        self.open: Handlers = ()
-        self.loops: list[tuple[int, int, int]] = []
-        """The blocks for `continue` and `break`, and the number of open `try` statements."""
-        self.in_use: list[str] = []
 
-    def emit(self, template: str, **parts: Any) -> None:
+        self._options = options
+        self._statement: ast.stmt = node
+        """The statement of the source that is being lowered."""
+        self._current = 0
+        """The block that is being built."""
+        self._handlers: Handlers = ()
+        self._loops: list[OpenLoop] = []
+        self._temporaries_in_use: list[str] = []
+        """For each, the first line of the statement that needs it."""
+
+    def _emit(self, template: str, **fillings: Filling) -> None:
         """Appends statements that do not suspend."""
-        self.blocks[self.current] += statements(template, self.at, **parts)
-        self.handlers_of[self.current] = (
-            *self.handlers_of.get(self.current, ()),
-            *(it for it in self.open if it not in self.handlers_of.get(self.current, ())),
-        )
+        self.blocks[self._current] += statements(template, self._statement, **fillings)
+        known = self.handlers_of.get(self._current, ())
+        self.handlers_of[self._current] = (*known, *(handler for handler in self._handlers if handler not in known))
 
-    def labels(self, count: int) -> range:
-        """Adds empty blocks."""
-        self.blocks += [[] for _ in range(count)]
-        return range(len(self.blocks) - count, len(self.blocks))
+    def _new_block(self) -> int:
+        """Adds an empty block, and returns its number."""
+        self.blocks.append([])
+        return len(self.blocks) - 1
 
-    def goto(self, label: int, depth: int | None = None) -> str:
+    def _goto(self, block: int, depth: int | None = None) -> str:
         """Returns the text of a jump, which leaves all but `depth` of the open `try` statements."""
-        return f"return 'jump', {label}, {len(self.open) if depth is None else depth}"
+        return f"return 'jump', {block}, {len(self._handlers) if depth is None else depth}"
 
-    def jump(self, label: int, then: int, depth: int | None = None) -> None:
-        """Ends the current block with a jump, and continues to build another one."""
-        self.emit(self.goto(label, depth))
-        self.current = then
+    def _jump(self, block: int, then: int, depth: int | None = None) -> None:
+        """Ends the current block with a jump, and goes on to build the block `then`."""
+        self._emit(self._goto(block, depth))
+        self._current = then
 
-    def temporary(self) -> str:
+    def _continue_in(self, block: int) -> None:
+        """Ends the current block with a jump to another one, and goes on to build that."""
+        self._jump(block, then=block)
+
+    def _temporary(self) -> str:
         """Returns a hidden variable, which is cleared after the current statement."""
-        self.in_use.append(_head(self.at) if self.at is not self.node else "")
-        self.temporaries.add(name := f"_t{len(self.in_use)}_")
+        self._temporaries_in_use.append("" if self._statement is self.node else _first_line(self._statement))
+        name = temporary_name(len(self._temporaries_in_use))
+        self.temporaries.add(name)
         return name
 
-    def keep(self, value: ast.expr) -> Any:
+    def _keep(self, value: ast.expr) -> ast.expr:
         """Evaluates an expression now, and returns one for its value."""
-        if isinstance(value, ast.Constant) or (hasattr(value, "static_") and callable(vars(value)["static_"])):
+        if isinstance(value, ast.Constant) or (is_resolved(value) and callable(static_value(value))):
             return value
-        self.emit("T = V", T=(name := self.temporary()), V=value)
-        return expression(name, self.at)
+        name = self._temporary()
+        self._emit("T = V", T=name, V=value)
+        return expression(name, self._statement)
+
+
+def temporary_name(number: int) -> str:
+    """Returns the name of a hidden variable. They are numbered from 1, in the order in which they come into use."""
+    return f"_t{number}_"

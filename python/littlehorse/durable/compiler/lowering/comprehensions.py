@@ -1,77 +1,103 @@
-"""Turns comprehensions that await, and generator expressions that may outlive their statement, into functions."""
+"""Turns comprehensions that await, and generator expressions that may outlive their statement, into functions.
+
+    prices = [await quote(item) for item in items]
+
+    async def _comprehension0_(_items_):
+        _out_ = []
+        for item in _items_:
+            _out_.append(await quote(item))
+        return _out_
+    prices = await _comprehension0_(_rt_.iterate(items))
+
+CPython makes such functions itself, but a run cannot store their frames. These are lowered like any other.
+"""
 
 from __future__ import annotations
 
 import ast
-from typing import Any
 
-from littlehorse.durable.compiler.syntax.names import COMPREHENSIONS, SCOPES, own_nodes, suspends
-from littlehorse.durable.compiler.syntax.templates import expression, statements
-from littlehorse.durable.compiler.syntax.trees import Transformer
+from littlehorse.durable.compiler.syntax.names import Comprehension, Definition, own_nodes, suspends
+from littlehorse.durable.compiler.syntax.templates import expression, statement, statements
+from littlehorse.durable.compiler.syntax.trees import Replacement, Transformer, last_name
+
+FUNCTION_PREFIX = "_comprehension"
 
 _CONSUMERS = frozenset((
     "all", "any", "dict", "extend", "frozenset", "join", "list", "max", "min", "next", "set", "sorted", "sum", "tuple",
     "update", "Counter", "deque",
 ))  # fmt: skip
 """Functions that do not keep their first argument, which therefore stays a native generator."""
+_EMPTY_RESULTS = {ast.ListComp: "[]", ast.DictComp: "{}", ast.SetComp: "{*()}"}
 
 
 class Comprehensions(Transformer):
-    """Rewrites the statements of one function, and collects the functions that they then call."""
+    """Rewrites the statements of one function, and collects the `functions` that they then call."""
 
     def __init__(self) -> None:
         self.functions: list[ast.stmt] = []
         self._consumed: set[ast.AST] = set()
+        """The expressions whose items are all taken at once."""
 
-    def visit(self, node: Any) -> Any:
+    def visit(self, node: ast.AST) -> Replacement:
         """Returns a node with its comprehensions replaced."""
-        if isinstance(node, SCOPES):
+        if isinstance(node, Definition):
             return node
+        if isinstance(node, Comprehension):
+            return self._replacement(node)
         if isinstance(node, ast.Starred):
             self._consumed.add(node.value)
-        if isinstance(node, ast.Call) and _name(node) in _CONSUMERS and not suspends(*node.args[1:], *node.keywords):
+        is_consumer = isinstance(node, ast.Call) and last_name(node.func) in _CONSUMERS
+        if is_consumer and isinstance(node, ast.Call) and not suspends(*node.args[1:], *node.keywords):
             self._consumed.update(node.args[:1])
-        if not isinstance(node, COMPREHENSIONS):
-            return self.generic_visit(node)
-        first, is_lazy = node.generators[0], isinstance(node, ast.GeneratorExp)
-        source, first.iter = self.visit(first.iter), expression("_items_", node)
+        return self.generic_visit(node)
+
+    def _replacement(self, node: Comprehension) -> ast.expr:
+        first_loop = node.generators[0]
+        source = self.rewrite(first_loop.iter)  # Python evaluates it outside the comprehension
+        first_loop.iter = expression("_items_", node)
         is_async = suspends(node)
-        assigned = [it.target.id for it in own_nodes(node) if isinstance(it, ast.NamedExpr)]
-        if not is_async and (assigned or not is_lazy or node in self._consumed):
-            first.iter = source
+        is_lazy = isinstance(node, ast.GeneratorExp)
+        assigned = [inner.target.id for inner in own_nodes(node) if isinstance(inner, ast.NamedExpr)]
+        may_be_kept = is_lazy and not assigned and node not in self._consumed
+        if not (is_async or may_be_kept):
+            first_loop.iter = source
             return node
-        name = f"_comprehension{len(self.functions)}_"
-        start = "".join(f"nonlocal {each}; " for each in assigned)
-        inside = "BODY" if is_lazy else "_out_ = START; BODY; return _out_"
-        empty = expression({ast.ListComp: "[]", ast.DictComp: "{}"}.get(type(node), "{*()}"), node)
-        self.functions += statements(
-            "async " * is_async + f"def {name}(_items_): {start}{inside}", node, BODY=loops_of(node), START=empty
-        )
-        self.functions += [it for each in assigned for it in statements("if False: N = None", node, N=each)]
-        call = f"{name}(_rt_.aiter(S))" if first.is_async else f"{name}(_rt_.iterate(S))"
+        name = self._add_function(node, is_async, assigned)
+        call = f"{name}(_rt_.aiter(S))" if first_loop.is_async else f"{name}(_rt_.iterate(S))"
         return expression(call if is_lazy else f"await {call}", node, S=source)
 
+    def _add_function(self, node: Comprehension, is_async: bool, assigned: list[str]) -> str:
+        """Adds the function of a comprehension whose `:=` binds some outer variables, and returns its name."""
+        name = f"{FUNCTION_PREFIX}{len(self.functions)}_"
+        head = f"{'async def' if is_async else 'def'} {name}(_items_):"
+        declarations = "".join(f"nonlocal {variable}; " for variable in assigned)
+        if isinstance(node, ast.GeneratorExp):
+            body = "BODY"
+        else:
+            body = f"_out_ = {_EMPTY_RESULTS[type(node)]}; BODY; return _out_"
+        self.functions.append(statement(f"{head} {declarations}{body}", node, BODY=loops_of(node)))
+        for variable in assigned:  # keeps it a variable of the function around
+            self.functions.append(statement("if False: N = None", node, N=variable))
+        return name
 
-def _name(call: ast.Call) -> str:
-    return str(getattr(call.func, "id", getattr(call.func, "attr", "")))
 
-
-def loops_of(node: Any, **names: str) -> list[Any]:
-    """Returns the statements of a comprehension. They use the variables `_out_` and `_key_`, or their `names`."""
+def loops_of(node: Comprehension, result: str = "_out_", key: str = "_key_") -> list[ast.stmt]:
+    """Returns the statements of a comprehension, which fill the variable `result`."""
     if isinstance(node, ast.DictComp):
-        body = statements("_key_ = K; _out_[_key_] = V", node, K=node.key, V=node.value, **names)
+        body = statements("KEY = K; OUT[KEY] = V", node, K=node.key, V=node.value, KEY=key, OUT=result)
     elif isinstance(node, ast.GeneratorExp):
         body = statements("yield V", node, V=node.elt)
     else:
         method = "append" if isinstance(node, ast.ListComp) else "add"
-        body = statements(f"_out_.{method}(V)", node, V=node.elt, **names)
+        body = statements(f"OUT.{method}(V)", node, V=node.elt, OUT=result)
     return inside_loops(node, body)
 
 
-def inside_loops(node: Any, body: list[Any]) -> list[Any]:
+def inside_loops(node: Comprehension, body: list[ast.stmt]) -> list[ast.stmt]:
     """Returns statements inside the loops and conditions of a comprehension."""
     for loop in reversed(node.generators):
         for test in reversed(loop.ifs):
             body = statements("if C: BODY", node, C=test, BODY=body)
-        body = statements("async " * loop.is_async + "for T in I: BODY", node, T=loop.target, I=loop.iter, BODY=body)
+        template = "async for T in I: BODY" if loop.is_async else "for T in I: BODY"
+        body = statements(template, node, T=loop.target, I=loop.iter, BODY=body)
     return body

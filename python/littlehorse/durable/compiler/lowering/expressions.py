@@ -1,128 +1,171 @@
-"""Lowers expressions that suspend, keeping the order in which Python evaluates their parts."""
+"""Lowers expressions that suspend, keeping the order in which Python evaluates their parts.
+
+    total = fee() + await charge()          _t1_ = fee()
+                                            return "await", charge(), 1
+                                        1:  total = _t1_ + _v_
+
+Whatever Python evaluates before an `await` is kept in a hidden variable, because it must not be evaluated again, and
+because the objects that it reads may change while the function waits.
+"""
 
 from __future__ import annotations
 
+import abc
 import ast
-from typing import Any
+from collections.abc import Sequence
+from typing import TypeVar, cast
 
 from littlehorse.durable.compiler.lowering.blocks import Blocks, Site
-from littlehorse.durable.compiler.syntax.names import COMPREHENSIONS, SCOPES, static_value, suspends
-from littlehorse.durable.compiler.syntax.templates import expression
-from littlehorse.durable.compiler.syntax.trees import operands, walk, with_replaced
+from littlehorse.durable.compiler.syntax.names import Comprehension, suspends
+from littlehorse.durable.compiler.syntax.resolution import is_resolved, static_callee
+from littlehorse.durable.compiler.syntax.templates import Filling, expression
+from littlehorse.durable.compiler.syntax.trees import operands, replace_children, walk
+from littlehorse.durable.format.nodes import DEADLINE
+
+_OperandT = TypeVar("_OperandT", bound=ast.expr | ast.keyword | None)
+
+_COLLECTING_METHODS = ("append", "add", "extend")
+"""Methods that read none of the items of their container."""
 
 
-def _has_receiver(call: ast.Call) -> bool:
-    """Returns whether a call is that of a method, of an object that a run may store."""
-    if not isinstance(call.func, ast.Attribute) or hasattr(call.func, "static_"):
-        return False
-    return static_value(getattr(call.func.value, "func", None)) is not super
+def _method_of(call: ast.Call) -> ast.Attribute | None:
+    """Returns the callee of a call if it is a method of an object that a run may store."""
+    callee = call.func
+    if not isinstance(callee, ast.Attribute) or is_resolved(callee) or static_callee(callee.value) is super:
+        return None
+    return callee
 
 
-class Expressions(Blocks):
+class Expressions(Blocks, abc.ABC):
     """The part of a function's lowering that handles expressions."""
 
-    def lower(self, template: str, **parts: Any) -> None:
+    @abc.abstractmethod
+    def _lower(self, template: str, **fillings: Filling) -> None:
         """Appends statements that may suspend."""
-        raise NotImplementedError
 
-    def value(self, node: Any) -> Any:
+    def _value(self, node: ast.expr) -> ast.expr:
         """Emits the suspensions of an expression, and returns the rest of it."""
         if not suspends(node):
             return node
         if isinstance(node, (ast.Await, ast.Yield, ast.YieldFrom)):
             return self._suspension(node)
-        if isinstance(node, (ast.IfExp, ast.BoolOp)):
-            return self._choice(node)
+        if isinstance(node, ast.IfExp):
+            result = self._temporary()
+            self._lower("if C: T = A\nelse: T = B", T=result, C=node.test, A=node.body, B=node.orelse)
+            return expression(result, node)
+        if isinstance(node, ast.BoolOp):
+            return self._short_circuit(node)
         if isinstance(node, ast.Compare) and suspends(*node.comparators[1:]):
             return self._chain(node)
-        if isinstance(node, SCOPES):
-            self.refuse("a default cannot await: assign the result to a variable first", node)
+        if isinstance(node, ast.Lambda):
+            self._options.refuse("a default cannot await: assign the result to a variable first", node.lineno)
             return expression("None", node)
-        if isinstance(node, ast.Dict):
-            parts = self.in_order([part for pair in zip(node.keys, node.values, strict=True) for part in pair])
-            node.keys, node.values = parts[::2], parts[1::2]
-        elif isinstance(node, ast.NamedExpr):
-            node.value = self.value(node.value)
-        elif isinstance(node, COMPREHENSIONS):
-            node.generators[0].iter = self.value(node.generators[0].iter)
-        elif isinstance(node, ast.Call) and _has_receiver(node):
-            self._method_call(node)
-        else:
-            with_replaced(node, dict(zip(old := operands(node), self.in_order(old), strict=True)))
+        self._lower_operands(node)
         return node
 
-    def _method_call(self, node: Any) -> None:
-        """Keeps the object instead of its bound method, so that `items.append(await f())` does not touch all items."""
-        node.func.value = self.value(node.func.value)
-        if suspends(*node.args, *node.keywords) and getattr(node.func.value, "id", "") != "_rt_":
-            node.func.value = self.keep(node.func.value)
-            if node.func.attr not in ("append", "add", "extend"):  # a missing method fails before the arguments
-                self.emit(f"_rt_.receiver(V, {node.func.attr!r}).{node.func.attr}", V=node.func.value)
-            else:
-                self.emit(f"_rt_.inspected(V).{node.func.attr}", V=node.func.value)
-        parts = self.in_order([*node.args, *node.keywords])
-        node.args, node.keywords = parts[: len(node.args)], parts[len(node.args) :]
+    def _lower_operands(self, node: ast.expr) -> None:
+        """Does the same in place, for an expression that evaluates all its operands."""
+        method = _method_of(node) if isinstance(node, ast.Call) else None
+        if isinstance(node, ast.Dict):
+            parts = self._in_order([part for pair in zip(node.keys, node.values, strict=True) for part in pair])
+            node.keys = parts[::2]
+            node.values = cast("list[ast.expr]", parts[1::2])
+        elif isinstance(node, ast.NamedExpr):
+            node.value = self._value(node.value)
+        elif isinstance(node, Comprehension):  # `comprehensions.py` has replaced those that suspend anywhere else
+            node.generators[0].iter = self._value(node.generators[0].iter)
+        elif isinstance(node, ast.Call) and method is not None:
+            self._lower_receiver(method, is_kept=suspends(*node.args, *node.keywords))
+            self._replace_in_order(node, [*node.args, *node.keywords])
+        else:
+            self._replace_in_order(node, operands(node))
 
-    def _suspension(self, node: Any) -> Any:
+    def _lower_receiver(self, method: ast.Attribute, is_kept: bool) -> None:
+        """Keeps the object instead of its bound method, so that `items.append(await f())` does not touch all items."""
+        method.value = self._value(method.value)
+        if not is_kept or (isinstance(method.value, ast.Name) and method.value.id == "_rt_"):
+            return
+        method.value = self._keep(method.value)
+        # A missing method fails before the arguments are evaluated.
+        if method.attr in _COLLECTING_METHODS:
+            self._emit(f"_rt_.inspected(V).{method.attr}", V=method.value)
+        else:
+            self._emit(f"_rt_.receiver(V, {method.attr!r}).{method.attr}", V=method.value)
+
+    def _suspension(self, node: ast.Await | ast.Yield | ast.YieldFrom) -> ast.expr:
+        """Ends the current block with an `await` or a `yield`, and begins the block that gets its result."""
         text = ast.unparse(node)
-        operand = self.value(node.value) or expression("None", node)
-        places = [vars(each)["place_"] for each in walk(operand) if "place_" in vars(each)]
-        is_operation = "place_" in vars(operand) and places[0].kind != "deadline"
-        (label,) = self.labels(1)
-        self.sites[label] = Site(
-            operand,
-            self.at,
-            self.open,
-            tuple(self.in_use),
-            isinstance(node, ast.Await),
-            node.lineno,
-            text,
-            [each.number for each in places],
-            is_operation,
+        operand = expression("None", node) if node.value is None else self._value(node.value)
+        places = self._options.places
+        following = self._new_block()
+        self.sites[following] = Site(
+            operand=operand,
+            statement=self._statement,
+            handlers=self._handlers,
+            temporaries=tuple(self._temporaries_in_use),
+            is_await=isinstance(node, ast.Await),
+            line=node.lineno,
+            text=text,
+            calls=[places[inner].number for inner in walk(operand) if inner in places],
+            is_operation=operand in places and places[operand].kind != DEADLINE,
         )
-        self.emit(f"return {type(node).__name__.lower()!r}, V, {label}", V=operand)
-        self.current = label
-        self.emit("pass")
+        action = type(node).__name__.lower()
+        self._emit(f"return {action!r}, V, {following}", V=operand)
+        self._current = following
+        self._emit("pass")
         return expression("_v_", node)
 
-    def _choice(self, node: ast.IfExp | ast.BoolOp) -> Any:
-        result = self.temporary()
-        if isinstance(node, ast.IfExp):
-            self.lower("if C: T = A\nelse: T = B", T=result, C=node.test, A=node.body, B=node.orelse)
-            return expression(result, node)
-        (end,) = self.labels(1)
-        for each in node.values:
-            self.lower("T = V", T=result, V=each)
-            if each is not node.values[-1]:
-                self.emit(f"if {'not' * isinstance(node.op, ast.And)} T: {self.goto(end)}", T=result)
-        self.jump(end, end)
+    def _short_circuit(self, node: ast.BoolOp) -> ast.expr:
+        result = self._temporary()
+        end = self._new_block()
+        is_decided = "not T" if isinstance(node.op, ast.And) else "T"
+        for operand in node.values:
+            self._lower("T = V", T=result, V=operand)
+            if operand is not node.values[-1]:
+                self._emit(f"if {is_decided}: {self._goto(end)}", T=result)
+        self._continue_in(end)
         return expression(result, node)
 
-    def _chain(self, node: ast.Compare) -> Any:
+    def _chain(self, node: ast.Compare) -> ast.expr:
         """Lowers `a < b < await c` as `a < (t := b) and t < await c`."""
-        middle = self.temporary()
+        middle = self._temporary()
         first = ast.Compare(node.left, node.ops[:1], [expression("(T := V)", node, T=middle, V=node.comparators[0])])
         rest = ast.Compare(expression(middle, node), node.ops[1:], node.comparators[1:])
-        return self.value(
-            expression("A and B", node, A=ast.copy_location(first, node), B=ast.copy_location(rest, node))
-        )
+        both = expression("A and B", node, A=ast.copy_location(first, node), B=ast.copy_location(rest, node))
+        return self._value(both)
 
-    def in_order(self, nodes: list[Any]) -> list[Any]:
+    def _replace_in_order(self, node: ast.expr, parts: list[ast.expr | ast.keyword]) -> None:
+        replace_children(node, dict(zip(parts, self._in_order(parts), strict=True)))
+
+    def _in_order(self, parts: Sequence[_OperandT]) -> list[_OperandT]:
         """Lowers operands from left to right. Those before the last suspension are evaluated before it."""
-        last = max((at for at, node in enumerate(nodes) if suspends(node)), default=-1)
-        lowered = ((at, self.value(node)) for at, node in enumerate(nodes))
-        return [node if node is None or at >= last else self._kept(node) for at, node in lowered]
+        last = max((index for index, part in enumerate(parts) if suspends(part)), default=-1)
+        lowered: list[ast.expr | ast.keyword | None] = []
+        for index, part in enumerate(parts):
+            is_kept = index < last
+            if isinstance(part, ast.keyword):
+                part.value = self._value(part.value)
+                if is_kept:
+                    part.value = self._keep(part.value if part.arg else expression("{**V}", part, V=part.value))
+                lowered.append(part)
+            elif isinstance(part, ast.expr):
+                value = self._value(part)
+                lowered.append(self._keep_operand(value) if is_kept else value)
+            else:
+                lowered.append(None)
+        return cast("list[_OperandT]", lowered)
 
-    def _kept(self, node: Any) -> Any:
+    def _keep_operand(self, node: ast.expr) -> ast.expr:
+        """Like `_keep`, also for the operands that are no values by themselves."""
         if isinstance(node, ast.Starred):
-            node.value = self.keep(expression("(*V,)", node, V=node.value))
-        elif isinstance(node, ast.keyword):
-            node.value = self.keep(node.value if node.arg else expression("{**V}", node, V=node.value))
-        elif isinstance(node, ast.FormattedValue):
-            text = self.keep(ast.copy_location(ast.JoinedStr([node]), node))
+            node.value = self._keep(expression("(*V,)", node, V=node.value))
+            return node
+        if isinstance(node, ast.FormattedValue):
+            text = self._keep(ast.copy_location(ast.JoinedStr([node]), node))
             return ast.copy_location(ast.FormattedValue(text, -1, None), node)
-        elif isinstance(node, ast.Slice):
-            node.lower, node.upper, node.step = (it and self.keep(it) for it in (node.lower, node.upper, node.step))
-        else:
-            return self.keep(node)
-        return node
+        if isinstance(node, ast.Slice):
+            node.lower = node.lower and self._keep(node.lower)
+            node.upper = node.upper and self._keep(node.upper)
+            node.step = node.step and self._keep(node.step)
+            return node
+        return self._keep(node)

@@ -1,13 +1,44 @@
-"""Finds the variables that a function may read after each of its suspensions."""
+"""Finds the variables that a function may read after each of its suspensions.
+
+    digest = hashlib.sha256(data)
+    await store(digest.hexdigest())     # `digest` has no stored form, which is no error, because it is dead here
+
+A migration also needs to know this: a new version may read a variable that the run has never assigned. It is the usual
+backward data-flow analysis: a variable is live in a block if the block reads it, or if it is live in a successor and
+the block does not assign it first.
+"""
 
 from __future__ import annotations
 
 import ast
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from littlehorse.durable.compiler.lowering.blocks import Blocks
 from littlehorse.durable.compiler.syntax.names import own_nodes
 from littlehorse.durable.compiler.syntax.trees import walk
+
+
+class _Effects(NamedTuple):
+    """What one block does with variables."""
+
+    reads: set[str]
+    """Those that it reads before assigning them."""
+    exits: dict[int | None, set[str]]
+    """Those that it has assigned when it continues at each other block.
+
+    None stands for the end of a handler, which continues the action that it has interrupted.
+    """
+
+
+def successors(statement: ast.AST) -> Iterator[int]:
+    """Yields the blocks at which a statement of a block may continue."""
+    for node in own_nodes(statement):
+        match node:
+            case ast.Return(ast.Tuple([ast.Constant("jump"), ast.Constant(int(block)), _])):
+                yield block
+            case ast.Return(ast.Tuple([ast.Constant(), _, ast.Constant(int(block))])):  # a suspension
+                yield block
 
 
 def _reads(statement: ast.AST) -> set[str]:
@@ -20,57 +51,60 @@ def _reads(statement: ast.AST) -> set[str]:
     return names
 
 
-def successors(statement: ast.AST) -> Iterator[int]:
-    """Yields the blocks at which a statement of a block may continue."""
-    for node in own_nodes(statement):
-        if isinstance(node, ast.Return) and isinstance(node.value, ast.Tuple):
-            kind, *operands = (getattr(each, "value", None) for each in node.value.elts)
-            if kind != "return":
-                yield int(operands[0 if kind == "jump" else 1] or 0)
+def _assigned(statement: ast.Assign) -> Iterator[str]:
+    for target in statement.targets:
+        parts = target.elts if isinstance(target, (ast.Tuple, ast.List)) else [target]
+        yield from (part.id for part in parts if isinstance(part, ast.Name))
 
 
-def _flow(block: list[ast.stmt]) -> tuple[set[str], dict[int | None, set[str]]]:
-    """Returns what a block reads before assigning it, and what it has assigned when it continues at each other one.
-
-    None stands for the end of a handler, which continues the action that it has interrupted.
-    """
-    read, assigned, exits = set[str](), set[str](), dict[int | None, set[str]]()
+def _effects(block: list[ast.stmt]) -> _Effects:
+    effects = _Effects(set(), {})
+    assigned: set[str] = set()
     for statement in block:
-        read |= _reads(statement) - assigned
+        effects.reads.update(_reads(statement) - assigned)
         match statement:
             case ast.If(ast.UnaryOp(_, ast.Compare(ast.NamedExpr(ast.Name(item))))):  # the head of a `for` statement
                 assigned.add(item)
             case ast.If(ast.UnaryOp(ast.Not(), ast.Constant(True)), [ast.Return()], []):  # that of `while True`
                 continue
-        is_handler_end = isinstance(statement, ast.Return) and isinstance(statement.value, ast.Call)
-        for label in (None,) if is_handler_end else successors(statement):
-            exits.setdefault(label, set(assigned))
+            case ast.Return(ast.Call()):  # the end of a handler
+                effects.exits.setdefault(None, set(assigned))
+        for successor in successors(statement):
+            effects.exits.setdefault(successor, set(assigned))
         if isinstance(statement, ast.Return):
             break
         if isinstance(statement, ast.Assign):
-            targets = [it for target in statement.targets for it in getattr(target, "elts", [target])]
-            assigned |= {it.id for it in targets if isinstance(it, ast.Name)}
-    return read, exits
+            assigned.update(_assigned(statement))
+    return effects
+
+
+def _after_finally(function: Blocks, effects: list[_Effects]) -> set[int]:
+    """Returns the blocks at which a `finally` block may continue: wherever something has left its `try`."""
+    blocks: set[int] = set()
+    for number, handlers in function.handlers_of.items():
+        if any(kind == "finally" for kind, _ in handlers):
+            blocks.update(block for block in effects[number].exits if block is not None)
+    return blocks - function.sites.keys()
 
 
 def find_live_variables(function: Blocks) -> None:
-    """Sets `live` of all sites."""
-    flows = list(map(_flow, function.blocks))
-    leaving = {  # a `finally` block continues wherever something has left its `try`
-        label
-        for number, handlers in function.handlers_of.items()
-        if any(kind == "finally" for kind, _ in handlers)
-        for label in flows[number][1]
-        if label is not None and label not in function.sites
-    }
-    live = function.live = [set(read) for read, _ in flows]
-    size = -1
-    while size < (size := sum(map(len, live))):
-        for number, (_, exits) in reversed(list(enumerate(flows))):
-            for label, assigned in exits.items():
-                live[number] |= (
-                    set().union(*(live[each] for each in (leaving if label is None else [label]))) - assigned
-                )
-            live[number].update(*(live[it] for _, it in function.handlers_of.get(number, ()) if it is not None))
+    """Sets `live` of a function and of its sites."""
+    effects = list(map(_effects, function.blocks))
+    after_finally = _after_finally(function, effects)
+    live = [set(block.reads) for block in effects]
+    has_grown = True
+    while has_grown:
+        has_grown = False
+        for number in reversed(range(len(effects))):
+            count = len(live[number])
+            for successor, assigned in effects[number].exits.items():
+                for block in after_finally if successor is None else [successor]:
+                    live[number] |= live[block] - assigned
+            for _, handler in function.handlers_of.get(number, ()):  # any statement may raise
+                if handler is not None:
+                    live[number] |= live[handler]
+            has_grown |= len(live[number]) > count
+    function.live = live
+    own_variables = {*function.locals, *function.temporaries}
     for number, site in function.sites.items():
-        site.live = frozenset(live[number] & {*function.locals, *function.temporaries})
+        site.live = frozenset(live[number] & own_variables)

@@ -1,4 +1,8 @@
-"""Decides whether a repair may evaluate the arguments of an await a second time (03/E-1416)."""
+"""Decides whether a repair may evaluate the arguments of an await a second time (03/E-1416).
+
+await charge(order.total)       after a correction of `order`, the statement is executed again
+await charge(queue.pop())       that would take a second item, so such a correction is refused
+"""
 
 from __future__ import annotations
 
@@ -7,11 +11,15 @@ import dis
 import inspect
 from datetime import datetime, timedelta
 from decimal import Decimal
+from types import FunctionType
 
-from littlehorse.durable.compiler.syntax.names import UNKNOWN, static_value
+from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, static_value
+from littlehorse.durable.compiler.syntax.trees import walk
 
 _TAKING = {"clear", "discard", "get_nowait", "next", "pop", "popitem", "popleft", "remove", "rotate", "send"}
+"""The names of functions and methods that take something out of an object."""
 _STORING = {"DELETE_SUBSCR", "STORE_ATTR", "STORE_DEREF"}
+"""The instructions by which a function changes something outside itself."""
 _READING = {
     *(name for cls in (str, bytes, int, float, Decimal, datetime, timedelta, tuple, frozenset) for name in dir(cls)),
     *("get", "items", "keys", "values", "model_copy", "model_dump", "model_dump_json", "_asdict", "_replace"),
@@ -21,8 +29,9 @@ _READING = {
 
 def is_repeatable(wait: ast.Await, statement: ast.stmt) -> bool:
     """Returns whether the statement of an await changes nothing before it, as far as its source shows."""
-    later = {it for it in ast.walk(statement) if wait in ast.walk(it)} | {wait.value}
-    return not any(map(_may_change, set(ast.walk(statement)) - later))
+    # The call that is awaited is meant to be repeated, and what contains the await is evaluated only after it.
+    earlier = (node for node in walk(statement) if node is not wait.value and wait not in walk(node))
+    return not any(map(_may_change, earlier))
 
 
 def _may_change(node: ast.AST) -> bool:
@@ -30,9 +39,16 @@ def _may_change(node: ast.AST) -> bool:
         return isinstance(node, ast.NamedExpr)
     callee = static_value(node.func)
     if callee is UNKNOWN:
-        return not isinstance(node.func, ast.Attribute) or node.func.attr not in _READING
-    if inspect.isfunction(callee) and not inspect.iscoroutinefunction(callee):
-        stores = (it.opname in _STORING for it in dis.get_instructions(callee))
-        is_own = not callee.__module__.startswith(("asyncio", "littlehorse"))
-        return is_own and (not _TAKING.isdisjoint(callee.__code__.co_names) or any(stores))
-    return getattr(callee, "__name__", "") in _TAKING and not hasattr(callee, "options")  # a task may have any name
+        return not (isinstance(node.func, ast.Attribute) and node.func.attr in _READING)
+    if isinstance(callee, FunctionType) and not inspect.iscoroutinefunction(callee):
+        return _has_effects(callee)
+    is_task = hasattr(callee, "options")  # it may have any name
+    return getattr(callee, "__name__", "") in _TAKING and not is_task
+
+
+def _has_effects(function: FunctionType) -> bool:
+    if function.__module__.startswith(("asyncio", "littlehorse")):
+        return False
+    if not _TAKING.isdisjoint(function.__code__.co_names):
+        return True
+    return any(instruction.opname in _STORING for instruction in dis.get_instructions(function))

@@ -1,259 +1,371 @@
-"""Lowers the statements of a function."""
+"""Lowers the statements of a function.
+
+A statement that does not suspend goes into the current block as it is. One that does becomes jumps between blocks:
+
+    while await has_more():         1:  return "await", has_more(), 4
+        count += 1                  4:  if not _v_: return "jump", 2, 0
+                                        count += 1
+                                        return "jump", 1, 0
+
+`for`, `with` and `except*` are first rewritten with `while` and `try`, as the language reference defines them. A `try`
+statement adds its handler to `_f_.blocks`, and the frame goes there when an exception or a jump leaves it.
+
+Blocks are numbered in the order in which they are asked for, which is therefore part of the digest.
+"""
 
 from __future__ import annotations
 
 import ast
 import copy
 import inspect
-from typing import Any
+from collections.abc import Callable, Sequence, Set
 
+from littlehorse.durable.compiler.lowering.blocks import LoweringOptions, OpenLoop, temporary_name
 from littlehorse.durable.compiler.lowering.expressions import Expressions
 from littlehorse.durable.compiler.lowering.repetition import is_repeatable
-from littlehorse.durable.compiler.syntax.names import SCOPES, bound_names, own_nodes, static_value, suspends
-from littlehorse.durable.compiler.syntax.templates import expression, statements
-from littlehorse.durable.compiler.syntax.trees import Transformer, walk
+from littlehorse.durable.compiler.syntax.names import Definition, NamedFunction, bound_names, own_nodes, suspends
+from littlehorse.durable.compiler.syntax.resolution import is_resolved, static_callee
+from littlehorse.durable.compiler.syntax.templates import Filling, expression, statement, statements
+from littlehorse.durable.compiler.syntax.trees import Replacement, Transformer, walk
+from littlehorse.durable.format.functions import FrameKind, Handler
 from littlehorse.durable.library.substitutes import substitute
 
 _AWAIT_FIRST = "assign the result of this `await` to a variable first"
 _BRANCHING = (ast.If, ast.For, ast.While, ast.Try)
 """The statements that become blocks in any case if shortcuts are to execute the whole function."""
+
+# In both, MANAGER later says whether the body has ended without an exception.
 _WITH = """\
 MANAGER = E
-EXIT = _rt_.exit_method(MANAGER, {a!r})
-VALUE = {wait} MANAGER.__{a}enter__()
+EXIT = _rt_.exit_method(MANAGER, '')
+VALUE = MANAGER.__enter__()
 MANAGER = True
-{entered}
+_rt_.entered(EXIT)
 try:
     BODY
 except _rt_.BaseException:
     MANAGER = False
-    if not {wait} {exit}(*_rt_.exc_info()):
+    if not _rt_.leaving(EXIT)(*_rt_.exc_info()):
         raise
 finally:
     if MANAGER:
-        {wait} {exit}(None, None, None)
+        _rt_.leaving(EXIT)(None, None, None)
 """
-_STAR = """\
+_ASYNC_WITH = """\
+MANAGER = E
+EXIT = _rt_.exit_method(MANAGER, 'a')
+VALUE = await MANAGER.__aenter__()
+MANAGER = True
+try:
+    BODY
+except _rt_.BaseException:
+    MANAGER = False
+    if not await EXIT(*_rt_.exc_info()):
+        raise
+finally:
+    if MANAGER:
+        await EXIT(None, None, None)
+"""
+_STAR_CLAUSE = """\
 if GROUP.match(C):
     try:
         try:
             GROUP.raise_part()
-        except _rt_.BaseException{name}:
+        except _rt_.BaseException{naming}:
             BODY
     except _rt_.BaseException:
         GROUP.add_raised()
 """
+_NAMED_CLAUSE = """\
+N = _rt_.exception()
+try:
+    BODY
+finally:
+    N = None
+    del N
+"""
 
 
-class _Jumps(Transformer):
+class _NativeStatement(Transformer):
     """Adapts a statement that stays native: `return`, and `break` or `continue` of a lowered loop, leave the block."""
 
-    def __init__(self, function: Statements) -> None:
-        self._function, self._depth = function, 0
+    def __init__(self, loop_jump: Callable[[ast.Break | ast.Continue], str]) -> None:
+        self._loop_jump = loop_jump
+        self._native_loops = 0
 
-    def visit(self, node: Any) -> Any:
-        if isinstance(node, (*SCOPES, ast.expr)):
+    def visit(self, node: ast.AST) -> Replacement:
+        if isinstance(node, (Definition, ast.expr)):
             return node
         if isinstance(node, (ast.For, ast.While)):
-            self._depth += 1
-            node.body = [self.visit(each) for each in node.body]
-            self._depth -= 1
-            node.orelse = [self.visit(each) for each in node.orelse]
+            self._native_loops += 1
+            node.body = self.visit_all(node.body)
+            self._native_loops -= 1
+            node.orelse = self.visit_all(node.orelse)
             return node
         if isinstance(node, ast.Return):
-            return statements("return 'return', V", node, V=node.value or expression("None", node))[0]
-        if isinstance(node, (ast.Break, ast.Continue)) and not self._depth:
-            again, end, depth = self._function.loops[-1 - getattr(node, "inner_loops_", 0)]
-            return statements(self._function.goto(end if isinstance(node, ast.Break) else again, depth), node)[0]
+            return statement("return 'return', V", node, V=node.value or expression("None", node))
+        if isinstance(node, (ast.Break, ast.Continue)) and not self._native_loops:
+            return statement(self._loop_jump(node), node)
         if isinstance(node, ast.Nonlocal) or (isinstance(node, ast.AnnAssign) and not node.value):
-            return statements("pass", node)[0]
-        if isinstance(node, ast.AnnAssign):
-            return statements("T = V", node, T=node.target, V=node.value)[0]
+            return statement("pass", node)
+        if isinstance(node, ast.AnnAssign):  # Python refuses an annotation of a nonlocal variable
+            return statement("T = V", node, T=node.target, V=node.value)
         return self.generic_visit(node)
 
 
 class Statements(Expressions):
-    """Builds the blocks of a function."""
+    """Builds the blocks of a function. `generators` are the names of its inner generator functions."""
 
-    def lower(self, template: str, **parts: Any) -> None:
-        """Appends statements that may suspend."""
-        self.add(statements(template, self.at, **parts), self.at)
+    def __init__(self, node: NamedFunction, kind: FrameKind, options: LoweringOptions, generators: Set[str]) -> None:
+        super().__init__(node, kind, options)
+        self._generators = generators
+        self._add(node.body)
+        self._statement = node.body[-1]
+        self._emit("return 'return', None")
 
-    def add(self, body: list[Any], at: Any = None) -> None:
-        """Appends statements. `at` is the statement of the source that they stand for."""
-        outer = self.at
+    def _lower(self, template: str, **fillings: Filling) -> None:
+        self._add(statements(template, self._statement, **fillings), self._statement)
+
+    def _add(self, body: Sequence[ast.stmt], source: ast.stmt | None = None) -> None:
+        """Appends statements. Those on the line of the `source` statement stand for that."""
+        outer = self._statement
+        splits_all = self.is_main and self._options.is_standalone
         for node in body:
-            self.at, before = at if at is not None and node.lineno == at.lineno else node, len(self.in_use)
-            if suspends(node) or (isinstance(node, _BRANCHING) and hasattr(self.node, "lowers_all_")):
-                getattr(self, "_" + type(node).__name__.removeprefix("Async").lower(), self._simple)(node)
+            self._statement = source if source is not None and node.lineno == source.lineno else node
+            outer_temporaries = len(self._temporaries_in_use)
+            if suspends(node) or (splits_all and isinstance(node, _BRANCHING)):
+                self._split(node)
             else:
-                self.emit("S", S=[_Jumps(self).visit(node)])
-            for number in range(before, len(self.in_use)):
-                self.emit(f"_t{number + 1}_ = None")
-            del self.in_use[before:]
-        self.at = outer
+                self._emit_native(node)
+            for number in range(outer_temporaries, len(self._temporaries_in_use)):
+                self._emit(f"{temporary_name(number + 1)} = None")
+            del self._temporaries_in_use[outer_temporaries:]
+        self._statement = outer
 
-    def _simple(self, node: Any) -> None:
-        waits = [each for each in own_nodes(node) if isinstance(each, ast.Await)]
-        again, is_correctable = None, (self.is_main or hasattr(self.node, "closure_")) and len(waits) == 1
-        if is_correctable and is_repeatable(waits[0], node):
-            (again,) = self.labels(1)
-            self.jump(again, again)
-        read = {it.id for it in walk(node) if isinstance(it, ast.Name) and isinstance(it.ctx, ast.Load)}
-        replaced = tuple(name for name in bound_names([node]) if name not in read)
-        is_whole = not isinstance(node, ast.Return) and isinstance(getattr(node, "value", None), ast.Await)
+    def _split(self, node: ast.stmt) -> None:
+        match node:
+            case ast.If():
+                self._if(node)
+            case ast.While():
+                self._loop(node.test, node.body, node.orelse)
+            case ast.For() | ast.AsyncFor():
+                self._for(node)
+            case ast.With() | ast.AsyncWith():
+                self._with(node)
+            case ast.Match():
+                self._match(node)
+            case ast.Try():
+                self._try(node)
+            case ast.TryStar():
+                self._try_star(node)
+            case ast.AugAssign():
+                self._augmented_assignment(node)
+            case ast.Assert(test, None):
+                self._lower("if not C: raise AssertionError", C=test)
+            case ast.Assert(test, message):
+                self._lower("if not C: raise AssertionError(M)", C=test, M=message)
+            case _:
+                self._simple(node)
+
+    def _emit_native(self, node: ast.stmt) -> None:
+        self._emit("S", S=[_NativeStatement(self._loop_jump).rewrite(node)])
+
+    def _loop_jump(self, node: ast.Break | ast.Continue) -> str:
+        loop = self._loops[-1 - self._options.outer_breaks.get(node, 0)]
+        return self._goto(loop.break_block if isinstance(node, ast.Break) else loop.continue_block, loop.depth)
+
+    def _simple(self, node: ast.stmt) -> None:
+        """Lowers a statement without a body, and gives repairs the blocks before and after it."""
+        awaits = [inner for inner in own_nodes(node) if isinstance(inner, ast.Await)]
+        is_correctable = len(awaits) == 1 and (self.is_main or self.node in self._options.closures)
+        again = None
+        if is_correctable and is_repeatable(awaits[0], node):
+            again = self._new_block()
+            self._continue_in(again)
         if isinstance(node, ast.Assign) and suspends(*node.targets):
-            self._assign_parts(node)
+            self._assign_to_suspending_targets(node)
             return
-        if isinstance(node, (ast.Expr, ast.Return, ast.Assign, ast.AnnAssign)):
-            node.value = self.value(node.value)
+        read = {inner.id for inner in walk(node) if isinstance(inner, ast.Name) and isinstance(inner.ctx, ast.Load)}
+        replaced = tuple(name for name in bound_names([node]) if name not in read)
+        only_takes_result = isinstance(node, (ast.Expr, ast.Assign, ast.AnnAssign)) and isinstance(
+            node.value, ast.Await
+        )
+        if isinstance(node, (ast.Expr, ast.Return, ast.Assign, ast.AnnAssign)) and node.value is not None:
+            node.value = self._value(node.value)
         elif isinstance(node, ast.Raise):
-            node.exc, node.cause = self.in_order([node.exc, node.cause])
+            node.exc, node.cause = self._in_order([node.exc, node.cause])
         if suspends(node):
-            self.refuse(_AWAIT_FIRST, node)
+            self._options.refuse(_AWAIT_FIRST, node.lineno)
             return
-        site = self.sites.get(self.current)
-        self.emit("S", S=[_Jumps(self).visit(node)])
-        if site is not None:
-            site.again, site.is_correctable = again, is_correctable
-        if site is not None and is_whole:
-            (site.after,), site.replaced = self.labels(1), replaced
-            self.jump(site.after, site.after)
+        site = self.sites.get(self._current)
+        self._emit_native(node)
+        if site is None:
+            return
+        site.again = again
+        site.is_correctable = is_correctable
+        if only_takes_result:
+            site.after = self._new_block()
+            site.replaced = replaced
+            self._continue_in(site.after)
 
-    def _assign_parts(self, node: ast.Assign) -> None:
-        """Lowers an assignment whose target awaits, such as `found[await key()] = value`."""
-        value = self.keep(self.value(node.value))
+    def _assign_to_suspending_targets(self, node: ast.Assign) -> None:
+        """Lowers an assignment such as `found[await key()] = value`."""
+        value = self._keep(self._value(node.value))
         for target in node.targets:
             if suspends(target) and not isinstance(target, (ast.Attribute, ast.Subscript)):
-                self.refuse(_AWAIT_FIRST, node)
+                self._options.refuse(_AWAIT_FIRST, node.lineno)
             else:
-                self.emit("T = V", T=self.value(target), V=value)
+                self._emit("T = V", T=self._value(target), V=value)
 
-    def _assert(self, node: ast.Assert) -> None:
-        self.lower("if not C: raise AssertionError" + "(M)" * bool(node.msg), C=node.test, M=node.msg)
-
-    def _augassign(self, node: Any) -> None:
+    def _augmented_assignment(self, node: ast.AugAssign) -> None:
+        """Lowers `x += await f()`, which reads `x` before it waits."""
         target = node.target
         if not isinstance(target, ast.Name):
-            target.value = self.keep(self.value(target.value))
+            target.value = self._keep(self._value(target.value))
         if isinstance(target, ast.Subscript):
-            target.slice = self._kept(self.value(target.slice))
+            target.slice = self._keep_operand(self._value(target.slice))
         read = copy.copy(target)
         read.ctx = ast.Load()
-        self.emit("T = V", T=(old := self.temporary()), V=read)
-        node.target, node.value = ast.copy_location(ast.Name(old, ast.Store()), node), self.value(node.value)
-        self.emit("S; T = V", S=[node], T=target, V=old)
+        result = self._temporary()
+        self._emit("T = V", T=result, V=read)
+        node.value = self._value(node.value)  # its temporaries record the statement with the old target
+        node.target = ast.copy_location(ast.Name(result, ast.Store()), node)
+        self._emit("S; T = V", S=[node], T=target, V=result)
+
+    def _unless(self, test: ast.expr, block: int) -> None:
+        """Jumps to a block if a test fails."""
+        self._emit(f"if not C: {self._goto(block)}", C=self._value(test))
 
     def _if(self, node: ast.If) -> None:
-        otherwise, end = self.labels(2)
-        self.emit(f"if not C: {self.goto(otherwise)}", C=self.value(node.test))
-        self.add(node.body, self.at)
-        self.jump(end, otherwise)
-        self.add(node.orelse, self.at)
-        self.jump(end, end)
+        otherwise = self._new_block()
+        end = self._new_block()
+        self._unless(node.test, otherwise)
+        self._add(node.body, self._statement)
+        self._jump(end, then=otherwise)
+        self._add(node.orelse, self._statement)
+        self._continue_in(end)
 
-    def _while(self, node: Any) -> None:
-        again, otherwise, end = self.labels(3)
-        self.jump(again, again)
-        self.emit(f"if not C: {self.goto(otherwise)}", C=self.value(node.test))
-        self.loops.append((again, end, len(self.open)))
-        self.add(node.body)
-        self.loops.pop()
-        self.jump(again, otherwise)
-        self.add(node.orelse)
-        self.jump(end, end)
+    def _loop(self, test: ast.expr, body: list[ast.stmt], orelse: list[ast.stmt]) -> None:
+        again = self._new_block()
+        otherwise = self._new_block()
+        end = self._new_block()
+        self._continue_in(again)
+        self._unless(test, otherwise)
+        self._loops.append(OpenLoop(again, end, len(self._handlers)))
+        self._add(body)
+        self._loops.pop()
+        self._jump(again, then=otherwise)
+        self._add(orelse)
+        self._continue_in(end)
 
-    def _for(self, node: Any) -> None:
-        is_async, source = isinstance(node, ast.AsyncFor), self.value(node.iter)
-        items = self.keep(expression("_rt_.aiter(I)", node, I=source) if is_async else _iterator(source))
-        fetch = (
-            "await _rt_.Awaiting(I.__anext__(), StopAsyncIteration, _rt_.END)" if is_async else "_rt_.next(I, _rt_.END)"
-        )
-        loop = copy.copy(node)
-        loop.test = expression(f"(X := {fetch}) is not _rt_.END", node, I=items, X=(item := self.temporary()))
-        loop.body = statements("T = X", node, T=node.target, X=item) + node.body
-        if self._is_new_generator(source):  # CPython closes it when the loop has dropped the only reference
-            self.lower(
-                "try: LOOP\nfinally: I.close()",
-                LOOP=[ast.copy_location(ast.While(loop.test, loop.body, loop.orelse), node)],
-                I=items,
-            )
+    def _for(self, node: ast.For | ast.AsyncFor) -> None:
+        source = self._value(node.iter)
+        if isinstance(node, ast.AsyncFor):
+            iterator = self._keep(expression("_rt_.aiter(I)", node, I=source))
+            fetch = "await _rt_.Awaiting(I.__anext__(), StopAsyncIteration, _rt_.END)"
         else:
-            self._while(loop)
+            iterator = self._keep(_iterator(source))
+            fetch = "_rt_.next(I, _rt_.END)"
+        item = self._temporary()
+        has_item = expression(f"(X := {fetch}) is not _rt_.END", node, I=iterator, X=item)
+        body = [statement("T = X", node, T=node.target, X=item), *node.body]
+        if self._is_new_generator(source):  # CPython closes it when the loop has dropped the only reference
+            loop = ast.copy_location(ast.While(has_item, body, node.orelse), node)
+            self._lower("try: LOOP\nfinally: I.close()", LOOP=[loop], I=iterator)
+        else:
+            self._loop(has_item, body, node.orelse)
 
-    def _is_new_generator(self, source: Any) -> bool:
+    def _is_new_generator(self, source: ast.expr) -> bool:
         """Returns whether an expression calls a global or local generator function by its name."""
-        function = getattr(source, "func", None)
-        if hasattr(function, "static_") or not isinstance(function, ast.Name):
-            return inspect.isgeneratorfunction(value := static_value(function)) and substitute(value) is value
-        return function.id in self.generators
+        if isinstance(source, ast.Call) and isinstance(source.func, ast.Name) and not is_resolved(source.func):
+            return source.func.id in self._generators
+        function = static_callee(source)
+        return inspect.isgeneratorfunction(function) and substitute(function) is function
 
-    def _with(self, node: Any) -> None:
-        item, *others = node.items
-        a, wait = ("a", "await") if isinstance(node, ast.AsyncWith) else ("", "")
-        body = [ast.copy_location(type(node)(others, node.body), node)] if others else node.body
-        names = {key: self.temporary() for key in ("MANAGER", "EXIT", "VALUE")}
-        if item.optional_vars:
-            body = statements("T = VALUE", node, T=item.optional_vars, **names) + body
-        entered, method = ("", "EXIT") if a else ("_rt_.entered(EXIT)", "_rt_.leaving(EXIT)")
-        self.lower(_WITH.format(a=a, wait=wait, entered=entered, exit=method), E=item.context_expr, BODY=body, **names)
+    def _with(self, node: ast.With | ast.AsyncWith) -> None:
+        first, *others = node.items
+        body = node.body
+        if others:
+            body = [ast.copy_location(type(node)(others, body), node)]
+        names = {hole: self._temporary() for hole in ("MANAGER", "EXIT", "VALUE")}
+        if first.optional_vars:
+            body = [statement("T = VALUE", node, T=first.optional_vars, **names), *body]
+        self._lower(_ASYNC_WITH if isinstance(node, ast.AsyncWith) else _WITH, E=first.context_expr, BODY=body, **names)
 
     def _match(self, node: ast.Match) -> None:
-        subject = self.keep(self.value(node.subject))
-        (end,) = self.labels(1)
+        """Lowers each case as a native `match` with only its pattern, which jumps to its guard and its body."""
+        subject = self._keep(self._value(node.subject))
+        end = self._new_block()
         for case in node.cases:
-            matched, other = self.labels(2)
-            chosen = ast.match_case(case.pattern, None, statements(self.goto(matched), case.pattern))
-            self.emit("S", S=[ast.copy_location(ast.Match(copy.copy(subject), [chosen]), case.pattern)])
-            self.jump(other, matched)
+            matched = self._new_block()
+            next_case = self._new_block()
+            only_case = ast.match_case(case.pattern, None, statements(self._goto(matched), case.pattern))
+            self._emit("S", S=[ast.copy_location(ast.Match(copy.copy(subject), [only_case]), case.pattern)])
+            self._jump(next_case, then=matched)
             if case.guard is not None:
-                self.emit(f"if not C: {self.goto(other)}", C=self.value(case.guard))
-            self.add(case.body)
-            self.jump(end, other)
-        self.jump(end, end)
+                self._unless(case.guard, next_case)
+            self._add(case.body)
+            self._jump(end, then=next_case)
+        self._continue_in(end)
 
-    def _try(self, node: Any) -> None:
-        handler, otherwise, end, inside = self.labels(4)
-        final, outer = node.finalbody, self.open
-        opened = ("finally" if final else "except", handler)
-        self.emit(f"_f_.blocks += ({opened},)")
-        self.open += (opened,)
-        self.jump(inside, inside)
-        guarded = copy.copy(node)
-        guarded.finalbody = []
-        self.add([guarded] if final and node.handlers else node.body, self.at)
-        self.jump(otherwise, handler, len(outer))
-        self.open = (*outer, ("interrupted", None))
-        self.add(final, self.at)
-        for clause in () if final else node.handlers:
-            (other,) = self.labels(1)
-            if clause.type:
-                self.emit(f"if not _rt_.is_caught(C): {self.goto(other)}", C=self.value(clause.type))
-            named = "N = _rt_.exception()\ntry: BODY\nfinally: N = None; del N"
-            self.add(statements(named if clause.name else "BODY", clause, N=clause.name, BODY=clause.body), self.at)
-            self.jump(end, other, len(outer))
-        self.emit("return _f_.resumed_action()")
-        self.open, self.current = outer, otherwise
-        self.add([] if final else node.orelse)
-        self.jump(end, end)
+    def _try(self, node: ast.Try) -> None:
+        """Lowers `try` with either `except` clauses or `finally`. One with both is two nested ones."""
+        handler = self._new_block()
+        otherwise = self._new_block()
+        end = self._new_block()
+        inside = self._new_block()
+        outer = self._handlers
+        opened: Handler = ("finally", handler) if node.finalbody else ("except", handler)
+        self._emit(f"_f_.blocks += ({opened},)")
+        self._handlers += (opened,)
+        self._continue_in(inside)
+        if node.finalbody and node.handlers:
+            inner = copy.copy(node)
+            inner.finalbody = []
+            self._add([inner], self._statement)
+        else:
+            self._add(node.body, self._statement)
+        self._jump(otherwise, then=handler, depth=len(outer))
+        self._handlers = (*outer, ("interrupted", None))
+        if node.finalbody:
+            self._add(node.finalbody, self._statement)
+        else:
+            for clause in node.handlers:
+                self._except_clause(clause, end, len(outer))
+        self._emit("return _f_.resumed_action()")
+        self._handlers = outer
+        self._current = otherwise
+        if not node.finalbody:
+            self._add(node.orelse)
+        self._continue_in(end)
 
-    def _trystar(self, node: Any) -> None:
-        group = self.temporary()
-        body = statements("GROUP = _rt_.Star()", node, GROUP=group)
+    def _except_clause(self, clause: ast.ExceptHandler, end: int, depth: int) -> None:
+        next_clause = self._new_block()
+        if clause.type:
+            self._emit(f"if not _rt_.is_caught(C): {self._goto(next_clause)}", C=self._value(clause.type))
+        body = statements(_NAMED_CLAUSE, clause, N=clause.name, BODY=clause.body) if clause.name else clause.body
+        self._add(body, self._statement)
+        self._jump(end, then=next_clause, depth=depth)
+
+    def _try_star(self, node: ast.TryStar) -> None:
+        """Lowers `except*` as one plain clause, in which `_rt_.Star` distributes the exception."""
+        group = self._temporary()
+        clauses = statements("GROUP = _rt_.Star()", node, GROUP=group)
         for clause in node.handlers:
-            template = _STAR.format(name=f" as {clause.name}" if clause.name else "")
-            body += statements(template, clause, GROUP=group, C=clause.type, BODY=clause.body)
-        (plain,) = statements(
-            "try: pass\nexcept _rt_.BaseException: BODY; GROUP.finish()", node, BODY=body, GROUP=group
-        )
-        plain.body, plain.orelse, plain.finalbody = node.body, node.orelse, node.finalbody
+            template = _STAR_CLAUSE.format(naming=f" as {clause.name}" if clause.name else "")
+            clauses += statements(template, clause, GROUP=group, C=clause.type, BODY=clause.body)
+        plain = statement("try: pass\nexcept _rt_.BaseException: BODY; GROUP.finish()", node, BODY=clauses, GROUP=group)
+        assert isinstance(plain, ast.Try)
+        plain.body = node.body
+        plain.orelse = node.orelse
+        plain.finalbody = node.finalbody
         self._try(plain)
 
 
-def _iterator(source: Any) -> Any:
+def _iterator(source: ast.expr) -> ast.expr:
     """Returns the expression for the iterator of a `for` statement."""
-    function = static_value(source.func) if isinstance(source, ast.Call) else None
-    if function is enumerate or function is zip:
+    function = static_callee(source)
+    if isinstance(source, ast.Call) and (function is enumerate or function is zip):
         source.func = expression("_rt_.Enumerated" if function is enumerate else "_rt_.Zipped", source)
         return source
     return expression("_rt_.iterate(I)", source, I=source)

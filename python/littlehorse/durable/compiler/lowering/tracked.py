@@ -1,129 +1,147 @@
 """Makes lowered code report the objects that it uses to `machine/tracking.py`.
 
-Every read of a variable is touched, except in the forms below, which reach only a part of the value.
+An activation compares only the objects that its code may have changed with their rows, so that a step costs no more
+with 100,000 records in the state. So each read of a variable is *touched*, which stands for all that it leads to,
+except in the forms that reach only a part of the value:
+
+    show(order)             show(_rt_.touch(order))
+    order.lines[0]          _rt_.view(_rt_.holder(order, "lines").lines)[0]
+    items.append(item)      _rt_.receiver(items, "append").append(_rt_.touch(item))
+    if key in prices:       if _rt_.touch(key) in _rt_.inspected(prices):
+    same = order            same = order
 """
 
 from __future__ import annotations
 
 import ast
 import inspect
-from typing import Any
+from collections.abc import Set
+from typing import TypeGuard
 
-from littlehorse.durable.compiler.syntax.names import static_value
+from littlehorse.durable.compiler.syntax.names import NamedFunction
+from littlehorse.durable.compiler.syntax.resolution import is_resolved, static_value
 from littlehorse.durable.compiler.syntax.templates import expression
-from littlehorse.durable.compiler.syntax.trees import Transformer
-from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
+from littlehorse.durable.compiler.syntax.trees import Replacement, Transformer, path_of
+from littlehorse.durable.definitions import DEFINITION_CLASSES
 
-_RAW_ARGUMENTS = ("iterate", "Enumerated", "Zipped", "inspected", "receiver")
-
-
-def _is_variable(node: ast.AST) -> bool:
-    return (
-        isinstance(node, ast.Name)
-        and not hasattr(node, "static_")
-        and node.id not in ("_f_", "_v_", "_rt_", "_live_", "__class__")
-    )
+_OWN_VARIABLES = ("_f_", "_v_", "_rt_", "_live_", "__class__")
+_REPORTING_FUNCTIONS = {("_rt_", name) for name in ("iterate", "Enumerated", "Zipped", "inspected", "receiver")}
 
 
-def _is_path(node: ast.AST) -> bool:
+def _is_path(node: ast.AST) -> TypeGuard[ast.Name | ast.Attribute]:
     """Returns whether an expression is a variable, or an attribute of a path. A private name would be mangled."""
-    return _is_variable(node) or (isinstance(node, ast.Attribute) and node.attr[:2] != "__" and _is_path(node.value))
+    if isinstance(node, ast.Attribute):
+        return not node.attr.startswith("__") and _is_path(node.value)
+    return isinstance(node, ast.Name) and not is_resolved(node) and node.id not in _OWN_VARIABLES
+
+
+def _reports_arguments(call: ast.Call) -> bool:
+    """Returns whether a callee reports by itself what it reads of its positional arguments."""
+    callee = static_value(call.func)
+    if inspect.isfunction(callee):
+        flags = callee.__code__.co_flags
+        return bool(flags & inspect.CO_COROUTINE) and not flags & inspect.CO_VARARGS
+    return isinstance(callee, DEFINITION_CLASSES) or path_of(call.func) in _REPORTING_FUNCTIONS
 
 
 class Tracking(Transformer):
-    """Rewrites the statements of a block, with the plain functions in them."""
+    """Rewrites statements, with the plain functions in them. The blocks of `lowered` ones are rewritten separately."""
 
-    def _raw(self, node: Any) -> Any:
+    def __init__(self, lowered: Set[ast.AST]) -> None:
+        self._lowered = lowered
+
+    def _untouched(self, node: ast.expr) -> ast.expr:
         """Returns an expression whose value is not touched if it is a path."""
         if not _is_path(node):
-            return self.visit(node)
+            return self.rewrite(node)
         if isinstance(node, ast.Attribute):
-            node.value = expression(f"_rt_.holder(V, {node.attr!r})", node, V=self._raw(node.value))
+            node.value = expression(f"_rt_.holder(V, {node.attr!r})", node, V=self._untouched(node.value))
         return node
 
-    def _through(self, function: str, node: Any) -> Any:
-        return expression(f"_rt_.{function}(V)", node, V=self._raw(node)) if _is_path(node) else self.visit(node)
+    def _through(self, function: str, node: ast.expr) -> ast.expr:
+        """Returns an expression whose value passes through a function of the machine if it is a path."""
+        if not _is_path(node):
+            return self.rewrite(node)
+        return expression(f"_rt_.{function}(V)", node, V=self._untouched(node))
 
-    def visit(self, node: Any) -> Any:
+    def visit(self, node: ast.AST) -> Replacement:
         """Returns a node with its reads reported."""
-        if hasattr(node, "blocks_"):  # its own blocks are rewritten separately
-            node.args, node.decorator_list = self.visit(node.args), [self.visit(it) for it in node.decorator_list]
-        if isinstance(node, (ast.pattern, ast.arg)) or hasattr(node, "blocks_"):
+        if isinstance(node, NamedFunction) and node in self._lowered:
+            self.visit_fields(node, ("args", "decorator_list"))
+            return node
+        if isinstance(node, (ast.pattern, ast.arg)):
             return node
         if not _is_path(node):
             return super().visit(node)
-        return self._through("touch", node) if isinstance(node.ctx, ast.Load) else self._raw(node)
+        return self._through("touch", node) if isinstance(node.ctx, ast.Load) else self._untouched(node)
 
-    def visit_AnnAssign(self, node: ast.AnnAssign) -> Any:
+    def visit_AnnAssign(self, node: ast.AnnAssign) -> ast.stmt:
         """Leaves the annotation of a field as it is."""
-        node.target, node.value = self.visit(node.target), node.value and self.visit(node.value)
+        self.visit_fields(node, ("target", "value"))
         return node
 
-    def visit_Assign(self, node: ast.Assign) -> Any:
+    def visit_Assign(self, node: ast.Assign) -> ast.stmt:
         """Copies a path to a variable without touching it, since reading that variable does."""
-        is_copy = all(isinstance(each, ast.Name) for each in node.targets)
-        node.value = self._raw(node.value) if is_copy else self.visit(node.value)
-        node.targets = [self.visit(each) for each in node.targets]
+        is_copy = all(isinstance(target, ast.Name) for target in node.targets)
+        node.value = self._untouched(node.value) if is_copy else self.rewrite(node.value)
+        node.targets = self.visit_all(node.targets)
         return node
 
-    def visit_AugAssign(self, node: ast.AugAssign) -> Any:
+    def visit_AugAssign(self, node: ast.AugAssign) -> Replacement:
         """Touches the old value, which an operator may change in place."""
-        if not _is_path(node.target):
+        target = node.target
+        if not _is_path(target):
             return self.generic_visit(node)
-        old = expression(ast.unparse(node.target), node)
-        if isinstance(node.target, ast.Attribute):  # a property must run only once
-            node.target.value = expression(
-                f"_rt_.holder(V, {node.target.attr!r}, True)", node, V=self._raw(node.target.value)
-            )
-            node.value = self.visit(node.value)
+        node.value = self.rewrite(node.value)
+        if isinstance(target, ast.Attribute):  # a property must run only once
+            target.value = expression(f"_rt_.holder(V, {target.attr!r}, True)", node, V=self._untouched(target.value))
             return node
-        node.value = self.visit(node.value)
-        return [ast.copy_location(ast.Expr(self.visit(old)), node), node]
+        touching = ast.Expr(self.rewrite(expression(target.id, node)))
+        return [ast.copy_location(touching, node), node]
 
-    def visit_Subscript(self, node: ast.Subscript) -> Any:
+    def visit_Subscript(self, node: ast.Subscript) -> ast.expr:
         """Reports one item."""
-        node.value, node.slice = self._through("view", node.value), self.visit(node.slice)
+        node.value = self._through("view", node.value)
+        node.slice = self.rewrite(node.slice)
         return node
 
-    def visit_Compare(self, node: ast.Compare) -> Any:
+    def visit_Compare(self, node: ast.Compare) -> Replacement:
         """Reports nothing for `is`, and for `in` on a built-in container."""
-        if len(node.ops) > 1 or not isinstance(node.ops[0], (ast.In, ast.NotIn, ast.Is, ast.IsNot)):
-            return self.generic_visit(node)
-        node.left = self._raw(node.left) if isinstance(node.ops[0], (ast.Is, ast.IsNot)) else self.visit(node.left)
+        match node.ops:
+            case [ast.Is() | ast.IsNot()]:
+                node.left = self._untouched(node.left)
+            case [ast.In() | ast.NotIn()]:
+                node.left = self.rewrite(node.left)
+            case _:
+                return self.generic_visit(node)
         node.comparators = [self._through("inspected", node.comparators[0])]
         return node
 
-    def visit_UnaryOp(self, node: ast.UnaryOp) -> Any:
+    def visit_UnaryOp(self, node: ast.UnaryOp) -> ast.expr:
         """Reports nothing for the truth of a built-in container."""
         node.operand = self._through("inspected" if isinstance(node.op, ast.Not) else "touch", node.operand)
         return node
 
-    def visit_If(self, node: Any) -> Any:
+    def visit_If(self, node: ast.If | ast.While | ast.IfExp) -> ast.AST:
         """Does the same for a condition."""
-        test, node.test = node.test, ast.Constant(None)
-        self.generic_visit(node)
-        node.test = self._through("inspected", test)
+        self.visit_fields(node, ("body", "orelse"))
+        node.test = self._through("inspected", node.test)
         return node
 
     visit_While = visit_IfExp = visit_If
 
-    def visit_Call(self, node: ast.Call) -> Any:
+    def visit_Call(self, node: ast.Call) -> ast.expr:
         """Leaves arguments to a callee that reports its own reads."""
-        callee, function = static_value(node.func), node.func
-        is_runtime = (
-            getattr(getattr(function, "value", None), "id", "") == "_rt_" and vars(function)["attr"] in _RAW_ARGUMENTS
-        )
-        flags = callee.__code__.co_flags if inspect.isfunction(callee) else 0
-        is_lowered = flags & inspect.CO_COROUTINE and not flags & inspect.CO_VARARGS
-        if callee is len and len(node.args) == 1:
+        if static_value(node.func) is len and len(node.args) == 1:
             node.args = [self._through("inspected", node.args[0])]
-        elif is_lowered or is_runtime or isinstance(callee, (TaskDefinition, WorkflowDefinition)):
-            node.args = [self._raw(each) for each in node.args]
+        elif _reports_arguments(node):
+            node.args = list(map(self._untouched, node.args))
         else:
-            node.args = [self.visit(each) for each in node.args]
-        node.keywords = [self.visit(each) for each in node.keywords]
-        if isinstance(function, ast.Attribute) and _is_path(function):
-            function.value = expression(f"_rt_.receiver(V, {function.attr!r})", node, V=self._raw(function.value))
+            node.args = self.visit_all(node.args)
+        node.keywords = self.visit_all(node.keywords)
+        callee = node.func
+        if _is_path(callee) and isinstance(callee, ast.Attribute):
+            callee.value = expression(f"_rt_.receiver(V, {callee.attr!r})", node, V=self._untouched(callee.value))
         else:
-            node.func = self.visit(function)
+            node.func = self.rewrite(callee)
         return node

@@ -8,7 +8,7 @@ import datetime as dt
 import decimal
 import functools
 import re
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 
 class Effect(NamedTuple):
@@ -28,7 +28,9 @@ class Effect(NamedTuple):
     may_quote: bool = True
     """Whether its exceptions may quote the arguments."""
     may_give_errors: bool = False
-    container: type | None = None
+    """Whether it returns the exception of another branch."""
+    makes_container: bool = False
+    """Whether it returns a plain list, dict or set."""
 
 
 def _methods(*classes: type) -> set[str]:
@@ -64,13 +66,14 @@ def effect_of_method(name: str) -> Effect:
     )
 
 
-def effect_of_function(function: Any) -> Effect:
+def effect_of_function(function: object) -> Effect:
     """Returns the effect of a function or a class; None stands for an unknown one."""
-    name, module = str(getattr(function, "__name__", "")), str(getattr(function, "__module__", ""))
+    name = str(getattr(function, "__name__", ""))
+    module = str(getattr(function, "__module__", ""))
     return Effect(
         is_changing=bool(_CHANGING_FUNCTIONS.fullmatch(name)),
         shares=name not in ("bool", "deepcopy", "dumps", "float", "int", "len", "repr", "str"),
         is_new=isinstance(function, type) or name in _COPYING,
         may_quote=name not in _SILENT and not module.startswith(("asyncio", "littlehorse", "logging")),
-        container=list if function in (list, dict, set) else None,
+        makes_container=function in (list, dict, set),
     )

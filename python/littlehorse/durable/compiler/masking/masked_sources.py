@@ -1,67 +1,104 @@
-"""Masks the operations from which the masked variables and the masked result of a workflow derive (03/E-1285)."""
+"""Masks the operations from which the masked variables and the masked result of a workflow derive (03/E-1285).
+
+    @workflow(masked="pin")
+    async def unlock() -> bool:
+        form = await ask(Unlock, user="ada")        # its answer has the pin, so the user task is masked
+        pin = form.pin
+        return form.approved
+
+Whatever derives from such an outcome is masked, too, except a result that is only computed from it: the caller must not
+lose `form.approved` because `pin` is masked.
+"""
 
 from __future__ import annotations
 
-from typing import Any
+import ast
+from dataclasses import dataclass
 
 from littlehorse.definitions.spec_extensions import MASKED
+from littlehorse.durable.compiler.lowering.blocks import Blocks
+from littlehorse.durable.compiler.masking.derivation import Derivation
 from littlehorse.durable.compiler.spec.graph import Graph, Step
-from littlehorse.durable.definitions import WorkflowDefinition
-from littlehorse.durable.machine.operations import ASK, HANDLE, RECEIVE, TASK
+from littlehorse.durable.compiler.syntax.names import own_nodes
+from littlehorse.durable.compiler.syntax.resolution import static_value
+from littlehorse.durable.compiler.syntax.templates import expression
+from littlehorse.durable.definitions import AnyWorkflow
+from littlehorse.durable.format.flows import Flows, Source
+from littlehorse.durable.format.nodes import ASK, HANDLE, RECEIVE, TASK
 from littlehorse.durable.options import RESULT
 
+_EVENTS = (RECEIVE, HANDLE)
 
+
+@dataclass(frozen=True)
 class MaskedSources:
-    """The tasks, events and user tasks that give a workflow its masked values. `flows` are those of `Derivation`.
+    """The tasks, events and user tasks that give a workflow its masked values."""
 
-    Whatever derives from their outcomes is masked, too, except a result that is only computed from one: the answer
-    `form.approved` must not be lost to the caller because `pin = form.pin` is masked.
-    """
+    nodes: frozenset[str]
+    flows: Flows
+    """Those of the derivation, in which a spared result does not derive from these."""
 
-    def __init__(
-        self, graph: Graph, definition: WorkflowDefinition[..., Any], flows: dict[str, Any], returned: set[str]
-    ) -> None:
-        """`returned` are the sources that the result is or contains as a whole."""
-        self._graph, options = graph, definition.options
-        named = {it for name in options.masked for it in flows["variables"].get(name, ())}
-        named |= set(flows["results"][""] if RESULT in options.masked else ())
-        steps = [it for it in graph.steps if it.place.kind in (TASK, RECEIVE, HANDLE, ASK)]
-        secrets = {*options.masked, *named, *(_source_of(it) for it in steps if _has_masked_result(it))}
-        for source in (_source_of(it) for it in steps if it.place.kind == ASK):  # the answers have the prefill
-            if any(secrets.intersection(it.get("prefill", ())) for it in flows["arguments"].get(source, {}).values()):
-                named.add(source)
-        # Any of the nodes of an event may claim it.
-        events = {it.target for it in steps if it.place.kind in (RECEIVE, HANDLE) and _source_of(it) in named}
-        self._steps = [
-            it
-            for it in steps
-            if (_source_of(it) in named or (it.place.kind in (RECEIVE, HANDLE) and it.target in events))
-            and not _has_masked_result(it)
-        ]
-        sources = set(map(_source_of, self._steps))
-        is_returned = not sources.isdisjoint(returned)
-        self.spares_result = not is_returned and any(
-            options.masked.isdisjoint(each) and not sources.isdisjoint(each)
-            for each in (flows["results"].values() if RESULT not in options.masked else ())
-        )
-        """Whether a result derives from an outcome without being masked. Shortcuts could not tell it from the rest."""
-        if self.spares_result:
-            holders = {name for name, it in flows["variables"].items() if not sources.isdisjoint(it)}
-            holders -= {*options.masked, *definition.signature.parameters}
-            flows["results"] = {line: sorted(set(it) - sources - holders) for line, it in flows["results"].items()}
-            flows["partly_masked"] = sorted(sources)
+    @property
+    def spares_result(self) -> bool:
+        """Whether a result derives from one without being masked. Shortcuts could not tell it from the rest."""
+        return "partly_masked" in self.flows
 
-    def mark_nodes(self) -> None:
+    def mark_nodes(self, graph: Graph) -> None:
         """Marks the nodes, and the copies that shortcuts have made of them."""
-        for thread in self._graph.request.thread_specs.values():
-            for name in sorted({step.name for step in self._steps}.intersection(thread.nodes)):
+        for thread in graph.request.thread_specs.values():
+            for name in sorted(self.nodes.intersection(thread.nodes)):
                 thread.nodes[name].failure_handlers.add(specific_failure=MASKED)
 
 
+def find_masked_sources(workflow: AnyWorkflow, graph: Graph, derivation: Derivation) -> MaskedSources:
+    """Returns the operations to mask."""
+    flows = derivation.flows
+    masked = workflow.options.masked
+    steps = _steps_to_mask(masked, graph.steps, flows)
+    nodes = frozenset(step.name for step in steps)
+    sources = set(map(_source_of, steps))
+    is_computed = any(masked.isdisjoint(used) and not sources.isdisjoint(used) for used in flows["results"].values())
+    if RESULT in masked or not is_computed or not sources.isdisjoint(derivation.returned):
+        return MaskedSources(nodes, flows)
+    holders = {name for name, used in flows["variables"].items() if not sources.isdisjoint(used)}
+    spared = sources | (holders - masked - workflow.signature.parameters.keys())
+    results = {line: sorted(set(used) - spared) for line, used in flows["results"].items()}
+    return MaskedSources(nodes, {**flows, "results": results, "partly_masked": sorted(sources)})
+
+
+def _steps_to_mask(masked: frozenset[str], all_steps: list[Step], flows: Flows) -> list[Step]:
+    steps = [step for step in all_steps if step.kind in (TASK, ASK, *_EVENTS)]
+    sources = {source for name in masked for source in flows["variables"].get(name, ())}
+    if RESULT in masked:
+        sources.update(flows["results"][""])
+    secrets = {*masked, *sources, *(_source_of(step) for step in steps if _has_masked_result(step))}
+    for step in steps:
+        arguments = flows["arguments"].get(_source_of(step), {}).values()
+        if step.kind == ASK and any(secrets.intersection(given.get("prefill", ())) for given in arguments):
+            sources.add(_source_of(step))  # the answers have the prefill
+    # Any of the nodes of an event may claim it.
+    events = {step.target for step in steps if step.kind in _EVENTS and _source_of(step) in sources}
+    steps = [step for step in steps if _source_of(step) in sources or (step.kind in _EVENTS and step.target in events)]
+    return [step for step in steps if not _has_masked_result(step)]
+
+
 def _has_masked_result(step: Step) -> bool:
-    return step.place.kind == TASK and RESULT in step.target.options.masked
+    return step.kind == TASK and RESULT in step.definition.options.masked
 
 
-def _source_of(step: Step) -> str:
-    name = step.target.name if step.place.kind == TASK else ""
+def _source_of(step: Step) -> Source:
+    name = step.definition.name if step.kind == TASK else ""
     return f"{name}#{step.place.number if step.place.unit else ''}"
+
+
+def mark_returns(function: Blocks) -> None:
+    """Lets the workflow function tell which of several `return` statements ends it, since their masks may differ."""
+    actions: list[ast.Tuple] = []
+    for node in own_nodes(*(statement for block in function.blocks for statement in block)):
+        match node:
+            case ast.Return(ast.Tuple([ast.Constant("return"), _]) as action):
+                actions.append(action)
+    with_values = [action for action in actions if static_value(action.elts[1]) is not None]
+    if len(with_values) > 1:
+        for action in actions:
+            action.elts[0] = expression("_rt_.returning()", action)

@@ -1,4 +1,9 @@
-"""Decides which annotations describe values that the server can hold without a worker."""
+"""Decides which annotations describe values that the server can hold without a worker.
+
+An annotation is *plain* if reading a value by it executes no code, so that the server's JSON and the worker's object
+have the same parts: `int`, `list[str]`, a dataclass without hooks. `plain` also leaves out what the server need not
+know, so that `Annotated[list[Literal["a"]] | None, ...]` becomes `list[str]`.
+"""
 
 from __future__ import annotations
 
@@ -8,6 +13,7 @@ from types import GenericAlias, NoneType
 from typing import Any, Literal, NamedTuple, get_args, get_origin, get_type_hints
 
 from littlehorse.durable.compiler.shortcuts.terms import SCALARS, Term, Unsupported, constant
+from littlehorse.durable.compiler.spec.annotations import Annotation
 from littlehorse.lh_struct import is_lh_struct
 from littlehorse.values.converter.json_values import TEXT_WRITERS, is_pydantic_model
 from littlehorse.values.converter.reflection import is_typeddict, members_of
@@ -17,83 +23,115 @@ from littlehorse.values.schemas.builder import is_completed_by_reader
 TEXTS = tuple(TEXT_WRITERS)
 """The classes whose values are stored as texts."""
 
+UNKNOWN_TYPE: Annotation = Any
+"""Any JSON."""
+UNKNOWN_SCALAR: Annotation = NoneType
+"""None, or a scalar whose class is not known. Every scalar annotation allows the other scalar classes too."""
+
 
 class Opaque(NamedTuple):
     """Stands for an annotation whose values the server only passes on, in the form that they have in the contract."""
 
-    members: tuple[Any, ...]
+    members: tuple[Annotation, ...]
     """Those of the union, without None."""
 
 
-def executes_code(annotation: Any) -> bool:
+def list_of(item: Annotation) -> Annotation:
+    """Returns `list[item]`."""
+    return GenericAlias(list, item)
+
+
+def dict_of(item: Annotation) -> Annotation:
+    """Returns `dict[str, item]`."""
+    return GenericAlias(dict, (str, item))
+
+
+def item_of(container: Annotation) -> Annotation:
+    """Returns the annotation of the items of a plain list, or of the values of a plain dict; else UNKNOWN_TYPE."""
+    arguments = get_args(container)
+    return arguments[-1] if arguments else UNKNOWN_TYPE
+
+
+def executes_code(annotation: Annotation) -> bool:
     """Returns whether code checks or completes a value. A worker must then read it, and only once (03/E-1389)."""
     return bool(classes_with_validators(annotation)) or is_completed_by_reader(annotation)
 
 
-def opaque(annotation: Any) -> Opaque:
+def _is_passive(annotation: Annotation) -> bool:
+    return is_checked(annotation) and not executes_code(annotation)
+
+
+def _members_without_none(annotation: Annotation) -> list[Annotation]:
+    return [member for member in members_of(annotation) if member not in (None, NoneType)]
+
+
+def opaque(annotation: Annotation) -> Opaque:
     """Returns the stand-in for an annotation. Raises Unsupported if reading it executes code."""
-    if not is_checked(annotation) or executes_code(annotation):
+    if not _is_passive(annotation):
         raise Unsupported
-    return Opaque(tuple(each for each in members_of(annotation) if each not in (None, NoneType)))
+    return Opaque(tuple(_members_without_none(annotation)))
 
 
-def plain(annotation: Any) -> Any:
-    """Returns an annotation without None, metadata and literals. Raises Unsupported if reading it executes code."""
-    members = [each for each in members_of(annotation) if each not in (None, NoneType)] or [NoneType]
-    cls, arguments = get_origin(members[0]) or members[0], get_args(members[0])
-    if len(members) > 1:
+def plain(annotation: Annotation) -> Annotation:
+    """Returns an annotation without None, metadata and literals. Raises Unsupported if it is not plain."""
+    member, *others = _members_without_none(annotation) or [NoneType]
+    if others:
         raise Unsupported
+    cls = get_origin(member) or member
+    arguments = get_args(member)
     if cls is Literal and type(arguments[0]) in SCALARS:
         return type(arguments[0])
     if cls is list:
-        return GenericAlias(list, plain(arguments[0]) if arguments else Any)
+        return list_of(plain(arguments[0]) if arguments else UNKNOWN_TYPE)
     if cls is dict and (not arguments or arguments[0] is str):
-        return GenericAlias(dict, (str, plain(arguments[1]) if arguments else Any))
-    if is_typeddict(cls) and all(is_json(plain(each)) for each in get_type_hints(cls).values()):
-        return dict[str, Any]
-    if cls in (Any, object):
-        return Any
-    if (
-        cls in SCALARS
-        or cls in TEXTS
-        or (isinstance(cls, enum.EnumType) and is_checked(cls) and not executes_code(cls))
-    ):
+        return dict_of(plain(arguments[1]) if arguments else UNKNOWN_TYPE)
+    if is_typeddict(cls) and all(is_json(plain(field)) for field in get_type_hints(cls).values()):
+        return dict_of(UNKNOWN_TYPE)
+    if cls in (UNKNOWN_TYPE, object):
+        return UNKNOWN_TYPE
+    if cls in SCALARS or cls in TEXTS:
         return cls
-    if not arguments and _is_plain_record(cls) and is_checked(cls) and not executes_code(cls):
+    if (isinstance(cls, enum.EnumType) or (not arguments and _is_plain_record(cls))) and _is_passive(cls):
         return cls
     raise Unsupported
 
 
-def _is_plain_record(cls: Any) -> bool:
-    if not isinstance(cls, type) or is_lh_struct(cls) or any("__getattribute__" in vars(it) for it in cls.__mro__[:-1]):
+def _is_plain_record(cls: object) -> bool:
+    if not isinstance(cls, type) or is_lh_struct(cls):
         return False
-    if not is_pydantic_model(cls):
-        return dataclasses.is_dataclass(cls) and all(each.init for each in dataclasses.fields(cls))
-    model: Any = cls
+    if any("__getattribute__" in vars(base) for base in cls.__mro__[:-1]):
+        return False
+    if is_pydantic_model(cls):
+        return _is_plain_model(cls)
+    return dataclasses.is_dataclass(cls) and all(field.init for field in dataclasses.fields(cls))
+
+
+def _is_plain_model(model: Any) -> bool:  # Pydantic is optional, so its classes cannot be named
+    if model.__pydantic_root_model__ or model.model_config.keys() - {"frozen", "title"}:
+        return False
     decorators = model.__pydantic_decorators__
-    return not (
-        model.__pydantic_root_model__
-        or model.model_config.keys() - {"frozen", "title"}
-        or any((decorators.field_serializers, decorators.model_serializers, decorators.computed_fields))
-        or any(it.validation_alias or it.exclude for it in model.model_fields.values())
-        # Bounds change no value.
-        or any(type(each).__module__ != "annotated_types" for it in model.model_fields.values() for each in it.metadata)
-    )
+    if decorators.field_serializers or decorators.model_serializers or decorators.computed_fields:
+        return False
+    fields = model.model_fields.values()
+    if any(field.validation_alias or field.exclude for field in fields):
+        return False
+    # Bounds change no value.
+    return all(type(mark).__module__ == "annotated_types" for field in fields for mark in field.metadata)
 
 
-def is_immutable(annotation: Any) -> bool:
+def is_immutable(annotation: Annotation) -> bool:
     """Returns whether a copy of a value of a plain annotation is as good as the value."""
     return annotation in SCALARS or annotation in TEXTS or isinstance(annotation, enum.EnumType)
 
 
-def is_json(annotation: Any) -> bool:
+def is_json(annotation: Annotation) -> bool:
     """Returns whether the values of a plain annotation are read as they are stored."""
     if get_origin(annotation):
         return is_json(get_args(annotation)[-1])
-    return annotation in (Any, NoneType, bool, int, str)
+    return annotation in (UNKNOWN_TYPE, NoneType, bool, int, str)
 
 
-def default_of(record: Any, name: str) -> Term:
+def default_of(record: Annotation, name: str) -> Term:
     """Returns the default of a field. Raises Unsupported unless it is the same data in every run."""
-    declared = (record.model_fields if is_pydantic_model(record) else record.__dataclass_fields__)[name]
-    return constant(declared.default_factory() if declared.default_factory in (list, dict) else declared.default)
+    field = getattr(record, "model_fields" if is_pydantic_model(record) else "__dataclass_fields__")[name]
+    return constant(field.default_factory() if field.default_factory in (list, dict) else field.default)

@@ -1,69 +1,47 @@
-"""Collects the conditions under which the server holds the same value as a worker would."""
+"""Collects the conditions under which the server holds the same value as a worker would.
+
+A task may return 1 where its annotation says `float`, and JSON may have any number in a field of type `int`. A worker
+would convert or refuse these. The server does neither, so the path gets a condition on the class of the value, and the
+rare run that fails it is continued by a worker.
+
+`Conversions` is the lowest layer of a path. `Expressions`, `Path` and `Route` add the language.
+"""
 
 from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator
 from datetime import datetime
-from types import NoneType
-from typing import Any, Literal, NamedTuple, get_args, get_origin
+from typing import Literal, get_args, get_origin
 
-from littlehorse.durable.compiler.shortcuts.annotations import Opaque, is_immutable, is_json, opaque, plain
+from littlehorse.durable.compiler.shortcuts.annotations import (
+    UNKNOWN_SCALAR,
+    UNKNOWN_TYPE,
+    Opaque,
+    is_json,
+    opaque,
+    plain,
+)
 from littlehorse.durable.compiler.shortcuts.terms import (
     FALSE,
     NONE,
     SCALARS,
+    TIME,
     TRUE,
     Term,
     Unsupported,
     all_of,
     has_class,
     term,
+    unless_none,
 )
+from littlehorse.durable.compiler.shortcuts.values import SHARED, Origin, Value
+from littlehorse.durable.compiler.spec.annotations import Annotation
 from littlehorse.values.converter import codec_for
 from littlehorse.values.converter.reflection import members_of
 from littlehorse.values.converter.unions import WRAPPER
 
-SHARED = ("",)
-"""The origin of a value that other objects may hold, and that has no path."""
-
-CONTAINING = "+"
-"""Begins the origin of a new object with shared parts. The variables that it contains or views follow."""
-
-
-class Value(NamedTuple):
-    """A value, which is what a worker reads from `term` by `annotation`. A scalar may have any other scalar class."""
-
-    term: Term
-    annotation: Any
-    origin: tuple[Any, ...] = ()
-    """The variable and the fields that lead to the same object; empty for a new one."""
-    parts: tuple[Value, ...] = ()
-    """What unpacking it gives."""
-
-    @property
-    def is_shared(self) -> bool:
-        """Whether a copy would lose an identity."""
-        return bool(self.origin) and not is_immutable(self.annotation)
-
-    @property
-    def variables(self) -> tuple[Any, ...]:
-        """The variables whose objects it is, contains, or is a field of."""
-        if self.origin[:1] == (CONTAINING,):
-            return self.origin[1:]
-        return self.origin[:1] if self.is_shared else ()
-
-    @property
-    def json(self) -> Term:
-        """Its JSON form. A list or a dict may otherwise be an Array or a Map."""
-        is_ready = not get_origin(self.annotation) or self.term.function in ("json", "list", "dict", "append")
-        return self.term if is_ready else term("json", self.term)
-
-
-def built(found: Term, annotation: Any, *parts: Value) -> Value:
-    """Returns a new object that contains some values."""
-    origin = (CONTAINING, *(name for each in parts for name in each.variables))
-    return Value(found, annotation, origin if any(each.is_shared for each in parts) else ())
+_INT_MAX = 2**63 - 1
 
 
 class Conversions:
@@ -85,72 +63,79 @@ class Conversions:
         """Limits the requirements of a block to the case that a test holds."""
         count = len(self.conditions)
         yield
-        if added := self.conditions[count:]:
+        added = self.conditions[count:]
+        if added:
             self.conditions[count:] = [term("if", test, all_of(added), True)]
 
-    def held_as(self, annotation: Any) -> Any:
+    def held_as(self, annotation: Annotation) -> Annotation:
         """Returns the plain form of the annotation of a variable, an argument or a result, or else an opaque one."""
+        if isinstance(annotation, Opaque):
+            return annotation
         try:
-            return annotation if isinstance(annotation, Opaque) else plain(annotation)
+            return plain(annotation)
         except Unsupported:
             if not self.is_standalone:
                 raise
             return opaque(annotation)
 
-    def check(self, found: Term, annotation: Any) -> None:
+    def require_literal(self, scalar: Term, annotation: Annotation) -> None:
         """Requires a computed scalar to be one of its literals. The server has checked what has entered the run."""
-        if choices := [it for each in members_of(annotation) if get_origin(each) is Literal for it in get_args(each)]:
-            self.require(term("contains", [*choices, None], found))
-            self.require(has_class(found, type(choices[0])))
+        literals = [member for member in members_of(annotation) if get_origin(member) is Literal]
+        choices = [choice for literal in literals for choice in get_args(literal)]
+        if choices:
+            self.require(term("contains", [*choices, None], scalar))
+            self.require(has_class(scalar, type(choices[0])))
 
-    def part(self, found: Term, annotation: Any, origin: tuple[Any, ...], accepts_int: bool = False) -> Value:
+    def part(self, part: Term, annotation: Annotation, origin: Origin, accepts_int: bool = False) -> Value:
         """Returns a field or an item. JSON may have other classes than its annotation says, and larger numbers."""
         if self.is_standalone and {*members_of(annotation)} == {datetime}:
-            return Value(term("@time", found), opaque(annotation))
-        if (cls := plain(annotation)) in SCALARS:
-            self.require(has_class(found, cls, accepts_int))
-        return Value(found, cls, origin)
+            return Value(term(TIME, part), opaque(annotation))
+        cls = plain(annotation)
+        if isinstance(cls, type) and cls in SCALARS:
+            self.require(has_class(part, cls, accepts_int))
+        return Value(part, cls, origin)
 
     def unpacked(self, value: Value) -> tuple[Value, ...]:
         """Returns the items of a tuple whose length is known; none for other values."""
         match value.annotation:
             case Opaque([row]) if get_origin(row) is tuple and ... not in get_args(row):
                 items = enumerate(get_args(row))
-                return tuple(self.part(term("getitem", value.term, at), each, SHARED) for at, each in items)
+                return tuple(self.part(term("getitem", value.term, index), item, SHARED) for index, item in items)
         return value.parts
 
     def scalar(self, value: Value) -> Value:
         """Returns a value if it is a scalar."""
         if isinstance(value.annotation, Opaque) and {*value.annotation.members} <= {*SCALARS}:
-            unwrapped = term("getitem", value.term, WRAPPER)
-            value = Value(term("if", term("ok", unwrapped), unwrapped, value.term), Any)
-        if value.annotation is Any:
-            size, text = term("abs", value.term), term("str", value.term)
-            self.require(term("if", term("ok", size), term("lt", size, 2**63 - 1), term("ok", text)))
-            return Value(value.term, NoneType)
+            unwrapped = term("getitem", value.term, WRAPPER)  # the contract has no unions, so one is an object
+            value = Value(term("if", term("ok", unwrapped), unwrapped, value.term), UNKNOWN_TYPE)
+        if value.annotation is UNKNOWN_TYPE:
+            size = term("abs", value.term)
+            has_text = term("ok", term("str", value.term))
+            self.require(term("if", term("ok", size), term("lt", size, _INT_MAX), has_text))
+            return Value(value.term, UNKNOWN_SCALAR)
         if value.annotation not in SCALARS:
             raise Unsupported
         return value
 
-    def converted(self, value: Value, annotation: Any, accepts_int: bool = False) -> Value:
+    def converted(self, value: Value, annotation: Annotation, accepts_int: bool = False) -> Value:
         """Returns a value in the form that an annotation reads as the same. `accepts_int` lets an int be a float."""
-        target, given = self.held_as(annotation), value.annotation
-        is_loose = target is Any or (get_origin(target) is get_origin(given) and get_args(target)[-1:] == (Any,))
-        if target in SCALARS:
+        target = self.held_as(annotation)
+        given = value.annotation
+        if isinstance(target, type) and target in SCALARS:
             value = self.scalar(value)
             self.require(has_class(value.term, target, accepts_int))
-            self.check(value.term, annotation)
+            self.require_literal(value.term, annotation)
         elif isinstance(target, Opaque) and len(target.members) > 1 and given in target.members:
-            is_wrapped = not getattr(codec_for(annotation), "stands_alone", True)
             member = self.converted(value, given).term
-            wrapped = term("if", term("is_none", member), None, {WRAPPER: member}) if is_wrapped else member
-            return value._replace(term=wrapped, annotation=target)
-        elif given != target and value.term != NONE and not (is_loose and (is_json(given) or given is float)):
+            if not getattr(codec_for(annotation), "stands_alone", True):
+                member = unless_none(member, {WRAPPER: member})
+            return value._replace(term=member, annotation=target)
+        elif given != target and value.term != NONE and not _takes_as_json(target, given):
             raise Unsupported
         return value._replace(term=value.json)
 
 
-def common_annotation(values: list[Value]) -> Any:
-    """Returns the annotation that all values other than None have; Any if there is none."""
-    found = {each.annotation for each in values if each.term != NONE}
-    return found.pop() if len(found) == 1 and NoneType not in found else Any
+def _takes_as_json(target: Annotation, given: Annotation) -> bool:
+    """Returns whether an annotation allows any JSON, or any in its container, and the given values are plain JSON."""
+    is_same_container = get_origin(target) is get_origin(given) and get_args(target)[-1:] == (UNKNOWN_TYPE,)
+    return (target is UNKNOWN_TYPE or is_same_container) and (is_json(given) or given is float)

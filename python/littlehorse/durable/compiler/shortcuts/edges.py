@@ -1,19 +1,36 @@
-"""Builds the edge of each path, and finds the variables that the edges read."""
+"""Builds the edge of each path, and finds the variables that the edges read.
+
+An edge has the conditions of its path, and one mutation for each variable that the path assigns. It also writes the
+hidden variables from which a worker can rebuild the frame, because the next edge may not apply.
+
+A worker in turn must write the variables that the edges from its point on read, before it allows shortcuts. These
+*needs* are found like live variables: what an edge reads, and what its sink needs and it does not write.
+"""
 
 from __future__ import annotations
 
 import functools
 from collections import defaultdict
 from collections.abc import Iterator
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from littlehorse.definitions import spec_extensions as names
 from littlehorse.durable.compiler.lowering.blocks import Blocks
-from littlehorse.durable.compiler.shortcuts import terms
 from littlehorse.durable.compiler.shortcuts.annotations import Opaque
 from littlehorse.durable.compiler.shortcuts.calls import Arrival
-from littlehorse.durable.compiler.shortcuts.paths import Kept, Locals, Loop, Path, Point
-from littlehorse.durable.compiler.shortcuts.terms import Term, Unsupported, leaves, message, variable
+from littlehorse.durable.compiler.shortcuts.paths import Path
+from littlehorse.durable.compiler.shortcuts.points import HIDDEN, Kept, Locals, Point, Slot
+from littlehorse.durable.compiler.shortcuts.terms import (
+    CONSTANT,
+    VARIABLE,
+    Term,
+    Unsupported,
+    all_of,
+    leaves,
+    message,
+    variable,
+)
+from littlehorse.durable.compiler.shortcuts.values import Loop, Value
 from littlehorse.durable.compiler.spec.graph import Graph
 from littlehorse.model.wf_spec_pb2 import Edge
 
@@ -27,6 +44,7 @@ _OWN = "+"
 
 class _Shortcut(NamedTuple):
     sink: Point | None
+    """None if the run ends."""
     arrival: Arrival
     edge: Edge
     reads: set[str]
@@ -37,23 +55,56 @@ class Edges:
     """The edges of a function, before they are added to its WfSpec."""
 
     def __init__(self, graph: Graph, function: Blocks, variables: Locals) -> None:
-        self._graph, self._function, self._variables, self._bytes = graph, function, variables, 0
+        self._graph = graph
+        self._function = function
+        self._variables = variables
         self._shortcuts: dict[Point, list[_Shortcut]] = defaultdict(list)
-        errors = {name: names.ERROR_VARIABLE + name for name in variables.errors if variables.is_standalone}
-        self._stored = variables.stored | errors
+        self._bytes = 0
+        self._stored = dict(variables.stored)
+        """The names in the WfSpec, with those of the exceptions."""
+        if variables.is_standalone:
+            self._stored |= {name: names.ERROR_VARIABLE + name for name in variables.errors}
 
-    def slots_of(self, point: Point) -> dict[str, Any]:
+    def slots_of(self, point: Point) -> dict[str, Slot]:
         """Returns the temporaries that a worker needs at a point."""
         live = self._function.live[point.pc]
-        return {name: it for name, it in point.slots.items() if name in live or (isinstance(it, Loop) and it.target)}
+        return {
+            name: slot for name, slot in point.slots.items() if name in live or (isinstance(slot, Loop) and slot.target)
+        }
 
-    def _kept_across(self, path: Path, sink: Point) -> dict[str, Term]:
-        """Returns the hidden variables by which a worker can rebuild the frame at a point."""
-        writes, slots, live = {}, self.slots_of(sink), self._function.live[sink.pc] | self._variables.captured
-        items = {each.target for each in self._variables.loops.values()} & live
-        unnamed = (path.values.keys() & live) - self._function.temporaries - self._stored.keys()
-        if unnamed or items - {each.target for each in slots.values() if isinstance(each, Loop)}:
+    def add(self, arrival: Arrival, node: str, sink: Point | None) -> None:
+        """Adds the edge to a node. Without a point, the run ends there."""
+        path = arrival.path
+        writes = self._writes(arrival, sink)
+        conditions = _needed_conditions(path.conditions, writes)
+        edge = Edge(sink_node_name=node, condition=message(all_of(conditions)) if conditions else None)
+        for name, value in _in_order(writes):
+            edge.variable_mutations.add(lhs_name=name, operation="ASSIGN", rhs_assignment=message(value))
+        self._bytes += edge.ByteSize()
+        if self._bytes > _BYTES_MAX:
             raise Unsupported
+        written = {*writes, *(_OWN + name for name in writes)}
+        self._shortcuts[path.start].append(_Shortcut(sink, arrival, edge, self._reads(path, writes), written))
+
+    def _writes(self, arrival: Arrival, sink: Point | None) -> dict[str, Term]:
+        writes = dict(arrival.writes)
+        for name, value in arrival.path.values.items():
+            if name in self._stored and isinstance(value, Value):
+                writes[self._stored[name]] = value.term
+        if sink is not None:
+            writes |= self._frame_writes(arrival.path, sink)
+        return {name: value for name, value in writes.items() if value != variable(name) or name == names.EXCEPTION}
+
+    def _frame_writes(self, path: Path, sink: Point) -> dict[str, Term]:
+        """Returns the hidden variables by which a worker can rebuild the frame at a point."""
+        slots = self.slots_of(sink)
+        live = self._function.live[sink.pc] | self._variables.captured
+        lost_variables = (path.values.keys() & live) - self._function.temporaries - self._stored.keys()
+        live_items = {loop.target for loop in self._variables.loops.values()} & live
+        lost_items = live_items - {slot.target for slot in slots.values() if isinstance(slot, Loop)}
+        if lost_variables or lost_items:
+            raise Unsupported
+        writes: dict[str, Term] = {}
         for name, slot in slots.items():
             if isinstance(slot, Kept) and slot.is_copy:
                 if {name, slot.name} & path.values.keys() and path.read(name).term != path.read(slot.name).term:
@@ -61,51 +112,45 @@ class Edges:
             elif name not in path.values:
                 continue
             elif isinstance(slot, Loop):
-                writes[slot.name], writes[f"{slot.name}-end"] = path.cursor(name)[1:]
-            elif not isinstance(slot, Kept) or path.read(name).is_shared:
-                raise Unsupported
-            else:
+                cursor = path.cursor(name)
+                writes[slot.name] = cursor.next
+                writes[slot.end_name] = cursor.end
+            elif isinstance(slot, Kept) and not path.read(name).is_shared:
                 writes[slot.name] = path.storable(path.read(name), slot.annotation)
+            else:
+                raise Unsupported
         return writes
 
-    def add(self, arrival: Arrival, node: str, sink: Point | None) -> None:
-        """Adds the edge to a node. Without a point, the run ends there."""
-        path, stored = arrival.path, self._stored
-        writes = arrival.writes | {stored[name]: it.term for name, it in path.values.items() if name in stored}
-        writes |= {} if sink is None else self._kept_across(path, sink)
-        writes = {name: it for name, it in writes.items() if it != variable(name) or name == names.EXCEPTION}
-        evaluated = {*writes.values()} | {
-            it.arguments[0].arguments[0] for it in path.conditions if it.depth > 1 and it.arguments[0][0] == "is_none"
-        }
-        conditions = [it for it in path.conditions if it.function != "ok" or _may_fail(it.arguments[0], evaluated)]
-        edge = Edge(sink_node_name=node, condition=message(terms.all_of(conditions)) if conditions else None)
-        for name, each in _in_order(writes):
-            edge.variable_mutations.add(lhs_name=name, operation="ASSIGN", rhs_assignment=message(each))
-        self._bytes += edge.ByteSize()
-        if self._bytes > _BYTES_MAX:
-            raise Unsupported
-        reads = {name for each in (*path.conditions, *writes.values()) for name in leaves(each, "@variable")}
-        reads -= {names.EXCEPTION, names.CANCELLING}
-        own = {it for name, it in stored.items() if it in reads and (name in path.changed or _is_opaque(path, name))}
-        own |= {it for it in reads if it.startswith(_OF_HANDLERS)}
-        reads, written = reads | {_OWN + name for name in own}, {*writes, *(_OWN + name for name in writes)}
-        self._shortcuts[path.start].append(_Shortcut(sink, arrival, edge, reads, written))
+    def _reads(self, path: Path, writes: dict[str, Term]) -> set[str]:
+        reads = {name for value in (*path.conditions, *writes.values()) for name in leaves(value, VARIABLE)}
+        reads -= {names.EXCEPTION, names.CANCELLING}  # the server writes these
+        own = {name for name in reads if name.startswith(_OF_HANDLERS)}
+        for name, stored in self._stored.items():
+            if stored in reads and (name in path.changed or _is_opaque(path, name)):
+                own.add(stored)
+        return reads | {_OWN + name for name in own}
 
     def reached(self, start: Point) -> set[Point]:
         """Returns the points to which shortcuts lead from one."""
-        reached, pending = set(), [start]
+        reached = set()
+        pending = [start]
         while pending:
-            reached.add(point := pending.pop())
-            pending += {it.sink for it in self._shortcuts.get(point, ()) if it.sink is not None} - reached
+            point = pending.pop()
+            reached.add(point)
+            pending += {shortcut.sink for shortcut in self._shortcuts.get(point, ()) if shortcut.sink} - reached
         return reached
 
     @functools.cached_property
     def _needs(self) -> dict[Point | None, set[str]]:
         needs: dict[Point | None, set[str]] = defaultdict(set)
-        size = -1
-        while size < (size := sum(map(len, needs.values()))):
+        has_grown = True
+        while has_grown:
+            has_grown = False
             for point, shortcuts in reversed(self._shortcuts.items()):
-                needs[point] = {name for it in shortcuts for name in it.reads | (needs[it.sink] - it.writes)}
+                count = len(needs[point])
+                for shortcut in shortcuts:
+                    needs[point] |= shortcut.reads | (needs[shortcut.sink] - shortcut.writes)
+                has_grown |= len(needs[point]) > count
         return needs
 
     def needs_of(self, point: Point) -> list[str] | None:
@@ -115,38 +160,53 @@ class Edges:
 
     def apply(self) -> set[str]:
         """Adds the nodes and the edges to the WfSpec, and returns the hidden variables that they use."""
-        nodes, used = self._graph.thread.nodes, set[str]()
-        shortcuts = [(point, it) for point, each in self._shortcuts.items() for it in each]
+        nodes = self._graph.thread.nodes
+        used: set[str] = set()
+        shortcuts = [(point, shortcut) for point, outgoing in self._shortcuts.items() for shortcut in outgoing]
         for _, shortcut in shortcuts:
             for name, node in shortcut.arrival.nodes.items():
                 nodes[name].CopyFrom(node)
-                used |= {names.NOW} if node.HasField("sleep") else set()
+                if node.HasField("sleep"):
+                    used.add(names.NOW)
             for name, thread in shortcut.arrival.threads.items():
                 self._graph.request.thread_specs[name].CopyFrom(thread)
-        for point, shortcut in (it for it in shortcuts if it[0].node in nodes):  # a fan-out may not be entered
-            nodes[point.node].outgoing_edges.append(shortcut.edge)
-            used |= shortcut.reads | shortcut.writes
-        return {name for name in used if name.startswith("_@")}
+        for point, shortcut in shortcuts:
+            if point.node in nodes:  # a fan-out has its nodes only if a path enters it
+                nodes[point.node].outgoing_edges.append(shortcut.edge)
+                used |= shortcut.reads | shortcut.writes
+        return {name for name in used if name.startswith(HIDDEN)}
 
 
-def _may_fail(found: Term, evaluated: set[Term]) -> bool:
-    """Returns whether a term needs a test of its own. Any mutation or condition that fails prevents the shortcut."""
-    return found.function not in ("@constant", "@variable") and found not in evaluated
+def _needed_conditions(conditions: list[Term], writes: dict[str, Term]) -> list[Term]:
+    """Leaves out `ok(x)` if the edge evaluates `x` anyway. Any mutation or condition that fails prevents a shortcut."""
+    evaluated = set(writes.values())
+    for condition in conditions:
+        if condition.arguments and condition.arguments[0].function == "is_none":
+            evaluated.add(condition.arguments[0].arguments[0])
+
+    def is_implied(condition: Term) -> bool:
+        if condition.function != "ok":
+            return False
+        return condition.arguments[0].function in (CONSTANT, VARIABLE) or condition.arguments[0] in evaluated
+
+    return [condition for condition in conditions if not is_implied(condition)]
 
 
 def _is_opaque(path: Path, name: str) -> bool:
     """Returns whether a variable must have the form of the contract, in which a worker writes only parameters."""
-    variables = path.variables
-    return name not in variables.parameters and isinstance(path.held_as(variables.annotations.get(name, Any)), Opaque)
+    if name in path.variables.parameters:
+        return False
+    return isinstance(path.held_as(path.variables.annotation_of(name)), Opaque)
 
 
 def _in_order(writes: dict[str, Term]) -> Iterator[tuple[str, Term]]:
     """Yields mutations, each of which sees the earlier ones, that assign all terms at once."""
-    pending = {name: set(leaves(each, "@variable")) - {name} for name, each in writes.items()}
+    pending = {name: set(leaves(value, VARIABLE)) - {name} for name, value in writes.items()}
     while pending:
-        read = set[str]().union(*pending.values())
-        if pending.keys() <= read:  # they exchange values
+        still_read = set[str]().union(*pending.values())
+        ready = [name for name in pending if name not in still_read]
+        if not ready:  # they exchange values
             raise Unsupported
-        for name in [each for each in pending if each not in read]:
+        for name in ready:
             del pending[name]
             yield name, writes[name]

@@ -1,17 +1,38 @@
-"""Represents an exception as the object of its failure (03/E-1001), whose values have the annotation BaseException."""
+"""Represents an exception as the object of its failure (03/E-1001), whose values have the annotation BaseException.
+
+    {"name": "TASK_FAILURE", "classes": ["KeyError", "LookupError", ...], "text": "'tea'", "fields": {...}}
+
+The server has this object when a node fails, so `except KeyError` is a test of its `classes`. A `raise` statement
+builds the object that a worker would report for the same exception.
+"""
 
 from __future__ import annotations
 
 import ast
 import inspect
-from typing import Any
+from typing import cast
 
-from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, WORKFLOW_FRAMES, class_name
-from littlehorse.durable.activation.failures import failure_data
-from littlehorse.durable.compiler.shortcuts.conversions import Conversions, Value
-from littlehorse.durable.compiler.shortcuts.terms import Term, Unsupported, all_of, bounded, constant, negated, term
-from littlehorse.durable.compiler.syntax.names import static_value
+from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, class_name
+from littlehorse.durable.compiler.shortcuts.annotations import UNKNOWN_TYPE
+from littlehorse.durable.compiler.shortcuts.conversions import Conversions
+from littlehorse.durable.compiler.shortcuts.terms import (
+    Term,
+    Unsupported,
+    all_of,
+    bounded,
+    constant,
+    negated,
+    term,
+    unless_none,
+)
+from littlehorse.durable.compiler.shortcuts.values import Value
+from littlehorse.durable.compiler.syntax.resolution import static_value
+from littlehorse.durable.machine.failures import own_failure
 from littlehorse.exceptions import LHTaskException
+from littlehorse.worker.calling.exception_details import fields_of
+
+Failure = dict[str, object]
+"""JSON data that may contain terms."""
 
 _OF_BUSINESS_EXCEPTIONS = {"exception_name": "name", "message": "text"}
 """The attributes of an LHTaskException, with their keys in a failure."""
@@ -21,7 +42,7 @@ def field(failure: Term, key: str) -> Term:
     """Returns a part of a failure."""
     if failure.function != "dict":
         return term("getitem", failure, key)
-    parts: dict[Term, Term] = dict(zip(failure.arguments[::2], failure.arguments[1::2], strict=True))
+    parts = dict(zip(failure.arguments[::2], failure.arguments[1::2], strict=True))
     return parts[constant(key)]
 
 
@@ -29,12 +50,13 @@ def is_instance(failure: Term, node: ast.expr) -> Term:
     """Returns whether an exception has one of the classes that an expression names."""
     named = tuple(map(static_value, node.elts)) if isinstance(node, ast.Tuple) else static_value(node)
     classes = named if isinstance(named, tuple) else (named,)
-    if not classes or not all(isinstance(each, type) and issubclass(each, BaseException) for each in classes):
+    if not classes or not all(isinstance(cls, type) and issubclass(cls, BaseException) for cls in classes):
         raise Unsupported
-    names = [constant(class_name(each)) for each in classes]
-    if (own := field(failure, "classes")).function == "list":
-        return constant(not set(names).isdisjoint(own.arguments))
-    return negated(all_of([term("not", term("contains", own, each)) for each in names]))
+    names = [constant(class_name(cls)) for cls in classes]
+    own_names = field(failure, "classes")
+    if own_names.function == "list":  # the workflow has raised it itself
+        return constant(not set(names).isdisjoint(own_names.arguments))
+    return negated(all_of([term("not", term("contains", own_names, name)) for name in names]))
 
 
 def attribute(path: Conversions, failure: Term, name: str) -> Value:
@@ -42,30 +64,30 @@ def attribute(path: Conversions, failure: Term, name: str) -> Value:
     if name.startswith("_") or name in ("args", "content", "exceptions") or hasattr(OSError, name):
         raise Unsupported
     fields = field(failure, "fields")
-    others = term("get", term("get", fields, EXCEPTION_DATA, {}), "attributes", {})
-    path.require(term("not", term("contains", others, name)))
-    found = term("getitem", fields, name)
-    if key := _OF_BUSINESS_EXCEPTIONS.get(name):
+    beyond_json = term("get", term("get", fields, EXCEPTION_DATA, {}), "attributes", {})
+    path.require(term("not", term("contains", beyond_json, name)))
+    value = term("getitem", fields, name)
+    if name in _OF_BUSINESS_EXCEPTIONS:
         is_business = term("contains", field(failure, "classes"), class_name(LHTaskException))
-        found = term("if", is_business, term("get", fields, name, field(failure, key)), found)
-    return Value(found, Any)
+        value = term("if", is_business, term("get", fields, name, field(failure, _OF_BUSINESS_EXCEPTIONS[name])), value)
+    return Value(value, UNKNOWN_TYPE)
 
 
-def described(error: BaseException) -> dict[str, Any]:
-    """Returns the failure with which a worker would raise an exception."""
-    failure = failure_data(error)[0]
-    del failure["fields"][WORKFLOW_FRAMES]
+def described(error: BaseException) -> Failure:
+    """Returns the failure with which a worker would raise a new exception."""
+    failure = own_failure(error) | {"origin": None}
+    failure["fields"] = fields_of(error, failure["fields"], has_causes=True)
     return failure
 
 
-def created(cls: Any, arguments: list[Term]) -> dict[str, Any]:
+def created(cls: object, arguments: list[Term]) -> Failure:
     """Returns the failure for a call of an exception class, if that executes no code of the user."""
     if not isinstance(cls, type) or not issubclass(cls, BaseException):
         raise Unsupported
     has_code = any(inspect.isfunction(getattr(cls, name)) for name in ("__new__", "__init__", "__str__"))
-    if all(each.function == "@constant" for each in arguments) and (cls is LHTaskException or not has_code):
+    if all(argument.is_constant for argument in arguments) and (cls is LHTaskException or not has_code):
         try:
-            return described(cls(*(each.arguments[0] for each in arguments)))
+            return described(cls(*(argument.value for argument in arguments)))
         except TypeError as error:
             raise Unsupported from error
     if has_code or len(arguments) > 1 or cls.__str__ not in (BaseException.__str__, OSError.__str__):
@@ -74,14 +96,14 @@ def created(cls: Any, arguments: list[Term]) -> dict[str, Any]:
     return described(cls()) | {"text": term("str", *arguments), "fields": {EXCEPTION_DATA: data}}
 
 
-def linked(failure: dict[str, Any], name: str, earlier: Term) -> dict[str, Any]:
+def linked(failure: Failure, name: str, earlier: Term) -> Failure:
     """Returns a failure whose exception has an earlier one as its `__cause__` or `__context__`."""
-    data = term("get", field(earlier, "fields"), EXCEPTION_DATA, {})
-    link = ["error", field(earlier, "classes"), field(earlier, "text"), data]
-    attributes = failure["fields"].get(EXCEPTION_DATA, {}).get("attributes", {}) | {name: bounded(constant(link))}
-    fields = failure["fields"] | {EXCEPTION_DATA: {"attributes": attributes}}
-    origin, first = field(earlier, "origin"), term("getitem", field(earlier, "classes"), 0)
+    earlier_data = term("get", field(earlier, "fields"), EXCEPTION_DATA, {})
+    link = bounded(constant(["error", field(earlier, "classes"), field(earlier, "text"), earlier_data]))
+    fields = cast("dict[str, dict[str, Failure]]", failure["fields"])
+    attributes = fields.get(EXCEPTION_DATA, {}).get("attributes", {}) | {name: link}
+    origin = field(earlier, "origin")
     if earlier.function != "dict":  # otherwise the workflow has raised it, and its origin is complete
-        named = term("setitem", origin, "exception", term("get", origin, "exception", first))
-        origin = term("if", term("is_none", origin), None, named)
-    return failure | {"fields": fields, "origin": origin}
+        own_class = term("getitem", field(earlier, "classes"), 0)
+        origin = unless_none(origin, term("setitem", origin, "exception", term("get", origin, "exception", own_class)))
+    return failure | {"fields": fields | {EXCEPTION_DATA: {"attributes": attributes}}, "origin": origin}

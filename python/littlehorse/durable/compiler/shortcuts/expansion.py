@@ -1,6 +1,13 @@
 """Rewrites the workflow function with fewer kinds of statements, and without calls of its helpers (03/E-1194).
 
-Workers execute the result too, so it must mean the same as the source if the shortcuts can execute all of it.
+    for number, name in enumerate(names):       _count_0_ = 0
+        ...                                     for _item_1_ in names:
+                                                    number, name = _count_0_, _item_1_
+                                                    _count_0_ += 1
+                                                    ...
+
+Paths then need to know only assignments, `if`, plain loops and `try`. Workers execute the result too, so it must mean
+the same as the source if the shortcuts can execute all of it. If they cannot, the workflow is compiled without this.
 """
 
 from __future__ import annotations
@@ -8,22 +15,31 @@ from __future__ import annotations
 import ast
 import asyncio
 import contextlib
-from typing import Any
+from collections.abc import Callable
 
 from littlehorse.durable.compiler.freezing.freezer import Freezer
-from littlehorse.durable.compiler.shortcuts.hoisting import Hoisting
+from littlehorse.durable.compiler.shortcuts.annotations import UNKNOWN_TYPE
+from littlehorse.durable.compiler.shortcuts.hoisting import Expansion, Hoisting
 from littlehorse.durable.compiler.shortcuts.terms import Unsupported
+from littlehorse.durable.compiler.spec.annotations import Annotation
 from littlehorse.durable.compiler.syntax.names import (
-    SCOPES,
+    Definition,
+    NamedFunction,
     bound_names,
     own_nodes,
     parameter_names,
-    static_value,
     suspends,
 )
-from littlehorse.durable.compiler.syntax.templates import expression, statements
-from littlehorse.durable.compiler.syntax.trees import walk
+from littlehorse.durable.compiler.syntax.resolution import is_resolved, resolve, static_callee, static_value
+from littlehorse.durable.compiler.syntax.templates import expression, statement, statements
+from littlehorse.durable.compiler.syntax.trees import Replacement, line_of, walk
 
+__all__ = ["Expansion", "expand"]
+
+_ENUMERATE = """\
+NUMBER, ITEM = COUNT, CURRENT
+COUNT += 1
+"""
 _ZIP = """\
 REST, INDEX = SECOND, 0
 for ITEM in FIRST:
@@ -39,131 +55,162 @@ while 0 < INDEX and INDEX <= LEN(REST):
     T = ITEM
     BODY
 """
+_WHILE = """\
+while True:
+    FIRST
+    if not C: break
+    BODY
+"""
 
 
-def _item(items: str, index: str, at: ast.AST, *kinds: Any) -> Any:
-    """Returns `items[index]`, which shortcuts evaluate only for the kinds of values that iterate like that."""
-    node = expression("A[B]", at, A=items, B=index)
-    vars(node)["kinds_"] = kinds
-    return node
+def expand(freezer: Freezer, function: NamedFunction) -> Expansion:
+    """Changes the tree of the workflow function, and empties the helpers that it has taken in."""
+    expander = _Expander(freezer, function)
+    body = [node for node in function.body if not _is_idle_deletion(function, node)]
+    function.body = expander.visit_all(body or statements("pass", function))
+    for helper in expander.inlined:
+        helper.body = statements("pass", helper)
+    expansion = expander.expansion
+    errors = {node.name for node in own_nodes(*function.body) if isinstance(node, ast.ExceptHandler)}
+    expansion.variables = [name for name in expansion.variables if name not in errors]
+    return expansion
 
 
-def _is_idle_deletion(function: Any, at: int) -> bool:
+def _is_idle_deletion(function: NamedFunction, node: ast.stmt) -> bool:
     """Returns whether a statement of a function only deletes a variable that has a value and is not used again."""
-    match function.body[at]:
+    match node:
         case ast.Delete([ast.Name(name)]):
-            assigned = bound_names(it for it in function.body[:at] if isinstance(it, ast.Assign))
-            uses = [it for it in walk(function) if isinstance(it, ast.Name) and it.id == name]
-            others = [it for it in uses if isinstance(it.ctx, ast.Del) or it.lineno >= function.body[at].lineno]
-            return name in (*assigned, *parameter_names(function.args)) and len(others) == 1
+            before = function.body[: function.body.index(node)]
+            assigned = bound_names(earlier for earlier in before if isinstance(earlier, ast.Assign))
+            uses = [use for use in walk(function) if isinstance(use, ast.Name) and use.id == name]
+            deleting_or_later = [use for use in uses if isinstance(use.ctx, ast.Del) or use.lineno >= node.lineno]
+            return name in (*assigned, *parameter_names(function.args)) and len(deleting_or_later) == 1
     return False
 
 
-class Expansion(Hoisting):
-    """Changes the tree of the workflow function. It leaves what it cannot rewrite."""
+class _Expander(Hoisting):
+    """Replaces statements again and again. It leaves what it cannot rewrite."""
 
-    def __init__(self, freezer: Freezer) -> None:
-        super().__init__(freezer)
-        body = [it for at, it in enumerate(self._main.tree.body) if not _is_idle_deletion(self._main.tree, at)]
-        self._main.tree.body = self.visit_all(body or statements("pass", self._main.tree))
-        vars(self._main.tree)["lowers_all_"] = True
-        errors = {each.name for each in own_nodes(*self._main.tree.body) if isinstance(each, ast.ExceptHandler)}
-        self.variables = [name for name in self.variables if name not in errors]
-        for unit in self._inlined:
-            unit.tree.body = statements("pass", unit.tree)
-
-    def _global(self, value: Any, at: ast.AST) -> Any:
-        entry = self._freezer.entry_of(value, None, self._main)
-        self._freezer.finish()
-        node = expression(self._freezer.bind(self._main, f"{value.__name__}__added", entry), at)
-        vars(node)["static_"] = value
-        return node
-
-    def visit(self, node: Any) -> Any:
-        """Returns what replaces a statement."""
-        if isinstance(node, (*SCOPES, ast.expr)) or hasattr(node, "is_helper_"):
+    def visit(self, node: ast.AST) -> Replacement:
+        if isinstance(node, (Definition, ast.expr)) or node in self._helper_loops:
             return node
-        self._line = getattr(node, "lineno", 0)
+        self._line = line_of(node)
         with contextlib.suppress(Unsupported):
             return self.visit_all(self._replacement(node))
         return self.generic_visit(node)
 
-    def _replacement(self, node: Any) -> list[Any]:
+    def _global(self, value: Callable[..., object], at: ast.AST) -> ast.expr:
+        """Returns a name for a function or a class that the source need not have."""
+        main = self._freezer.main
+        entry = self._freezer.entry_of(value, None, main)
+        self._freezer.finish()
+        name = expression(self._freezer.bind(main, f"{value.__name__}__added", entry), at)
+        resolve(name, value)
+        return name
+
+    def _replacement(self, node: ast.AST) -> list[ast.stmt]:
+        """Returns simpler statements for one. Raises Unsupported if there are none."""
         match node:
             case ast.Assign() | ast.AnnAssign() | ast.Return() | ast.Expr() | ast.AugAssign(ast.Name()) if node.value:
-                body, node.value = self.hoisted(node.value)
-                return [*body, node]
+                before, node.value = self._hoisted(node.value)
+                return [*before, node]
             case ast.If():
-                body, node.test = self.hoisted(node.test)
-                return [*body, node]
+                before, node.test = self._hoisted(node.test)
+                return [*before, node]
             case ast.While(test, body, []):
-                first, test = self.hoisted(test)
-                return statements("while True:\n FIRST\n if not C: break\n BODY", node, FIRST=first, C=test, BODY=body)
-            case ast.For(ast.Tuple([number, item]), ast.Call(callee, [source, *start], []), body) if (
-                static_value(callee) is enumerate and len(start) < 2
-            ):
-                count, each = self._variable("count"), self._variable("item")
-                node.target, node.iter = statements("T = 0", node, T=each)[0].targets[0], source
-                node.body = statements("A, B = N, T; N += 1", node, A=number, B=item, N=count, T=each) + body
-                return [*statements("N = S", node, N=count, S=[*start, expression("0", node)][0]), node]
-            case ast.For(ast.Tuple([a, b]), ast.Call(callee, [first, second], keywords), body, []) if (
-                static_value(callee) is zip
-                and not suspends(first)
-                and all(static_value(each.value) is False for each in keywords)
-            ):
-                names = {key: self._variable(key.lower()) for key in ("REST", "INDEX", "ITEM")}
-                names["OTHER"] = _item(names["REST"], names["INDEX"], node, list, str, Any)
-                length = self._global(len, node)
-                return statements(_ZIP, node, FIRST=first, SECOND=second, A=a, B=b, LEN=length, BODY=body, **names)
-            case ast.For(_, ast.Call(callee, [source], []), _, []) if static_value(callee) is reversed:
-                return self._backwards(node, source)
+                before, test = self._hoisted(test)
+                return statements(_WHILE, node, FIRST=before, C=test, BODY=body)
             case ast.For():
-                body, node.iter = self.hoisted(node.iter)
-                return [*body, node]
-            case ast.With([ast.withitem(ast.Call(callee, classes, []), None)], body) if (
-                static_value(callee) is contextlib.suppress
+                return self._for(node)
+            case ast.With([ast.withitem(ast.Call(_, classes, []) as call, None)], body) if (
+                static_callee(call) is contextlib.suppress
             ):
                 caught = ast.copy_location(ast.Tuple(classes, ast.Load()), node)
                 return statements("try: BODY\nexcept C: pass", node, BODY=body, C=caught)
-            case ast.AsyncWith([ast.withitem(ast.Call(callee, [seconds], []), None)], [only]) if (
-                static_value(callee) is asyncio.timeout
-                and isinstance(wait := getattr(only, "value", None), ast.Await)
-                and not suspends(wait.value, seconds)
+            case ast.AsyncWith([ast.withitem(ast.Call(_, [seconds], []) as call, None)], [only]) if (
+                static_callee(call) is asyncio.timeout
             ):
-                function = self._global(asyncio.wait_for, node)
-                wait.value = expression("F(V, S)", node, F=function, V=wait.value, S=seconds)
-                return [only]
-            case ast.Assert(test, text):
-                error = self._global(AssertionError, node)
-                return statements("if not C: raise E" + "(M)" * bool(text), node, C=test, E=error, M=text)
-            case ast.Match(subject, cases):
-                return self._choices(self._variable("subject"), subject, cases)
+                return [self._with_timeout(only, seconds, node)]
+            case ast.Assert(test, message):
+                template = "if not C: raise E(M)" if message else "if not C: raise E"
+                return statements(template, node, C=test, E=self._global(AssertionError, node), M=message)
+            case ast.Match():
+                return self._match(node)
         raise Unsupported
 
-    def _backwards(self, loop: ast.For, source: Any) -> list[Any]:
+    def _with_timeout(self, node: ast.stmt, seconds: ast.expr, at: ast.stmt) -> ast.stmt:
+        """Puts `wait_for` around the only await of a statement."""
+        wait = getattr(node, "value", None)
+        if not isinstance(wait, ast.Await) or suspends(wait.value, seconds):
+            raise Unsupported
+        wait.value = expression("F(V, S)", at, F=self._global(asyncio.wait_for, at), V=wait.value, S=seconds)
+        return node
+
+    def _for(self, loop: ast.For) -> list[ast.stmt]:
+        callee = static_callee(loop.iter)
+        match loop:
+            case ast.For(ast.Tuple([number, item]), ast.Call(_, [source, *start], [])) if (
+                callee is enumerate and len(start) < 2
+            ):
+                count = self._variable("count")
+                current = self._variable("item")
+                loop.target = ast.copy_location(ast.Name(current, ast.Store()), loop)
+                loop.iter = source
+                loop.body[:0] = statements(_ENUMERATE, loop, NUMBER=number, ITEM=item, COUNT=count, CURRENT=current)
+                return [statement("N = S", loop, N=count, S=start[0] if start else expression("0", loop)), loop]
+            case ast.For(ast.Tuple([a, b]), ast.Call(_, [first, second], keywords), body, []) if (
+                callee is zip
+                and not suspends(first)
+                and all(static_value(option.value) is False for option in keywords)
+            ):
+                names = {hole: self._variable(hole.lower()) for hole in ("REST", "INDEX", "ITEM")}
+                other = self._item(names["REST"], names["INDEX"], loop, list, str, UNKNOWN_TYPE)
+                length = self._global(len, loop)
+                parts = {"FIRST": first, "SECOND": second, "A": a, "B": b, "OTHER": other, "LEN": length}
+                return statements(_ZIP, loop, BODY=body, **parts, **names)
+            case ast.For(_, ast.Call(_, [source], []), _, []) if callee is reversed:
+                return self._backwards(loop, source)
+        before, loop.iter = self._hoisted(loop.iter)
+        return [*before, loop]
+
+    def _item(self, items: str, index: str, at: ast.AST, *kinds: Annotation) -> ast.expr:
+        """Returns `items[index]`, which shortcuts evaluate only for the kinds of values that iterate like that."""
+        node = expression("A[B]", at, A=items, B=index)
+        self.expansion.iterations[node] = kinds
+        return node
+
+    def _backwards(self, loop: ast.For, source: ast.expr) -> list[ast.stmt]:
         """Reads a variable in place if the loop leaves it bound, since a list with two names cannot be changed."""
-        is_kept = type(source) is ast.Name and not (source.id in bound_names([loop]) or hasattr(source, "static_"))
-        rest, index = source.id if is_kept else self._variable("rest"), self._variable("index")
-        parts = {"T": loop.target, "ITEM": _item(rest, index, loop, list, str), "LEN": self._global(len, loop)}
-        start = [] if is_kept else statements("REST = S", loop, REST=rest, S=source)
-        return start + statements(_REVERSED, loop, REST=rest, INDEX=index, BODY=loop.body, **parts)
+        if isinstance(source, ast.Name) and not is_resolved(source) and source.id not in bound_names([loop]):
+            items = source.id
+            start = []
+        else:
+            items = self._variable("rest")
+            start = statements("REST = S", loop, REST=items, S=source)
+        index = self._variable("index")
+        parts = {"T": loop.target, "ITEM": self._item(items, index, loop, list, str), "LEN": self._global(len, loop)}
+        return start + statements(_REVERSED, loop, REST=items, INDEX=index, BODY=loop.body, **parts)
 
-    def _choices(self, name: str, subject: Any, cases: list[ast.match_case]) -> list[Any]:
-        rest: list[Any] = []
-        for case in reversed(cases):
-            test = self._test(name, case.pattern)
-            test = expression("A and B", case.pattern, A=test, B=case.guard) if case.guard else test
-            rest = [ast.copy_location(ast.If(test, case.body, rest), case.pattern)]
-        return statements("N = S", subject, N=name, S=subject) + rest
+    def _match(self, node: ast.Match) -> list[ast.stmt]:
+        """Returns a `match` of plain values as a chain of `if` statements."""
+        subject = self._variable("subject")
+        chain: list[ast.stmt] = []
+        for case in reversed(node.cases):
+            test = self._test(subject, case.pattern)
+            if case.guard:
+                test = expression("A and B", case.pattern, A=test, B=case.guard)
+            chain = [ast.copy_location(ast.If(test, case.body, chain), case.pattern)]
+        return [statement("N = S", node.subject, N=subject, S=node.subject), *chain]
 
-    def _test(self, name: str, pattern: Any) -> Any:
+    def _test(self, subject: str, pattern: ast.pattern) -> ast.expr:
         match pattern:
             case ast.MatchValue(value):
-                return expression("N == V", pattern, N=name, V=value)
+                return expression("N == V", pattern, N=subject, V=value)
             case ast.MatchSingleton(None):
-                return expression("N is None", pattern, N=name)
+                return expression("N is None", pattern, N=subject)
             case ast.MatchAs(None, None):
                 return expression("True", pattern)
             case ast.MatchOr(patterns):
-                return ast.copy_location(ast.BoolOp(ast.Or(), [self._test(name, it) for it in patterns]), pattern)
+                tests = [self._test(subject, alternative) for alternative in patterns]
+                return ast.copy_location(ast.BoolOp(ast.Or(), tests), pattern)
         raise Unsupported

@@ -1,27 +1,38 @@
-"""Evaluates expressions symbolically."""
+"""Evaluates expressions symbolically.
+
+    f"{order.name}: {total / 2}"        str(get(order, "name"), ": ", truediv(total, 2))
+
+Each method has the forms for which the server has an exact equivalent, and raises Unsupported for all others. The order
+of evaluation decides the order of the conditions, and is therefore part of the WfSpec.
+"""
 
 from __future__ import annotations
 
+import abc
 import ast
 import contextlib
 import dataclasses
 import enum
 import inspect
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from decimal import Decimal
-from types import GenericAlias, NoneType
-from typing import Any, get_args, get_origin
+from types import GenericAlias
+from typing import get_args, get_origin
 
 from littlehorse.durable.compiler.shortcuts import exceptions
-from littlehorse.durable.compiler.shortcuts.annotations import TEXTS, default_of, is_json, plain
-from littlehorse.durable.compiler.shortcuts.conversions import (
-    CONTAINING,
-    SHARED,
-    Conversions,
-    Value,
-    built,
-    common_annotation,
+from littlehorse.durable.compiler.shortcuts.annotations import (
+    TEXTS,
+    UNKNOWN_SCALAR,
+    UNKNOWN_TYPE,
+    default_of,
+    dict_of,
+    is_json,
+    item_of,
+    list_of,
+    plain,
 )
+from littlehorse.durable.compiler.shortcuts.conversions import Conversions
+from littlehorse.durable.compiler.shortcuts.points import Locals
 from littlehorse.durable.compiler.shortcuts.terms import (
     NONE,
     SCALARS,
@@ -33,92 +44,153 @@ from littlehorse.durable.compiler.shortcuts.terms import (
     is_present,
     negated,
     term,
+    unless_none,
 )
-from littlehorse.durable.compiler.syntax.names import UNKNOWN, static_value
+from littlehorse.durable.compiler.shortcuts.values import CONTAINING, SHARED, Value, built, common_annotation
+from littlehorse.durable.compiler.spec.annotations import Annotation
+from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, static_value
 from littlehorse.values.converter.json_values import is_pydantic_model, to_json_value
 from littlehorse.values.converter.reflection import field_annotations
 
-_ARITHMETIC = {
+_ARITHMETIC: dict[type, str] = {
     ast.Add: "add", ast.Sub: "sub", ast.Mult: "mul", ast.Div: "truediv", ast.FloorDiv: "floordiv", ast.Mod: "mod",
 }  # fmt: skip
-_BUILT_INS = {id(each): each.__name__ for each in (len, str, bool, abs, int, float, min, max, isinstance)}
+_BUILT_INS = {id(function): function.__name__ for function in (len, str, bool, abs, int, float, min, max, isinstance)}
 
 
-class Expressions(Conversions):
+class Expressions(Conversions, abc.ABC):
     """The expressions of one path."""
 
+    def __init__(self, variables: Locals) -> None:
+        super().__init__(variables.is_standalone)
+        self.variables = variables
+
+    @abc.abstractmethod
     def read(self, name: str) -> Value:
         """Returns a variable of the function."""
-        raise NotImplementedError
 
-    def known(self, node: Any) -> Any:
-        """Returns the value of a constant."""
-        raise NotImplementedError
+    def known(self, node: ast.expr) -> object:
+        """Returns a constant that the WfSpec may contain; UNKNOWN for any other expression."""
+        value = static_value(node)
+        if self.is_standalone:
+            return value
+        if isinstance(node, ast.Name) and node.id in self.variables.computed:
+            return UNKNOWN
+        is_frozen = isinstance(node, (ast.Constant, ast.Name)) or isinstance(value, enum.Enum)
+        return value if is_frozen else UNKNOWN
 
-    def passed(self, node: Any, annotation: Any, accepts_int: bool = False) -> Value:
-        """Returns an expression, in its JSON form, if that is read by an annotation as the same value."""
-        return self.converted(self.evaluate(node, self.held_as(annotation)), annotation, accepts_int)
-
-    def test(self, node: Any) -> Term:
-        """Returns the truth of an expression."""
-        if isinstance(node, ast.UnaryOp) and isinstance(node.op, ast.Not):
-            return negated(self.test(node.operand))
-        if isinstance(node, ast.BoolOp):
-            return self._either(node, self.test)
-        value = self.evaluate(node)
-        if value.term.function == "@constant" and value.annotation in SCALARS:
-            return constant(bool(value.term.arguments[0]))
-        if value.annotation in (*SCALARS, Any) or get_origin(value.annotation):
-            return value.term if isinstance(node, ast.Compare) else term("bool", value.term)
-        if not field_annotations(value.annotation) or {"__bool__", "__len__"} & set(dir(value.annotation)):
-            raise Unsupported
-        return is_present(value.term)
-
-    def _either(self, node: ast.BoolOp, evaluate: Callable[[Any], Term]) -> Term:
-        found = evaluate(node.values[0])
-        for each in node.values[1:]:
-            with self.only_if(continues := term("bool" if isinstance(node.op, ast.And) else "not", found)):
-                found = bounded(term("if", continues, evaluate(each), found))
-        return found
-
-    def _term(self, node: Any) -> Term:
-        return self.scalar(self.evaluate(node)).term
-
-    def _text(self, node: Any) -> Term:
-        """Returns a scalar that has the same text as an expression."""
-        value = self.evaluate(node)
-        return exceptions.field(value.term, "text") if value.annotation is BaseException else self.scalar(value).term
-
-    def evaluate(self, node: Any, expected: Any = Any) -> Value:
+    def evaluate(self, node: ast.expr, expected: Annotation = UNKNOWN_TYPE) -> Value:
         """Returns the value of an expression. A display gets the plain annotation `expected`."""
-        if type(known := self.known(node)) in (list, dict):
+        known = self.known(node)
+        if type(known) in (list, dict):
             return Value(bounded(constant(known)), plain(type(known)), SHARED)
         if known is not UNKNOWN:
             return Value(constant(to_json_value(known) if type(known) in TEXTS else known), plain(type(known)))
         value = self._reached(node) or self._built(node, expected) or self._computed(node)
         return value._replace(term=bounded(value.term))
 
-    def _reached(self, node: Any) -> Value | None:
+    def passed(self, node: ast.expr, annotation: Annotation, accepts_int: bool = False) -> Value:
+        """Returns an expression, in its JSON form, if that is read by an annotation as the same value."""
+        return self.converted(self.evaluate(node, self.held_as(annotation)), annotation, accepts_int)
+
+    def test(self, node: ast.expr) -> Term:
+        """Returns the truth of an expression."""
+        if isinstance(node, ast.UnaryOp) and isinstance(node.op, ast.Not):
+            return negated(self.test(node.operand))
+        if isinstance(node, ast.BoolOp):
+            return self._short_circuit(node, self.test)
+        value = self.evaluate(node)
+        if value.term.is_constant and value.annotation in SCALARS:
+            return constant(bool(value.term.value))
+        if value.annotation in (*SCALARS, UNKNOWN_TYPE) or get_origin(value.annotation):
+            return value.term if isinstance(node, ast.Compare) else term("bool", value.term)
+        if not field_annotations(value.annotation) or {"__bool__", "__len__"} & set(dir(value.annotation)):
+            raise Unsupported
+        return is_present(value.term)
+
+    def text(self, node: ast.expr) -> Term:
+        """Returns an expression that must be a str."""
+        text = self.passed(node, str).term
+        if text == NONE or not (text.is_constant or text.function == "str"):
+            self.require(is_present(text))
+        return text
+
+    def mapping(self, node: ast.expr) -> Value:
+        """Returns an expression that must be a dict."""
+        value = self.evaluate(node)
+        if get_origin(value.annotation) is not dict:
+            raise Unsupported
+        return value
+
+    def items(self, node: ast.expr) -> Value:
+        """Returns a list for an expression whose items are only read."""
+        known = self.known(node)
+        if type(known) is list or type(known) is tuple:
+            return Value(bounded(constant(list(known))), list_of(UNKNOWN_TYPE))
+        view = "keys"
+        match node:
+            case ast.Call(ast.Attribute(holder, "keys" | "values" | "items" as view), [], []):
+                value = self.mapping(holder)
+            case ast.Tuple(elements):
+                value = self.evaluate(ast.List(elements, ast.Load()))
+            case _:
+                value = self.evaluate(node)
+        if get_origin(value.annotation) is list:
+            return value
+        if value.annotation is str and self.is_standalone:
+            return Value(term("array", value.term), list_of(str))
+        if get_origin(value.annotation) is not dict or not self.is_standalone:
+            raise Unsupported
+        pair = get_args(value.annotation)
+        item = {"keys": str, "values": pair[1], "items": GenericAlias(tuple, pair)}[view]
+        return Value(term(view, value.term), list_of(item), (CONTAINING, *value.holders))
+
+    def _scalar(self, node: ast.expr) -> Term:
+        return self.scalar(self.evaluate(node)).term
+
+    def _printable(self, node: ast.expr) -> Term:
+        """Returns a scalar that has the same text as an expression."""
+        value = self.evaluate(node)
+        return exceptions.field(value.term, "text") if value.annotation is BaseException else self.scalar(value).term
+
+    def _container(self, node: ast.expr) -> Value:
+        """Returns an expression that has a length and items."""
+        is_tuple = isinstance(node, ast.Tuple) or type(self.known(node)) is tuple
+        value = self.items(node) if is_tuple else self.evaluate(node)
+        if value.annotation not in (str, UNKNOWN_TYPE) and not get_origin(value.annotation):
+            raise Unsupported
+        return value
+
+    def _short_circuit(self, node: ast.BoolOp, evaluate: Callable[[ast.expr], Term]) -> Term:
+        result = evaluate(node.values[0])
+        for operand in node.values[1:]:
+            continues = term("bool" if isinstance(node.op, ast.And) else "not", result)
+            with self.only_if(continues):
+                result = bounded(term("if", continues, evaluate(operand), result))
+        return result
+
+    def _reached(self, node: ast.expr) -> Value | None:
         """Returns a value that exists already."""
         match node:
             case ast.Name(name):
                 return self.read(name)
             case ast.Attribute(holder, name):
                 return self._attribute(self.evaluate(holder), name)
-            case ast.Subscript(ast.Name() as row, ast.Constant(int(at))) if parts := self.unpacked(self.evaluate(row)):
-                return parts[at] if at < len(parts) else None
+            case ast.Subscript(ast.Name() as row, ast.Constant(int(index))) if self.unpacked(self.evaluate(row)):
+                parts = self.unpacked(self.evaluate(row))
+                return parts[index] if index < len(parts) else None
             case ast.Subscript(holder, key) if not isinstance(key, ast.Slice):
-                owner = self._container(holder)
-                kind = get_origin(owner.annotation) or owner.annotation
-                if kind not in getattr(node, "kinds_", (kind,)):  # it stands for an iteration
+                container = self._container(holder)
+                kind = get_origin(container.annotation) or container.annotation
+                if node in self.variables.iterations and kind not in self.variables.iterations[node]:
                     raise Unsupported
-                found = term("getitem", owner.term, self._term(key))
-                return self.part(found, (Any, *get_args(owner.annotation))[-1], owner.origin and SHARED)
+                item = term("getitem", container.term, self._scalar(key))
+                return self.part(item, item_of(container.annotation), container.origin and SHARED)
             case ast.Call(ast.Attribute(holder, "get"), [key, *default], []) if len(default) < 2:
-                owner = self.mapping(holder)
-                item = get_args(owner.annotation)[1]
-                other = self.passed(default[0] if default else ast.Constant(None), item)
-                return self.part(term("get", owner.term, self._term(key), other.term), item, SHARED)
+                mapping = self.mapping(holder)
+                annotation = item_of(mapping.annotation)
+                otherwise = self.passed(default[0] if default else ast.Constant(None), annotation)
+                return self.part(term("get", mapping.term, self._scalar(key), otherwise.term), annotation, SHARED)
         return None
 
     def _attribute(self, owner: Value, name: str) -> Value:
@@ -127,216 +199,222 @@ class Expressions(Conversions):
             return exceptions.attribute(self, owner.term, name)
         if isinstance(cls, enum.EnumType) and name == "value":
             self.require(is_present(owner.term))
-            return Value(owner.term, Any)
+            return Value(owner.term, UNKNOWN_TYPE)
         if isinstance(cls, enum.EnumType) and name == "name" and self.is_standalone:
             return Value(term("getitem", _names_by_value(cls), term("str", owner.term)), str)
-        fields, member = field_annotations(cls), getattr(cls, name, None)
-        if name not in fields or (hasattr(member, "__get__") and not inspect.ismemberdescriptor(member)):
+        fields = field_annotations(cls)
+        member = getattr(cls, name, None)
+        is_property = hasattr(member, "__get__") and not inspect.ismemberdescriptor(member)
+        if name not in fields or is_property:
             raise Unsupported
         if is_pydantic_model(cls) and _has_dataclass(fields[name]):  # it converts their fields too
             raise Unsupported
-        found = term("getitem", owner.term, name)
-        with contextlib.suppress(Unsupported):
-            found = term("get", owner.term, name, default_of(cls, name))
-        field = self.part(found, fields[name], owner.origin and (*owner.origin, name), accepts_int=True)
+        try:
+            stored = term("get", owner.term, name, default_of(cls, name))
+        except Unsupported:
+            stored = term("getitem", owner.term, name)
+        field = self.part(stored, fields[name], owner.origin and (*owner.origin, name), accepts_int=True)
         if field.annotation is float and is_pydantic_model(cls):  # reading it converts an int
-            return field._replace(term=term("if", term("is_none", found), None, term("float", found)))
+            return field._replace(term=unless_none(stored, term("float", stored)))
         return field
 
-    def _built(self, node: Any, expected: Any) -> Value | None:
+    def _built(self, node: ast.expr, expected: Annotation) -> Value | None:
         """Returns a new list, dict or dataclass, or one of two values."""
         match node:
             case ast.List(elements):
-                item, items = self._display(elements, expected, list)
-                return built(constant([each.term for each in items]), GenericAlias(list, item), *items)
+                annotation, items = self._display(elements, expected, list)
+                return built(constant([item.term for item in items]), list_of(annotation), *items)
             case ast.Dict(keys, elements) if None not in keys:
-                (item, items), texts = self._display(elements, expected, dict), map(self.text, keys)
-                pairs = (each for key, value in zip(texts, items, strict=True) for each in (key, value.term))
-                return built(term("dict", *pairs), GenericAlias(dict, (str, item)), *items)
-            case ast.Call(callee, _, _) if isinstance(cls := static_value(callee), type) and field_annotations(cls):
-                return self._record(plain(cls), node)
-            case ast.Call(callee, [record], changes) if (
-                static_value(callee) is dataclasses.replace and self.is_standalone
-            ):
-                return self._replaced(self.evaluate(record), changes)
-            case ast.Call(callee, [ast.Constant(str() | int() as text)], []) if static_value(callee) is Decimal:
-                with contextlib.suppress(ArithmeticError):  # a worker raises it
-                    return Value(constant(to_json_value(Decimal(text))), Decimal)
+                annotation, items = self._display(elements, expected, dict)
+                texts = [self.text(key) for key in keys if key is not None]
+                pairs = [part for key, item in zip(texts, items, strict=True) for part in (key, item.term)]
+                return built(term("dict", *pairs), dict_of(annotation), *items)
+            case ast.Call():
+                return self._constructed(node)
             case ast.Subscript(holder, ast.Slice(lower, upper, None)):
-                owner, ends = self._container(holder), (it and self.passed(it, int).term for it in (lower, upper))
-                return Value(term("slice", owner.json, *ends), owner.annotation, owner.origin and (CONTAINING,))
-            case ast.IfExp(test, first, second):
-                with self.only_if(holds := self.test(test)):
-                    one = self.evaluate(first, expected)
-                with self.only_if(negated(holds)):
-                    other = self.evaluate(second, expected)
-                if (annotation := common_annotation([one, other])) is Any:
-                    return Value(term("if", holds, self.scalar(one).term, self.scalar(other).term), NoneType)
-                if one.is_shared or other.is_shared:
-                    raise Unsupported
-                return Value(term("if", holds, one.term, other.term), annotation)
+                container = self._container(holder)
+                bounds = [bound and self.passed(bound, int).term for bound in (lower, upper)]
+                origin = (CONTAINING,) if container.origin else ()
+                return Value(term("slice", container.json, *bounds), container.annotation, origin)
+            case ast.IfExp():
+                return self._choice(node, expected)
         return None
 
-    def _display(self, elements: list[Any], expected: Any, cls: type) -> tuple[Any, list[Value]]:
-        """Returns the annotation and the values of the items of a display."""
-        item = get_args(expected)[-1] if get_origin(expected) is cls else Any
-        values = [self.evaluate(each, item) for each in elements]
-        item = plain(common_annotation(values)) if item is Any and self.is_standalone else item
-        return item, [self.converted(each, item) for each in values]
+    def _constructed(self, call: ast.Call) -> Value | None:
+        callee = static_value(call.func)
+        if isinstance(callee, type) and field_annotations(callee):
+            plain(callee)  # raises unless its constructor only assigns the fields
+            return self._record(callee, call)
+        if callee is dataclasses.replace and len(call.args) == 1 and self.is_standalone:
+            return self._replaced(self.evaluate(call.args[0]), call.keywords)
+        match call:
+            case ast.Call(_, [ast.Constant(str() | int() as number)], []) if callee is Decimal:
+                with contextlib.suppress(ArithmeticError):  # a worker raises it
+                    return Value(constant(to_json_value(Decimal(number))), Decimal)
+        return None
 
-    def _record(self, cls: Any, call: ast.Call) -> Value:
-        if is_pydantic_model(cls):
+    def _choice(self, node: ast.IfExp, expected: Annotation) -> Value:
+        holds = self.test(node.test)
+        with self.only_if(holds):
+            first = self.evaluate(node.body, expected)
+        with self.only_if(negated(holds)):
+            second = self.evaluate(node.orelse, expected)
+        annotation = common_annotation([first, second])
+        if annotation is UNKNOWN_TYPE:
+            return Value(term("if", holds, self.scalar(first).term, self.scalar(second).term), UNKNOWN_SCALAR)
+        if first.is_shared or second.is_shared:
             raise Unsupported
-        given, fields = bound_arguments(inspect.signature(cls), call), field_annotations(cls)
-        parts = {name: self.passed(node, plain(fields[name]), True) for name, node in given.items()}
-        names = [each.name for each in dataclasses.fields(cls)]
+        return Value(term("if", holds, first.term, second.term), annotation)
+
+    def _display(self, elements: list[ast.expr], expected: Annotation, cls: type) -> tuple[Annotation, list[Value]]:
+        """Returns the annotation and the values of the items of a display."""
+        annotation = item_of(expected) if get_origin(expected) is cls else UNKNOWN_TYPE
+        values = [self.evaluate(element, annotation) for element in elements]
+        if annotation is UNKNOWN_TYPE and self.is_standalone:
+            annotation = plain(common_annotation(values))
+        return annotation, [self.converted(value, annotation) for value in values]
+
+    def _record(self, cls: type, call: ast.Call) -> Value:
+        if is_pydantic_model(cls) or not dataclasses.is_dataclass(cls):
+            raise Unsupported
+        fields = field_annotations(cls)
+        given = bound_arguments(inspect.signature(cls), call)
+        parts = {name: self.passed(node, plain(fields[name]), accepts_int=True) for name, node in given.items()}
+        names = [field.name for field in dataclasses.fields(cls)]
         data = {name: parts[name].term if name in parts else default_of(cls, name) for name in names}
         return built(constant(data), cls, *parts.values())
 
     def _replaced(self, record: Value, changes: list[ast.keyword]) -> Value:
-        found, parts, fields = record.term, [record], field_annotations(record.annotation)
-        if not (changes and dataclasses.is_dataclass(record.annotation) and all(it.arg in fields for it in changes)):
+        """Returns the result of `dataclasses.replace`."""
+        fields = field_annotations(record.annotation)
+        if not changes or not dataclasses.is_dataclass(record.annotation):
             raise Unsupported
-        for each in changes:
-            parts.append(self.passed(each.value, plain(fields[str(each.arg)]), True))
-            found = term("setitem", found, each.arg, parts[-1].term)
-        return built(found, record.annotation, *parts)
+        if not all(change.arg in fields for change in changes):
+            raise Unsupported
+        changed = record.term
+        parts = [record]
+        for change in changes:
+            part = self.passed(change.value, plain(fields[str(change.arg)]), accepts_int=True)
+            parts.append(part)
+            changed = term("setitem", changed, change.arg, part.term)
+        return built(changed, record.annotation, *parts)
 
-    def _computed(self, node: Any) -> Value:
+    def _computed(self, node: ast.expr) -> Value:
+        """Returns the result of an operator or a built-in function."""
         match node:
-            case ast.BinOp(left, operator, right) if function := _ARITHMETIC.get(type(operator)):
-                first = self.evaluate(left)
-                if function == "add" and get_origin(first.annotation) is list:
-                    second = self.passed(right, first.annotation)
-                    return built(term("concat", first.json, second.term), first.annotation, first, second)
-                first, second = self.scalar(first), self.scalar(self.evaluate(right))
-                if function == "add" and str in (first.annotation, second.annotation):
-                    return Value(term("concat", first.term, second.term), str)
-                is_float = float in (first.annotation, second.annotation) or function == "truediv"
-                return Value(term(function, first.term, second.term), float if is_float else int)
+            case ast.BinOp(left, operator, right) if type(operator) in _ARITHMETIC:
+                return self._arithmetic(_ARITHMETIC[type(operator)], left, right)
             case ast.UnaryOp(ast.USub(), ast.Constant(int() | float() as number)):
                 return Value(constant(-number), type(-number))
             case ast.UnaryOp(ast.USub(), operand):
-                return (value := self.scalar(self.evaluate(operand)))._replace(term=term("neg", value.term))
+                value = self.scalar(self.evaluate(operand))
+                return value._replace(term=term("neg", value.term))
             case ast.UnaryOp(ast.Not()):
                 return Value(self.test(node), bool)
             case ast.BoolOp():
-                return Value(self._either(node, self._term), NoneType)
+                return Value(self._short_circuit(node, self._scalar), UNKNOWN_SCALAR)
             case ast.Compare(left, operators, others):
-                return Value(all_of([*map(self._comparison, [left, *others], operators, others)]), bool)
+                return Value(all_of(list(map(self._comparison, [left, *others], operators, others))), bool)
             case ast.JoinedStr(parts):
-                return Value(term("str", *map(self._term, parts)), str)
+                return Value(term("str", *map(self._scalar, parts)), str)
             case ast.FormattedValue(inner, -1, None):
-                return Value(self._text(inner), NoneType)
-            case ast.Call(callee, arguments, []) if name := _BUILT_INS.get(id(static_value(callee))):
-                return self._built_in(name, arguments)
+                return Value(self._printable(inner), UNKNOWN_SCALAR)
+            case ast.Call(callee, arguments, []) if id(static_value(callee)) in _BUILT_INS:
+                return self._built_in(_BUILT_INS[id(static_value(callee))], arguments)
         raise Unsupported
 
-    def _built_in(self, name: str, arguments: list[Any]) -> Value:
+    def _arithmetic(self, function: str, left: ast.expr, right: ast.expr) -> Value:
+        first = self.evaluate(left)
+        if function == "add" and get_origin(first.annotation) is list:
+            second = self.passed(right, first.annotation)
+            return built(term("concat", first.json, second.term), first.annotation, first, second)
+        first = self.scalar(first)
+        second = self.scalar(self.evaluate(right))
+        classes = first.annotation, second.annotation
+        if function == "add" and str in classes:
+            return Value(term("concat", first.term, second.term), str)
+        is_float = float in classes or function == "truediv"
+        return Value(term(function, first.term, second.term), float if is_float else int)
+
+    def _built_in(self, name: str, arguments: Sequence[ast.expr]) -> Value:
         match name, arguments:
             case "len", [whole]:
                 return Value(term("len", self._container(whole).term), int)
             case "str", [node]:
-                return Value(term("str", self._text(node)), str)
+                return Value(term("str", self._printable(node)), str)
             case "bool", [node]:
                 return Value(term("bool", self.test(node)), bool)
-            case "abs" | "int" | "float", [node] if (value := self.evaluate(node)).annotation in (bool, int, float):
-                return Value(term(name, value.term), {"int": int, "float": float}.get(name, value.annotation))
-            case "min" | "max", [_, _]:
-                first, second = (self.scalar(self.evaluate(each)) for each in arguments)
-                lesser, greater = (second, first) if name == "min" else (first, second)
-                found = term("if", term("lt", lesser.term, greater.term), second.term, first.term)
-                return Value(found, first.annotation if first.annotation is second.annotation else NoneType)
-            case "isinstance", [node, classes] if (value := self.evaluate(node)).annotation is BaseException:
-                return Value(exceptions.is_instance(value.term, classes), bool)
+            case "abs" | "int" | "float", [node]:
+                number = self.evaluate(node)
+                if number.annotation in (bool, int, float):
+                    return Value(term(name, number.term), {"int": int, "float": float}.get(name, number.annotation))
+            case "min" | "max", [left, right]:
+                first = self.scalar(self.evaluate(left))
+                second = self.scalar(self.evaluate(right))
+                is_second = (
+                    term("lt", second.term, first.term) if name == "min" else term("lt", first.term, second.term)
+                )
+                annotation = first.annotation if first.annotation is second.annotation else UNKNOWN_SCALAR
+                return Value(term("if", is_second, second.term, first.term), annotation)
+            case "isinstance", [node, classes]:
+                error = self.evaluate(node)
+                if error.annotation is BaseException:
+                    return Value(exceptions.is_instance(error.term, classes), bool)
         raise Unsupported
 
-    def _container(self, node: Any) -> Value:
-        is_tuple = isinstance(node, ast.Tuple) or type(self.known(node)) is tuple
-        value = self.items(node) if is_tuple else self.evaluate(node)
-        if value.annotation not in (str, Any) and not get_origin(value.annotation):
-            raise Unsupported
-        return value
-
-    def _comparison(self, left: Any, operator: ast.cmpop, right: Any) -> Term:
+    def _comparison(self, left: ast.expr, operator: ast.cmpop, right: ast.expr) -> Term:
         match operator:
             case ast.Lt() | ast.LtE():
-                return term("lt" if isinstance(operator, ast.Lt) else "le", self._term(left), self._term(right))
+                return term("lt" if isinstance(operator, ast.Lt) else "le", self._scalar(left), self._scalar(right))
             case ast.Gt() | ast.GtE():
-                return term("lt" if isinstance(operator, ast.Gt) else "le", self._term(right), self._term(left))
+                return term("lt" if isinstance(operator, ast.Gt) else "le", self._scalar(right), self._scalar(left))
+            case ast.In() | ast.NotIn():
+                test = self._membership(left, right)
             case ast.Is() | ast.IsNot() if static_value(right) is None:
-                found = term("is_none", self.evaluate(left).term)
-            case ast.Eq() | ast.NotEq() | ast.Is() | ast.IsNot() if isinstance(member := self.known(right), enum.Enum):
-                found = term("eq", self.passed(left, type(member)).term, member)
-            case ast.Eq() | ast.NotEq() if isinstance(right, (ast.List, ast.Dict)):
-                found = term("eq", *(self.passed(each, Any).term for each in (left, right)))
-            case ast.Eq() | ast.NotEq():
-                found = term("eq", self._term(left), self._term(right))
-            case ast.In() | ast.NotIn() if isinstance((value := self.evaluate(left)).annotation, enum.EnumType):
-                found = term(
-                    "contains", self.converted(self.items(right), GenericAlias(list, value.annotation)).term, value.term
-                )
-            case ast.In() | ast.NotIn() if _is_searchable((whole := self._container(right)).annotation):
-                found = term("contains", whole.term, self._term(left))
+                test = term("is_none", self.evaluate(left).term)
             case _:
-                raise Unsupported
-        return term("not", found) if isinstance(operator, (ast.NotEq, ast.NotIn, ast.IsNot)) else found
+                test = self._equality(left, right, is_identity=isinstance(operator, (ast.Is, ast.IsNot)))
+        return term("not", test) if isinstance(operator, (ast.NotEq, ast.NotIn, ast.IsNot)) else test
 
-    def text(self, node: Any) -> Term:
-        """Returns an expression that must be a str."""
-        found = self.passed(node, str).term
-        if found.function not in ("str", "@constant") or found == NONE:
-            self.require(is_present(found))
-        return found
-
-    def mapping(self, node: Any) -> Value:
-        """Returns an expression that must be a dict."""
-        if get_origin((value := self.evaluate(node)).annotation) is not dict:
+    def _equality(self, left: ast.expr, right: ast.expr, is_identity: bool) -> Term:
+        member = self.known(right)
+        if isinstance(member, enum.Enum):
+            return term("eq", self.passed(left, type(member)).term, member)
+        if is_identity:
             raise Unsupported
-        return value
+        if isinstance(right, (ast.List, ast.Dict)):
+            return term("eq", self.passed(left, UNKNOWN_TYPE).term, self.passed(right, UNKNOWN_TYPE).term)
+        return term("eq", self._scalar(left), self._scalar(right))
 
-    def items(self, node: Any) -> Value:
-        """Returns a list for an expression whose items are only read."""
-        if type(known := self.known(node)) in (list, tuple):
-            return Value(bounded(constant(list(known))), list[Any])
-        match node:
-            case ast.Call(ast.Attribute(holder, "keys" | "values" | "items" as view), [], []):
-                value = self.mapping(holder)
-            case _:
-                value = self.evaluate(ast.List(node.elts, ast.Load()) if isinstance(node, ast.Tuple) else node)
-                view = "keys"
-        if get_origin(value.annotation) is list:
-            return value
-        if value.annotation is str and self.is_standalone:
-            return Value(term("array", value.term), list[str])
-        if get_origin(value.annotation) is not dict or not self.is_standalone:
+    def _membership(self, left: ast.expr, right: ast.expr) -> Term:
+        item = self.evaluate(left)
+        if isinstance(item.annotation, enum.EnumType):
+            return term("contains", self.converted(self.items(right), list_of(item.annotation)).term, item.term)
+        container = self._container(right)
+        if not (get_origin(container.annotation) is dict or is_json(container.annotation)):
             raise Unsupported
-        pair = get_args(value.annotation)
-        item = {"keys": str, "values": pair[1], "items": GenericAlias(tuple, pair)}[view]
-        return Value(term(view, value.term), GenericAlias(list, item), (CONTAINING, *value.variables))
+        return term("contains", container.term, self._scalar(left))
 
 
-def bound_arguments(signature: inspect.Signature, call: ast.Call) -> dict[str, Any]:
+def bound_arguments(signature: inspect.Signature, call: ast.Call) -> dict[str, ast.expr]:
     """Returns the expressions that a call gives to parameters. Raises Unsupported."""
-    if any(isinstance(each, ast.Starred) for each in call.args) or any(each.arg is None for each in call.keywords):
+    keywords = {keyword.arg: keyword.value for keyword in call.keywords if keyword.arg is not None}
+    if len(keywords) < len(call.keywords) or any(isinstance(argument, ast.Starred) for argument in call.args):
         raise Unsupported
     try:
-        return signature.bind(*call.args, **{str(each.arg): each.value for each in call.keywords}).arguments
+        return signature.bind(*call.args, **keywords).arguments
     except TypeError as error:
         raise Unsupported from error
 
 
-def _names_by_value(cls: Any) -> dict[str, str]:
+def _names_by_value(cls: enum.EnumType) -> dict[str, str]:
     """Returns the names of an enumeration's members by the texts of their values. Raises Unsupported."""
-    names = {str(each.value): each.name for each in cls if type(each.value) in (int, str)}
-    if len(names) < len(cls) or "None" in names:
+    members: list[enum.Enum] = list(cls)
+    names = {str(member.value): member.name for member in members if type(member.value) in (int, str)}
+    if len(names) < len(members) or "None" in names:
         raise Unsupported
     return names
 
 
-def _is_searchable(annotation: Any) -> bool:
-    return get_origin(annotation) is dict or is_json(annotation)
-
-
-def _has_dataclass(annotation: Any) -> bool:
+def _has_dataclass(annotation: Annotation) -> bool:
     return dataclasses.is_dataclass(annotation) or any(map(_has_dataclass, get_args(annotation)))

@@ -1,21 +1,31 @@
-"""Executes a plain `gather` or `each` of calls as threads of the contract (03/E-1133)."""
+"""Executes a plain `gather` or `each` of calls as threads of the contract (03/E-1133).
+
+    prices = await asyncio.gather(*(quote(item) for item in items))
+
+becomes a node that starts one thread for each item, and one that waits for them. The threads have a ThreadSpec of their
+own, with a copy of the node of `quote`. For `gather(a(), b())`, the index of a thread chooses its call.
+"""
 
 from __future__ import annotations
 
 import ast
 import asyncio
 import itertools
+from collections.abc import Mapping
 from functools import partial
 from types import GenericAlias, NoneType
-from typing import Any, get_args
+from typing import get_origin
 
 from littlehorse.definitions.spec_extensions import AT_ONCE, AWAITED, INDEX_VARIABLE
 from littlehorse.durable import primitives
-from littlehorse.durable.compiler.shortcuts.annotations import plain
-from littlehorse.durable.compiler.shortcuts.calls import Arrival, Operand, filled, inputs_of, passed, result, result_of
-from littlehorse.durable.compiler.shortcuts.conversions import Value
-from littlehorse.durable.compiler.shortcuts.paths import Path, Point, indexed
+from littlehorse.durable.compiler.shortcuts import calls
+from littlehorse.durable.compiler.shortcuts.annotations import UNKNOWN_TYPE, item_of, list_of, plain
+from littlehorse.durable.compiler.shortcuts.calls import Arrival, Input
+from littlehorse.durable.compiler.shortcuts.conversions import Conversions
+from littlehorse.durable.compiler.shortcuts.paths import Path, indexed
+from littlehorse.durable.compiler.shortcuts.points import HIDDEN, Point
 from littlehorse.durable.compiler.shortcuts.terms import (
+    NONE,
     Term,
     Unsupported,
     all_of,
@@ -25,99 +35,118 @@ from littlehorse.durable.compiler.shortcuts.terms import (
     term,
     variable,
 )
-from littlehorse.durable.compiler.spec.graph import START, Step
-from littlehorse.durable.compiler.spec.interfaces import local_of
-from littlehorse.durable.compiler.syntax.names import UNKNOWN, static_value
+from littlehorse.durable.compiler.shortcuts.values import Value
+from littlehorse.durable.compiler.spec.flow import ENTRY_NODE
+from littlehorse.durable.compiler.spec.graph import Step
+from littlehorse.durable.compiler.spec.variables import local_definition
+from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, static_callee, static_value
 from littlehorse.durable.compiler.syntax.trees import walk
-from littlehorse.durable.machine.operations import CHILD, TASK
+from littlehorse.durable.format.nodes import CHILD, TASK
 from littlehorse.model.wf_spec_pb2 import Node, ThreadSpec
 
-_THREADS_MAX, _AT_ONCE_MAX = 10_000, 1_024
-"""The server's limits for the threads of one node (03/E-441, E-1005)."""
+_THREADS_MAX = 10_000
+"""The server's limit for the threads of one node (03/E-441)."""
+_AT_ONCE_MAX = 1_024
+"""Its limit for those that run at the same time (03/E-1005)."""
 
-_ITEM_NODES = (ast.Name, ast.Attribute, ast.Constant, ast.JoinedStr, ast.FormattedValue, ast.Load)
+_ITEM_NODES = (ast.Name, ast.Attribute, ast.Constant, ast.JoinedStr, ast.FormattedValue)
 """What an argument that reads the item may consist of. A thread cannot leave a failed computation to a worker."""
 
+Position = tuple[int, int]
 
-def position_of(node: ast.expr) -> tuple[int, int]:
+
+def position_of(node: ast.expr) -> Position:
     """Returns the line and the column of an expression, which what replaces it has too."""
     return node.lineno, node.col_offset
 
 
 class FanOut:
-    """The threads of one await. `generators` are the generator expressions by their position. Raises Unsupported."""
+    """The threads of one await. Raises Unsupported.
+
+    `generators` are the generator expressions as they were before lowering, and `steps` the plain calls. Unless the
+    result `is_read`, the threads return nothing.
+    """
 
     def __init__(
-        self, pc: int, operand: Any, generators: dict[Any, Any], steps: dict[Any, Step], is_read: bool
+        self,
+        pc: int,
+        operand: ast.expr,
+        generators: Mapping[Position, ast.GeneratorExp],
+        steps: Mapping[ast.AST, Step],
+        is_read: bool,
     ) -> None:
-        self.name, self.awaited = f"{pc}-threads-INTERNAL", f"{pc}-gather-WAIT_FOR_THREADS"
-        self._pc, self._is_read, self._target = pc, is_read, ""
+        self.name = f"{pc}-threads-INTERNAL"
+        self.awaited = f"{pc}-gather-WAIT_FOR_THREADS"
+        self._pc = pc
+        self._is_read = is_read
+        self._generators = generators
         self._at_once: ast.expr = ast.Constant(_AT_ONCE_MAX)
-        callee, self._generators = static_value(getattr(operand, "func", None)), generators
         self._source: ast.expr | None = None
-        match operand:
-            case ast.Call(_, [ast.Starred(inner)], []) if callee is asyncio.gather:
-                calls = [self._element(inner)]
-            case ast.Call(_, [_, *_], []) if callee is asyncio.gather:
-                calls = operand.args
-            case ast.Call(_, [inner], [ast.keyword("at_once", limit)]) if callee is primitives.each:
-                calls, self._at_once = [self._element(inner)], limit
-            case _:
+        """What a comprehension iterates over."""
+        self._item = ""
+        """Its variable."""
+        self._steps: list[Step] = []
+        for call in self._calls_in(operand):
+            if call not in steps or steps[call].kind not in (TASK, CHILD):
                 raise Unsupported
-        self._steps = [steps[each] for each in calls if each in steps and steps[each].place.kind in (TASK, CHILD)]
-        if len(self._steps) < len(calls):
-            raise Unsupported
-        self._results = tuple(Any if each is NoneType else plain(each) for each in map(result_of, self._steps))
+            self._steps.append(steps[call])
+        results = map(calls.result_annotation, self._steps)
+        self._results = tuple(UNKNOWN_TYPE if result is NoneType else plain(result) for result in results)
         is_uniform = len(set(self._results)) == 1
-        self.annotation = GenericAlias(list, self._results[0]) if is_uniform else GenericAlias(tuple, self._results)
+        self.annotation = list_of(self._results[0]) if is_uniform else GenericAlias(tuple, self._results)
 
-    def _element(self, node: Any) -> Any:
+    def _calls_in(self, operand: ast.expr) -> list[ast.expr]:
+        callee = static_callee(operand)
+        match operand:
+            case ast.Call(_, [ast.Starred(comprehension)], []) if callee is asyncio.gather:
+                return [self._element(comprehension)]
+            case ast.Call(_, [_, *_] as listed, []) if callee is asyncio.gather:
+                return list(listed)
+            case ast.Call(_, [comprehension], [ast.keyword("at_once", limit)]) if callee is primitives.each:
+                self._at_once = limit
+                return [self._element(comprehension)]
+        raise Unsupported
+
+    def _element(self, node: ast.expr) -> ast.expr:
+        """Returns the call in a comprehension with one plain loop, and notes that loop."""
         match node:
-            case ast.ListComp(element, [loop]) | ast.GeneratorExp(element, [loop]) if not (loop.ifs or loop.is_async):
-                if isinstance(loop.target, ast.Name):
-                    self._source, self._target = loop.iter, loop.target.id
+            case ast.ListComp(element, [loop]) | ast.GeneratorExp(element, [loop]):
+                if isinstance(loop.target, ast.Name) and not (loop.ifs or loop.is_async):
+                    self._source = loop.iter
+                    self._item = loop.target.id
                     return element
-            case ast.Call(_, [ast.Call(_, [source])]) if generator := self._generators.get(position_of(node)):
-                element, self._source = self._element(generator), source  # lowering has made a function of it
+            case ast.Call(_, [ast.Call(_, [source])]) if position_of(node) in self._generators:
+                element = self._element(self._generators[position_of(node)])  # lowering has made a function of it
+                self._source = source
                 return element
         raise Unsupported
 
-    def result(self, path: Path) -> Value:
+    def result(self, path: Conversions) -> Value:
         """Returns the list of the results."""
-        found, results = output(self.awaited), () if self._source else self._results
-        parts = tuple(path.part(term("getitem", found, index), each, ()) for index, each in enumerate(results))
-        return Value(found, self.annotation if self.annotation.__origin__ is list else tuple, (), parts)
+        results = output(self.awaited)
+        known = () if self._source else self._results
+        parts = tuple(path.part(term("getitem", results, index), part, ()) for index, part in enumerate(known))
+        return Value(results, self.annotation if get_origin(self.annotation) is list else tuple, (), parts)
 
     def enter(self, arrival: Arrival) -> None:
-        """Prepares the nodes and the ThreadSpec. Its nodes have the names of those that a worker would use."""
-        path, index = arrival.path, f"{INDEX_VARIABLE}{self._pc}"
-        inner, iterable = Path(path.variables, Point(0, {})), term("list", *range(len(self._steps)))
-        if self._source is not None:
-            source, iterable = path.items(self._source), variable(items := f"_@items{self._pc}")
-            path.require(term("le", term("len", source.term), _THREADS_MAX))
-            annotation = get_args(source.annotation)[0]
-            if annotation is float and not isinstance(self._source, ast.Name):  # a model would convert its ints
-                raise Unsupported
-            arrival.writes[items] = indexed(source)
-            item = term("getitem", iterable, variable(index))
-            inner.values[self._target] = Value(item, plain(annotation))
-        thread = ThreadSpec(variable_defs=[local_of(index, int, False)], nodes={START: Node(entrypoint={})})
+        """Prepares the nodes and the ThreadSpec."""
+        index = f"{INDEX_VARIABLE}{self._pc}"
+        inside = Path(arrival.path.variables, Point(0, {}))
+        if self._source is None:
+            iterable = term("list", *range(len(self._steps)))
+        else:
+            iterable, annotation = self._store_items(self._source, arrival)
+            inside.values[self._item] = Value(term("getitem", iterable, variable(index)), annotation)
+        thread = ThreadSpec(variable_defs=[local_definition(index, int)], nodes={ENTRY_NODE: Node(entrypoint={})})
         for number, step in enumerate(self._steps):
             is_chosen = None if self._source else message(term("eq", variable(index), number))
-            thread.nodes[START].outgoing_edges.add(sink_node_name=step.name, condition=is_chosen)
-            terms = {name: self._operand(arrival, inner, *each) for name, each in inputs_of(step).items()}
-            for name, sink in itertools.pairwise(
-                dict.fromkeys((step.name, step.awaited, end := f"{number}-exit-EXIT"))
-            ):
-                (node := thread.nodes[name]).CopyFrom(filled(arrival.graph.thread.nodes[name], terms))
-                del node.failure_handlers[:], node.outgoing_edges[:]
-                node.outgoing_edges.add(sink_node_name=sink)
-            content = result(step, inner).term if self._is_read else constant(None)
-            thread.nodes[end].exit.return_content.CopyFrom(message(content))
-        arrival.threads[name := f"gather-{self._pc}"] = thread
+            thread.nodes[ENTRY_NODE].outgoing_edges.add(sink_node_name=step.name, condition=is_chosen)
+            self._add_nodes(thread, step, f"{number}-exit-EXIT", arrival, inside)
+        thread_name = f"gather-{self._pc}"
+        arrival.threads[thread_name] = thread
         limit = {AT_ONCE: message(self._limit(arrival))}
         arrival.nodes[self.name] = Node(
-            start_multiple_threads={"thread_spec_name": name, "iterable": message(iterable), "variables": limit},
+            start_multiple_threads={"thread_spec_name": thread_name, "iterable": message(iterable), "variables": limit},
             outgoing_edges=[{"sink_node_name": self.awaited}],
         )
         arrival.nodes[self.awaited] = Node(
@@ -125,20 +154,47 @@ class FanOut:
             failure_handlers=[{"specific_failure": AWAITED}],
         )
 
-    def _limit(self, arrival: Arrival) -> Term:
-        if (known := static_value(self._at_once)) is not UNKNOWN:
-            arrival.path.require(constant(known in range(1, _AT_ONCE_MAX + 1)))
-            return constant(int(known))
-        found = passed(self._at_once, int, arrival.path)
-        arrival.path.require(all_of([term("le", 1, found), term("le", found, _AT_ONCE_MAX)]))
-        return arrival.operand(partial(passed, self._at_once, int), has_outputs=False)
-
-    def _operand(self, arrival: Arrival, inner: Path, expression: Any, operand: Operand) -> Term:
-        parts = list(walk(expression))
-        if not any(isinstance(each, ast.Name) and each.id == self._target for each in parts):
-            return arrival.operand(operand, has_outputs=False)
-        if not all(isinstance(each, _ITEM_NODES) for each in parts):
+    def _store_items(self, source: ast.expr, arrival: Arrival) -> tuple[Term, object]:
+        """Has the edge write the items to a hidden variable. Returns that, and the plain annotation of an item."""
+        items = arrival.path.items(source)
+        arrival.path.require(term("le", term("len", items.term), _THREADS_MAX))
+        annotation = item_of(items.annotation)
+        if annotation is float and not isinstance(source, ast.Name):  # a model would convert its ints
             raise Unsupported
-        for each in (it for it in parts if isinstance(it, ast.Name) and it.id != self._target):
-            arrival.path.require(term("ok", arrival.path.evaluate(each).term))
-        return operand(inner)
+        name = f"{HIDDEN}items{self._pc}"
+        arrival.writes[name] = indexed(items)
+        return variable(name), plain(annotation)
+
+    def _add_nodes(self, thread: ThreadSpec, step: Step, end: str, arrival: Arrival, inside: Path) -> None:
+        """Adds copies of the nodes of a call, under the names that a worker would use, and an exit."""
+        inputs = {name: self._argument(given, arrival, inside) for name, given in calls.inputs_of(step).items()}
+        for name, successor in itertools.pairwise(dict.fromkeys((step.name, step.awaited, end))):
+            node = thread.nodes[name]
+            node.CopyFrom(calls.with_inputs(arrival.graph.thread.nodes[name], inputs))
+            del node.failure_handlers[:]
+            del node.outgoing_edges[:]
+            node.outgoing_edges.add(sink_node_name=successor)
+        content = calls.result(step, inside).term if self._is_read else NONE
+        thread.nodes[end].exit.return_content.CopyFrom(message(content))
+
+    def _argument(self, given: Input, arrival: Arrival, inside: Path) -> Term:
+        parts = walk(given.expression)
+        names = [part for part in parts if isinstance(part, ast.Name)]
+        if all(name.id != self._item for name in names):
+            return arrival.operand(given.operand, has_outputs=False)
+        if not all(isinstance(part, _ITEM_NODES) for part in parts):
+            raise Unsupported
+        for name in names:
+            if name.id != self._item:
+                arrival.path.require(term("ok", arrival.path.evaluate(name).term))
+        return given.operand(inside)
+
+    def _limit(self, arrival: Arrival) -> Term:
+        known = static_value(self._at_once)
+        if known is not UNKNOWN:
+            if not isinstance(known, (int, float)) or known not in range(1, _AT_ONCE_MAX + 1):
+                raise Unsupported
+            return constant(int(known))
+        limit = calls.passed(self._at_once, int, arrival.path)
+        arrival.path.require(all_of([term("le", 1, limit), term("le", limit, _AT_ONCE_MAX)]))
+        return arrival.operand(partial(calls.passed, self._at_once, int), has_outputs=False)

@@ -1,84 +1,118 @@
-"""Raises exceptions and leaves `try` statements symbolically, as `machine/frames.py` does (03/E-1190 to E-1192)."""
+"""Raises exceptions and leaves `try` statements symbolically, as `machine/frames.py` does (03/E-1190 to E-1192).
+
+    try:
+        return await charge()       # both the result and an exception lead through the `finally` block
+    finally:
+        await release()             # while this waits, the server must remember which of the two it was
+
+A handler that is running at a point has the shape of the action that it has interrupted in one hidden variable, and the
+exception or the result in another. The end of the handler divides the path by that shape.
+"""
 
 from __future__ import annotations
 
 import ast
 import json
-from typing import Any
+from typing import NamedTuple, Self
 
 from littlehorse.definitions.spec_extensions import ACTION_VARIABLE, CANCELLING, OPERAND_VARIABLE
 from littlehorse.durable.compiler.shortcuts import exceptions
-from littlehorse.durable.compiler.shortcuts.conversions import Value
-from littlehorse.durable.compiler.shortcuts.paths import Locals, Path, Point
+from littlehorse.durable.compiler.shortcuts.annotations import UNKNOWN_TYPE
+from littlehorse.durable.compiler.shortcuts.paths import Path
+from littlehorse.durable.compiler.shortcuts.points import Action, Locals, Point
 from littlehorse.durable.compiler.shortcuts.terms import FALSE, NONE, Term, Unsupported, constant, term, variable
-from littlehorse.durable.compiler.syntax.names import static_value
+from littlehorse.durable.compiler.shortcuts.values import Value
+from littlehorse.durable.compiler.spec.annotations import Annotation
+from littlehorse.durable.compiler.syntax.resolution import static_value
 
-Action = tuple[Any, ...]
-"""As in `machine/frames.py`, with a term for an exception or a result."""
+
+class Deferral(NamedTuple):
+    """How a path changes `CANCELLING`, which counts the handlers entered since a cancellation was deferred."""
+
+    minimum: int = 0
+    change: int = 0
 
 
-def _shape(action: Action) -> Action:
-    return action if action[0] == "jump" else action[:1]
+def _shape_text(action: Action) -> str:
+    """Returns what the hidden variable of an action holds, which is its form in a frame without the operand."""
+    return json.dumps([action.kind, action.block, action.depth] if action.kind == "jump" else [action.kind])
 
 
 class Route(Path):
-    """A path that may enter and leave handlers.
-
-    `deferral` says how it changes `CANCELLING`: to at least its first number, by adding the second. It is None once the
-    path has raised the cancellation.
-    """
+    """A path that may enter and leave handlers."""
 
     def __init__(self, variables: Locals, start: Point) -> None:
         super().__init__(variables, start)
         self.actions: dict[int, Action] = {}
         """What the handlers that it has entered have interrupted, by their places in `handlers`."""
-        self.deferral: tuple[int, int] | None = (0, 0)
+        self.deferral: Deferral | None = Deferral()
+        """None once it has raised the cancellation."""
 
-    def evaluate(self, node: Any, expected: Any = Any) -> Value:
+    def fork(self) -> Self:
+        """Returns a copy that continues by itself."""
+        other = super().fork()
+        other.actions = self.actions.copy()
+        return other
+
+    def evaluate(self, node: ast.expr, expected: Annotation = UNKNOWN_TYPE) -> Value:
         """Also evaluates what lowered `except` clauses call."""
         match node:
             case ast.Call(ast.Attribute(ast.Name("_rt_"), "exception")):
-                return Value(self._current(), BaseException)
+                return Value(self._current_error(), BaseException)
             case ast.Call(ast.Attribute(ast.Name("_rt_"), "is_caught"), [classes]):
-                return Value(exceptions.is_instance(self._current(), classes), bool)
+                return Value(exceptions.is_instance(self._current_error(), classes), bool)
         return super().evaluate(node, expected)
 
     def _running(self) -> list[int]:
         """Returns the places of the running handlers, the innermost first."""
-        return [at for at, (_, label) in reversed(list(enumerate(self.handlers))) if label is None]
+        return [place for place in reversed(range(len(self.handlers))) if self.handlers[place][0] == "interrupted"]
 
-    def _possible(self, at: int) -> list[Action]:
-        operand = variable(f"{OPERAND_VARIABLE}{at}")
-        stored = [it if it[0] == "jump" else (*it, operand) for it in sorted(self.start.actions.get(at, ()))]
-        return [self.actions[at]] if at in self.actions else stored
+    def _possible(self, place: int) -> list[Action]:
+        """Returns the actions that a running handler may have interrupted."""
+        if place in self.actions:
+            return [self.actions[place]]
+        operand = variable(f"{OPERAND_VARIABLE}{place}")
+        shapes = sorted(self.start.actions.get(place, ()))
+        return [shape if shape.kind == "jump" else shape._replace(operand=operand) for shape in shapes]
 
     def cases(self, statement: ast.stmt) -> list[Route]:
         """Divides the path by what a handler has interrupted, if a `raise` or the end of a handler depends on that."""
-        relevant, found = self._running()[: None if isinstance(statement, ast.Raise) else 1], []
-        for at in [each for each in relevant if len(self._possible(each)) > 1][:1]:
-            for action in self._possible(at):
-                found.append(other := self.fork())
-                other.require(term("eq", variable(f"{ACTION_VARIABLE}{at}"), json.dumps(_shape(action))))
-                other.actions[at] = action
-        return found
+        relevant = self._running() if isinstance(statement, ast.Raise) else self._running()[:1]
+        place = next((place for place in relevant if len(self._possible(place)) > 1), None)
+        if place is None:
+            return []
+        cases: list[Route] = []
+        for action in self._possible(place):
+            case = self.fork()
+            case.require(term("eq", variable(f"{ACTION_VARIABLE}{place}"), _shape_text(action)))
+            case.actions[place] = action
+            cases.append(case)
+        return cases
 
-    def interrupted(self, at: int) -> Action:
+    def interrupted(self, place: int) -> Action:
         """Returns the action that a running handler has interrupted."""
-        if len(actions := self._possible(at)) != 1:
+        actions = self._possible(place)
+        if len(actions) != 1:
             raise Unsupported
         return actions[0]
 
-    def _handled(self) -> Term | None:
+    def _handled_error(self) -> Term | None:
         """Returns the exception that is being handled."""
-        return next((action[1] for action in map(self.interrupted, self._running()) if action[0] == "raise"), None)
+        for place in self._running():
+            action = self.interrupted(place)
+            if action.kind == "raise":
+                return action.operand
+        return None
 
-    def _current(self) -> Term:
-        if (error := self._handled()) is None:
+    def _current_error(self) -> Term:
+        error = self._handled_error()
+        if error is None:
             raise Unsupported
         return error
 
     def _error(self, node: ast.expr) -> Term:
-        if (value := self.evaluate(node)).annotation is not BaseException:
+        value = self.evaluate(node)
+        if value.annotation is not BaseException:
             raise Unsupported
         return value.term
 
@@ -86,57 +120,66 @@ class Route(Path):
         """Returns the exception of a `raise` statement, which has the number of a place."""
         match statement.exc:
             case None:
-                return self._current()
+                return self._current_error()
             case ast.Name(name) if name in self.variables.errors and statement.cause is None:
                 return self._error(statement.exc)
             case ast.Call(callee, arguments, []):
-                scalars = [self.scalar(self.evaluate(each)).term for each in arguments]
-                failure = exceptions.created(static_value(callee), scalars)
+                failure = exceptions.created(static_value(callee), list(map(self._scalar, arguments)))
             case cls:
                 failure = exceptions.created(static_value(cls), [])
         if statement.cause is not None and static_value(statement.cause) is not None:
             failure = exceptions.linked(failure, "__cause__", self._error(statement.cause))
-        elif (context := self._handled()) is not None:
-            failure = exceptions.linked(failure, "__context__", context)
+        else:
+            context = self._handled_error()
+            if context is not None:
+                failure = exceptions.linked(failure, "__context__", context)
         return constant(failure | {"place": place})
 
     def unwind(self, action: Action) -> int | None:
         """Leaves `try` statements for an action. Returns the block of the handler that interrupts it, if any."""
-        while len(self.handlers) > (action[2] if action[0] == "jump" else 0):
-            (kind, label), self.handlers = self.handlers[-1], self.handlers[:-1]
-            if kind == "finally" or (kind == "except" and action[0] == "raise"):
+        while len(self.handlers) > action.depth:
+            kind, block = self.handlers[-1]
+            self.handlers = self.handlers[:-1]
+            if kind == "finally" or (kind == "except" and action.kind == "raise"):
                 if not self.is_standalone:
                     raise Unsupported
                 self.actions[len(self.handlers)] = action
                 self.handlers += (("interrupted", None),)
                 self._count_handlers(1)
-                return label
+                return block
             if kind == "interrupted":
                 self._count_handlers(-1)
         return None
 
     def _count_handlers(self, change: int) -> None:
-        self.deferral = self.deferral and (max(0, self.deferral[0] + change), self.deferral[1] + change)
+        if self.deferral is not None:
+            self.deferral = Deferral(max(0, self.deferral.minimum + change), self.deferral.change + change)
 
     def is_cancelled(self) -> Term:
         """Returns whether the next await is cancelled, because the work that a cancellation has met has succeeded."""
-        if not self.is_standalone or self.deferral is None or self.deferral[0]:
+        if not self.is_standalone or self.deferral is None or self.deferral.minimum:
             return FALSE
-        return term("contains", list(range(1 - self.deferral[1])), variable(CANCELLING))
+        return term("contains", list(range(1 - self.deferral.change)), variable(CANCELLING))
 
     def handler_writes(self, sink: Point) -> dict[str, Term]:
         """Returns the hidden variables for the handlers that run at a point, and tells the point of their actions."""
         writes: dict[str, Term] = {}
-        for at in self._running() if self.is_standalone else ():
-            if (action := self.actions.get(at)) is None:
-                sink.actions.setdefault(at, set()).update(self.start.actions.get(at, ()))
+        if not self.is_standalone:
+            return writes
+        for place in self._running():
+            shapes = sink.actions.setdefault(place, set())
+            action = self.actions.get(place)
+            if action is None:  # it was running at the start already
+                shapes.update(self.start.actions.get(place, ()))
                 continue
-            sink.actions.setdefault(at, set()).add(_shape(action))
-            writes[f"{ACTION_VARIABLE}{at}"] = constant(json.dumps(_shape(action)))
-            writes |= {} if action[0] == "jump" else {f"{OPERAND_VARIABLE}{at}": action[1]}
+            shapes.add(action.shape)
+            writes[f"{ACTION_VARIABLE}{place}"] = constant(_shape_text(action))
+            if action.kind != "jump":
+                writes[f"{OPERAND_VARIABLE}{place}"] = action.operand
         if self.deferral is None:
             writes[CANCELLING] = NONE
-        elif self.is_standalone and self.deferral != (0, 0):
-            least, count = self.deferral[0], term("add", variable(CANCELLING), self.deferral[1])
-            writes[CANCELLING] = term("if", term("ok", count), term("if", term("lt", count, least), least, count), None)
+        elif self.deferral != Deferral():
+            count = term("add", variable(CANCELLING), self.deferral.change)
+            limited = term("if", term("lt", count, self.deferral.minimum), self.deferral.minimum, count)
+            writes[CANCELLING] = term("if", term("ok", count), limited, None)  # null means that nothing is deferred
         return writes

@@ -1,4 +1,13 @@
-"""Moves the parts of expressions that need statements before their statement: comprehensions and calls of helpers."""
+"""Moves the parts of expressions that need statements before their statement: comprehensions and calls of helpers.
+
+    total = 1 + await fee(order)            _order_0_ = order
+                                            while True:
+    async def fee(order):                       _result_1_ = await quote(_order_0_.weight)
+        return await quote(order.weight)        break
+                                            total = 1 + _result_1_
+
+The body of a helper stands in a loop, so that its `return` statements can leave it as `break`.
+"""
 
 from __future__ import annotations
 
@@ -6,170 +15,271 @@ import ast
 import asyncio
 import contextlib
 import inspect
-from typing import Any
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from littlehorse.durable import primitives
-from littlehorse.durable.compiler.freezing.freezer import Freezer, Unit
+from littlehorse.durable.compiler.freezing.freezer import Freezer
 from littlehorse.durable.compiler.lowering.comprehensions import inside_loops, loops_of
 from littlehorse.durable.compiler.shortcuts.expressions import bound_arguments
-from littlehorse.durable.compiler.shortcuts.terms import Unsupported
+from littlehorse.durable.compiler.shortcuts.terms import SCALARS, Unsupported
+from littlehorse.durable.compiler.spec.annotations import Annotation
 from littlehorse.durable.compiler.syntax.names import (
-    SCOPES,
+    Comprehension,
+    Definition,
+    NamedFunction,
     local_names,
     loop_variables,
     names_in,
     own_nodes,
-    static_value,
     suspends,
 )
-from littlehorse.durable.compiler.syntax.templates import expression, statements
-from littlehorse.durable.compiler.syntax.trees import Transformer, copied, operands, walk, with_replaced
+from littlehorse.durable.compiler.syntax.resolution import static_callee
+from littlehorse.durable.compiler.syntax.templates import expression, statement, statements
+from littlehorse.durable.compiler.syntax.trees import (
+    NodeT,
+    Replacement,
+    Transformer,
+    copied,
+    operands,
+    replace_children,
+    walk,
+)
 
 _HELPERS_MAX = 200
 """Number of calls that are replaced. Helpers that call each other several times multiply."""
 
-_EAGER: dict[type, int | None] = {ast.BoolOp: 1, ast.IfExp: 1, ast.Compare: 2} | dict.fromkeys((
+_EAGER = (
     ast.Await, ast.Call, ast.keyword, ast.BinOp, ast.UnaryOp, ast.Attribute, ast.Subscript, ast.List, ast.Tuple,
     ast.JoinedStr, ast.FormattedValue,
-))  # fmt: skip
-"""The number of parts that an expression evaluates in any case, from left to right; None for all."""
+)  # fmt: skip
+"""The nodes that evaluate all their operands, from left to right."""
+_PARTLY_EAGER: dict[type, int] = {ast.BoolOp: 1, ast.IfExp: 1, ast.Compare: 2}
+"""Others, with the number of operands that they evaluate in any case."""
 
 _REDUCTIONS = {
     id(sum): ("R = 0", "R += V"),
     id(any): ("R = False", "if V: R = True; break"),
     id(all): ("R = True", "if not V: R = False; break"),
 }
-
-Hoisted = tuple[list[Any], Any]
-"""Statements, and the expression that remains after them."""
+"""The start of each, and its step for a value."""
 
 
-def _renamed(node: Any, names: dict[str, str]) -> Any:
-    """Returns a copy of a tree, with the attributes of its nodes, in which some variables have other names."""
-    other = copied(node)
-    for each in (it for root in (other if isinstance(other, list) else [other]) for it in walk(root)):
-        if key := {ast.Name: "id", ast.ExceptHandler: "name", ast.MatchAs: "name"}.get(type(each)):
-            vars(each)[key] = names.get(vars(each)[key], vars(each)[key])
-    return other
+@dataclass
+class Expansion:
+    """What later passes must know of the rewritten function."""
+
+    variables: list[str] = field(default_factory=list)
+    """The new ones."""
+    moved: set[str] = field(default_factory=set)
+    """Those of them that take an object from a variable, or give it to one, which is then the only one in use."""
+    outer_breaks: dict[ast.AST, int] = field(default_factory=dict)
+    """The `break` statements that stand for a `return`, with the number of the helper's own loops around them."""
+    inlined_calls: dict[ast.AST, tuple[int, ...]] = field(default_factory=dict)
+    """The calls inside helpers, with the lines that have called these, outermost first."""
+    sums: set[ast.AST] = field(default_factory=set)
+    """The statements `result += value` that stand for `sum`."""
+    iterations: dict[ast.AST, tuple[Annotation, ...]] = field(default_factory=dict)
+    """The expressions `items[index]` that stand for an iteration, with the kinds of values that iterate like that."""
+
+
+class Hoisted(NamedTuple):
+    """Statements, and the expression that remains after them."""
+
+    statements: list[ast.stmt]
+    rest: ast.expr
+
+
+def _renamed(tree: NodeT, names: Mapping[str, str]) -> NodeT:
+    """Returns a copy of a tree in which some variables have other names."""
+    tree = copied(tree)
+    for node in walk(tree):
+        if isinstance(node, ast.Name):
+            node.id = names.get(node.id, node.id)
+        elif isinstance(node, (ast.ExceptHandler, ast.MatchAs)) and node.name:
+            node.name = names.get(node.name, node.name)
+    return tree
 
 
 class Hoisting(Transformer):
-    """The part of the expansion that handles expressions. `variables` are the new ones."""
+    """The part of the expansion that handles expressions. Its subclass visits the statements."""
 
-    def __init__(self, freezer: Freezer) -> None:
-        self._freezer, self._main, self._line = freezer, freezer.main, 0
-        self.variables: list[str] = []
-        self.moved: set[str] = set()
-        """Those of them that take an object from a variable, or give it to one, which is then the only one in use."""
-        self._callers, self._inlined = [self._main], list[Unit]()
+    def __init__(self, freezer: Freezer, function: NamedFunction) -> None:
+        self.expansion = Expansion()
+        self.inlined: list[NamedFunction] = []
+        """The helper of each call that was replaced."""
+        self._freezer = freezer
+        self._callers = [function]
+        self._line = 0
+        """That of the current statement."""
+        self._helper_loops: set[ast.AST] = set()
 
     def _variable(self, name: str) -> str:
-        self.variables.append(f"_{name.strip('_')}_{len(self.variables)}_")
-        return self.variables[-1]
+        """Adds a variable to the function, and returns its name."""
+        variables = self.expansion.variables
+        variables.append(f"_{name.strip('_')}_{len(variables)}_")
+        return variables[-1]
 
-    def _result(self, *body: ast.stmt) -> str:
+    def _result_variable(self, *body: ast.stmt) -> str:
+        """Adds the variable for the result of some statements."""
         name = self._variable("result")
-        if not any(getattr(each, "finalbody", None) for each in own_nodes(*body)):  # it may change a returned object
-            self.moved.add(name)
+        tries = [node for node in own_nodes(*body) if isinstance(node, (ast.Try, ast.TryStar))]
+        if not any(node.finalbody for node in tries):  # it may change a returned object
+            self.expansion.moved.add(name)
         return name
 
-    def hoisted(self, node: Any, is_first: bool = True) -> Hoisted:
+    def _hoisted(self, node: ast.expr, is_first: bool = True) -> Hoisted:
         """Takes the first such part out of an expression, unless an await precedes it. Raises Unsupported."""
         with contextlib.suppress(Unsupported):
             return self._whole(node, is_first)
-        callee = static_value(getattr(node, "func", None))
-        for at, child in enumerate(operands(node)[: 0 if callee is primitives.each else _EAGER.get(type(node), 0)]):
+        return Hoisted(self._hoist_operand(node, is_first), node)
+
+    def _hoist_operand(self, node: ast.expr | ast.keyword, is_first: bool) -> list[ast.stmt]:
+        """Does the same in place for the operands of a node."""
+        eager = operands(node) if isinstance(node, _EAGER) else operands(node)[: _PARTLY_EAGER.get(type(node), 0)]
+        if static_callee(node) is primitives.each:
+            raise Unsupported
+        for index, operand in enumerate(eager):
             with contextlib.suppress(Unsupported):
-                body, rest = self.hoisted(child, is_first and not at)
-                return body, with_replaced(node, {child: rest})
-            if suspends(child):
+                if isinstance(operand, ast.keyword):
+                    return self._hoist_operand(operand, is_first and not index)
+                hoisted = self._hoisted(operand, is_first and not index)
+                replace_children(node, {operand: hoisted.rest})
+                return hoisted.statements
+            if suspends(operand):
                 break
         raise Unsupported
 
-    def _whole(self, node: Any, is_first: bool) -> Hoisted:
+    def _whole(self, node: ast.expr, is_first: bool) -> Hoisted:
+        """Replaces an expression itself. It `is_first` if nothing is evaluated before it."""
+        callee = static_callee(node)
         match node:
             case ast.NamedExpr(ast.Name(name), value) if is_first:
-                return statements("N = V", node, N=name, V=value), expression(name, node)
+                return Hoisted(statements("N = V", node, N=name, V=value), expression(name, node))
             case ast.ListComp() | ast.DictComp():
-                inner, result = self._own_variables(node), self._result()
-                start = statements("R = []" if isinstance(inner, ast.ListComp) else "R = {}", node, R=result)
-                key = self._variable("key") if isinstance(inner, ast.DictComp) else ""
-                return start + loops_of(inner, _out_=result, _key_=key), expression(result, node)
-            case ast.Call(callee, [items], []) if templates := _REDUCTIONS.get(id(static_value(callee))):
-                items = items if isinstance(items, ast.GeneratorExp) else expression("(x for x in I)", node, I=items)
-                if len(items.generators) > 1 or suspends(items.elt, *items.generators[0].ifs):
-                    raise Unsupported
-                inner, result = self._own_variables(items), self._variable("result")
-                start, step = (statements(each, node, R=result, V=inner.elt) for each in templates)
-                vars(step[0])["is_sum_"] = static_value(callee) is sum
-                return start + inside_loops(inner, step), expression(result, node)
-            case ast.Call(f, [ast.Starred(calls)], []) | ast.Call(f, [calls], [_]) if (
-                static_value(f) is asyncio.gather or static_value(f) is primitives.each
+                return self._comprehension(node)
+            case ast.Call(_, [items], []) if id(callee) in _REDUCTIONS:
+                return self._reduction(node, items)
+            case ast.Call(_, [ast.Starred(calls)], []) | ast.Call(_, [calls], [_]) if (
+                callee is asyncio.gather or callee is primitives.each
             ):
-                return self._arguments(calls), node
-            case ast.Await(ast.Call(callee) as call) if inspect.iscoroutinefunction(function := static_value(callee)):
-                return self._call(function, call)
+                return Hoisted(self._fan_out_arguments(calls), node)
+            case ast.Await(ast.Call() as call) if inspect.iscoroutinefunction(static_callee(call)):
+                return self._inline(call)
         raise Unsupported
 
-    def _own_variables(self, node: Any) -> Any:
+    def _with_own_variables(self, node: Comprehension) -> Comprehension:
         """Returns a copy of a comprehension whose variables are new ones of the function."""
-        if any(each.is_async for each in node.generators):
+        if any(loop.is_async for loop in node.generators):
             raise Unsupported
-        inner = _renamed(node, {name: self._variable(name) for name in loop_variables(node)})
-        inner.generators[0].iter = node.generators[0].iter
-        return inner
+        renamed = _renamed(node, {name: self._variable(name) for name in loop_variables(node)})
+        renamed.generators[0].iter = node.generators[0].iter
+        return renamed
 
-    def _arguments(self, calls: Any) -> list[Any]:
+    def _comprehension(self, node: ast.ListComp | ast.DictComp) -> Hoisted:
+        renamed = self._with_own_variables(node)
+        result = self._result_variable()
+        if isinstance(node, ast.ListComp):
+            body = statements("R = []", node, R=result) + loops_of(renamed, result)
+        else:
+            body = statements("R = {}", node, R=result) + loops_of(renamed, result, self._variable("key"))
+        return Hoisted(body, expression(result, node))
+
+    def _reduction(self, call: ast.Call, items: ast.expr) -> Hoisted:
+        """Replaces `sum`, `any` or `all` by a loop."""
+        if not isinstance(items, ast.GeneratorExp):
+            items = expression("(x for x in I)", call, I=items)
+        assert isinstance(items, ast.GeneratorExp)
+        if len(items.generators) > 1 or suspends(items.elt, *items.generators[0].ifs):
+            raise Unsupported
+        renamed = self._with_own_variables(items)
+        assert isinstance(renamed, ast.GeneratorExp)
+        result = self._variable("result")
+        start, step = (statement(text, call, R=result, V=renamed.elt) for text in _REDUCTIONS[id(static_callee(call))])
+        if static_callee(call) is sum:
+            self.expansion.sums.add(step)
+        return Hoisted([start, *inside_loops(renamed, [step])], expression(result, call))
+
+    def _fan_out_arguments(self, calls: ast.expr) -> list[ast.stmt]:
         """Has a fan-out take the one argument that varies from a list, unless its threads can compute that."""
         if not isinstance(calls, (ast.ListComp, ast.GeneratorExp)) or not isinstance(calls.elt, ast.Call):
             raise Unsupported
-        loops, arguments = calls.generators, calls.elt.args
-        parts = [*arguments, *calls.elt.keywords]
-        varying = [each for each in parts if set(names_in([each])) & set(loop_variables(calls))]
-        is_simple = all(isinstance(each, (ast.Name, ast.Attribute)) for each in (loops[0].iter, *varying))
-        if len(varying) != 1 or varying[0] not in arguments or (is_simple and len(loops) == 1 and not loops[0].ifs):
+        loops = calls.generators
+        arguments = calls.elt.args
+        variables = set(loop_variables(calls))
+        varying = [part for part in (*arguments, *calls.elt.keywords) if variables.intersection(names_in([part]))]
+        if len(varying) != 1 or not isinstance(varying[0], ast.expr):
             raise Unsupported
-        listed, name = ast.copy_location(ast.ListComp(varying[0], loops), calls), self._variable("arguments")
-        plain = expression("[ITEM for ITEM in N]", calls, N=name, ITEM="_item_")
-        arguments[arguments.index(varying[0])], calls.generators = plain.elt, plain.generators
-        return statements("N = V", calls, N=name, V=listed)
+        are_paths = all(isinstance(part, (ast.Name, ast.Attribute)) for part in (loops[0].iter, varying[0]))
+        if are_paths and len(loops) == 1 and not loops[0].ifs:
+            raise Unsupported
+        name = self._variable("arguments")
+        listing = statements("N = V", calls, N=name, V=ast.copy_location(ast.ListComp(varying[0], loops), calls))
+        over_list = expression("[_item_ for _item_ in N]", calls, N=name)
+        assert isinstance(over_list, ast.ListComp)
+        arguments[arguments.index(varying[0])] = over_list.elt
+        calls.generators = over_list.generators
+        return listing
 
-    def _call(self, function: Any, call: ast.Call) -> Hoisted:
-        unit = next((it for it in self._freezer.units if it.value is function and it.tree), self._main)
-        if unit in self._callers or len(self._inlined) > _HELPERS_MAX or unit.tree.args.vararg or unit.tree.args.kwarg:
+    def _helper(self, function: object) -> NamedFunction:
+        """Returns the definition of a helper that can be inlined. Raises Unsupported."""
+        unit = next((unit for unit in self._freezer.units if unit.value is function and unit.tree), None)
+        if unit is None or unit.namespace != self._freezer.main.namespace or not isinstance(unit.tree, NamedFunction):
             raise Unsupported
-        has_scopes = any(isinstance(each, SCOPES) for each in own_nodes(*unit.tree.body))
-        if has_scopes or unit.stored["namespace"] != self._main.stored["namespace"]:
+        helper = unit.tree
+        if helper in self._callers or len(self.inlined) > _HELPERS_MAX or helper.args.vararg or helper.args.kwarg:
             raise Unsupported
-        given = bound_arguments(signature := inspect.signature(function), call)
-        defaults = {it.name: it.default for it in signature.parameters.values() if it.name not in given}
-        if not all(each is None or type(each) in (bool, int, float, str) for each in defaults.values()):
+        if any(isinstance(node, Definition) for node in own_nodes(*helper.body)):
             raise Unsupported
-        names, result = {name: self._variable(name) for name in local_names(unit.tree)}, self._result(*unit.tree.body)
-        ordered = sorted(given.items(), key=lambda it: (it[1].lineno, it[1].col_offset))
-        ordered += [(name, expression(repr(each), call)) for name, each in defaults.items()]
-        arguments = [it for name, each in ordered for it in statements("P = V", call, P=names[name], V=each)]
-        self._callers.append(unit)
-        line, body = self._line, self.visit_all(_renamed(unit.tree.body, names))
-        for each in (it for it in own_nodes(*body) if isinstance(it, ast.Call)):  # for the source map
-            vars(each)["callers_"] = (line, *getattr(each, "callers_", ()))
-        self._inlined.append(self._callers.pop())
-        loop = statements("while True:\n BODY\n return", call, BODY=body)[0]
-        vars(_Returns(result).generic_visit(loop))["is_helper_"] = True
-        return [*arguments, loop], expression(result, call)
+        return helper
+
+    def _inline(self, call: ast.Call) -> Hoisted:
+        function = static_callee(call)
+        helper = self._helper(function)
+        assert callable(function)
+        signature = inspect.signature(function)
+        given = bound_arguments(signature, call)
+        defaults = {name: parameter.default for name, parameter in signature.parameters.items() if name not in given}
+        if not all(type(default) in SCALARS for default in defaults.values()):
+            raise Unsupported
+        names = {name: self._variable(name) for name in local_names(helper)}
+        result = self._result_variable(*helper.body)
+        arguments = sorted(given.items(), key=lambda item: (item[1].lineno, item[1].col_offset))
+        arguments += [(name, expression(repr(default), call)) for name, default in defaults.items()]
+        assignments = [statement("P = V", call, P=names[name], V=value) for name, value in arguments]
+        loop = statement("while True:\n BODY\n return", call, BODY=self._expanded_body(helper, names))
+        _Returns(result, self.expansion.outer_breaks).generic_visit(loop)
+        self._helper_loops.add(loop)
+        return Hoisted([*assignments, loop], expression(result, call))
+
+    def _expanded_body(self, helper: NamedFunction, names: Mapping[str, str]) -> list[ast.stmt]:
+        line = self._line
+        self._callers.append(helper)
+        body = self.visit_all([_renamed(node, names) for node in helper.body])
+        self.inlined.append(self._callers.pop())
+        lines_of_calls = self.expansion.inlined_calls
+        for node in own_nodes(*body):
+            if isinstance(node, ast.Call):
+                lines_of_calls[node] = (line, *lines_of_calls.get(node, ()))
+        return body
 
 
 class _Returns(Transformer):
     """Turns the `return` statements of a helper into jumps out of the loop that was put around its body."""
 
-    def __init__(self, result: str) -> None:
-        self._result, self._loops = result, 0
+    def __init__(self, result: str, outer_breaks: dict[ast.AST, int]) -> None:
+        self._result = result
+        self._outer_breaks = outer_breaks
+        self._loops = 0
 
-    def visit(self, node: Any) -> Any:
+    def visit(self, node: ast.AST) -> Replacement:
         if isinstance(node, ast.Return):
-            replacement = statements("R = V; break", node, R=self._result, V=node.value or expression("None", node))
-            vars(replacement[1])["inner_loops_"] = self._loops
-            return replacement
+            assignment, jump = statements(
+                "R = V; break", node, R=self._result, V=node.value or expression("None", node)
+            )
+            self._outer_breaks[jump] = self._loops
+            return [assignment, jump]
         if not isinstance(node, (ast.For, ast.While)):
             return self.generic_visit(node)
         self._loops += 1

@@ -1,4 +1,10 @@
-"""Represents expressions of the server (01/FUN-1)."""
+"""Represents expressions of the server (01/FUN-1).
+
+    total + 1       term("add", variable("total"), 1)
+
+The functions are those of the server, whose results are Python's wherever they do not fail. `ok(x)` says whether `x`
+can be computed, and `if(test, a, b)` evaluates only one of its cases. Terms are compared by value.
+"""
 
 from __future__ import annotations
 
@@ -6,17 +12,26 @@ import enum
 import functools
 from collections.abc import Iterator, Sequence
 from types import NoneType
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from littlehorse.durable.values.assignments import call, literal
 from littlehorse.exceptions import SerdeException
-from littlehorse.model import TypeDefinition, VariableAssignment, VariableType
+from littlehorse.model import TypeDefinition, VariableAssignment, VariableType, VariableValue
 from littlehorse.values.converter.type_hints import to_typed_value
 
 SCALARS = (NoneType, bool, int, float, str)
 
-_SIZE_MAX, _DEPTH_MAX = 200, 14
-"""Parts and nesting of one expression. Decoders limit the nesting of messages, and each call takes two levels."""
+# The functions of the leaves, and one that `message` replaces
+VARIABLE = "@variable"
+OUTPUT = "@output"
+CONSTANT = "@constant"
+TIME = "@time"
+"""Gives the TIMESTAMP for a text."""
+
+_SIZE_MAX = 200
+"""Number of the parts of one expression."""
+_DEPTH_MAX = 14
+"""Its nesting. Decoders limit the nesting of messages, and each call takes two levels."""
 
 
 class Unsupported(Exception):
@@ -24,57 +39,69 @@ class Unsupported(Exception):
 
 
 class Term(NamedTuple):
-    """The call of a function, or a leaf: "@variable", "@output" of a node, or "@constant" with its class.
-
-    The function "@time" gives the TIMESTAMP for a text.
-    """
+    """The call of a function, or a leaf."""
 
     function: str
-    arguments: tuple[Any, ...]
+    arguments: tuple[Term, ...] = ()
+    value: object = None
+    """That of a constant, or the name of a variable or of the node whose output it is."""
+    serialized: bytes = b""
+    """The VariableValue of a constant. It also tells 1 from 1.0 and True."""
     size: int = 1
     depth: int = 0
 
+    @property
+    def is_constant(self) -> bool:
+        """Whether its value is known now."""
+        return self.function == CONSTANT
 
-def term(function: str, *arguments: Any) -> Term:
+
+def term(function: str, *arguments: object) -> Term:
     """Returns a call. Arguments that are no terms are constants."""
     parts = tuple(map(constant, arguments))
-    return Term(function, parts, 1 + sum(it.size for it in parts), 1 + max((it.depth for it in parts), default=0))
+    size = 1 + sum(part.size for part in parts)
+    depth = 1 + max((part.depth for part in parts), default=0)
+    return Term(function, parts, size=size, depth=depth)
 
 
 def variable(name: str) -> Term:
     """Returns the value of a variable of the WfSpec."""
-    return Term("@variable", (name,))
+    return Term(VARIABLE, value=name)
 
 
 def output(node: str) -> Term:
     """Returns the latest output of a node."""
-    return Term("@output", (node,))
+    return Term(OUTPUT, value=node)
 
 
-def constant(value: Any) -> Term:
+def constant(value: object) -> Term:
     """Returns JSON data, which may contain terms and members of enums. Raises Unsupported for other values."""
-    if isinstance(value, (Term, enum.Enum)):
-        return value if isinstance(value, Term) else constant(value.value)
+    if isinstance(value, Term):
+        return value
+    if isinstance(value, enum.Enum):
+        return constant(value.value)
     if type(value) is list:
         return term("list", *value)
     if type(value) is dict and all(type(key) is str for key in value):
-        return term("dict", *(each for pair in value.items() for each in pair))
+        return term("dict", *(part for pair in value.items() for part in pair))
     if type(value) not in SCALARS:
         raise Unsupported
     try:
-        return Term("@constant", (value, to_typed_value(value, TypeDefinition()).SerializeToString()))
+        return Term(CONSTANT, value=value, serialized=to_typed_value(value, TypeDefinition()).SerializeToString())
     except (SerdeException, ValueError) as error:
         raise Unsupported from error
 
 
-TRUE, FALSE, NONE = constant(True), constant(False), constant(None)
+TRUE = constant(True)
+FALSE = constant(False)
+NONE = constant(None)
 
 
-def bounded(found: Term) -> Term:
+def bounded(whole: Term) -> Term:
     """Returns a term unless it is too large."""
-    if found.size > _SIZE_MAX or found.depth > _DEPTH_MAX:
+    if whole.size > _SIZE_MAX or whole.depth > _DEPTH_MAX:
         raise Unsupported
-    return found
+    return whole
 
 
 def negated(test: Term) -> Term:
@@ -89,32 +116,42 @@ def is_present(value: Term) -> Term:
     return term("not", term("is_none", value))
 
 
+def unless_none(value: Term, result: object) -> Term:
+    """Returns a result, or None if a value is None."""
+    return term("if", term("is_none", value), None, result)
+
+
 def leaves(whole: Term, kind: str) -> Iterator[str]:
     """Yields the names of the variables or of the nodes that a term reads."""
     if whole.function == kind:
-        yield whole.arguments[0]
-    for part in whole.arguments if whole.depth else ():
+        yield str(whole.value)
+    for part in whole.arguments:
         yield from leaves(part, kind)
 
 
 def all_of(tests: Sequence[Term]) -> Term:
-    """Returns the conjunction of some tests, which stops at the first false one."""
+    """Returns the conjunction of some tests, which stops at the first false one. It is balanced, to stay shallow."""
     half = len(tests) // 2
-    return term("if", all_of(tests[:half]), all_of(tests[half:]), False) if half else tests[0]
+    if not half:
+        return tests[0]
+    return term("if", all_of(tests[:half]), all_of(tests[half:]), False)
 
 
 def has_class(value: Term, cls: type, accepts_int: bool = False) -> Term:
     """Returns whether a scalar is None or has a class; for float, possibly int. The server may also fail at it."""
     is_number = cls is float and accepts_int
-    if value.function == "@constant":
-        return constant(type(value.arguments[0]) in (cls, NoneType, int if is_number else cls))
-    if cls is str or cls is NoneType:
-        test = term("ok", term("concat", "", value)) if cls is str else FALSE
+    if value.is_constant:
+        return constant(type(value.value) in (cls, NoneType) or (is_number and type(value.value) is int))
+    if cls is NoneType:
+        test = FALSE
+    elif cls is str:
+        test = term("ok", term("concat", "", value))
     else:  # the text of a number shows its class, and arithmetic turns a bool into an int
-        same = (
-            term("le", 1, value) if cls is bool else term("mul", value, 1) if is_number else term(cls.__name__, value)
-        )
-        test = term("eq", term("str", value), term("str", same))
+        if cls is bool:
+            converted = term("le", 1, value)
+        else:
+            converted = term("mul", value, 1) if is_number else term(cls.__name__, value)
+        test = term("eq", term("str", value), term("str", converted))
     return term("if", term("is_none", value), True, test)
 
 
@@ -124,17 +161,16 @@ def message(whole: Term, is_part: bool = False) -> VariableAssignment:
 
     Edges repeat many terms, so the message is shared, and must not be changed.
     """
-    if whole.function == "@time":  # the server converts only the items of a list from their JSON form (01/CST-7)
+    if whole.function == TIME:  # the server converts only the items of a list from their JSON form (01/CST-7)
         listed = call("list", message(whole.arguments[0], True))
         listed.target_type.inline_array_def.array_type.primitive_type = VariableType.TIMESTAMP
         return call("getitem", listed, message(constant(0), True))
-    if not whole.function.startswith("@"):
-        return call(whole.function, *(message(each, True) for each in whole.arguments))
-    name = whole.arguments[0]
-    if whole.function == "@constant":
-        leaf = literal(to_typed_value(name, TypeDefinition()))
-    elif whole.function == "@variable":
-        leaf = VariableAssignment(variable_name=name)
+    if whole.function == CONSTANT:
+        leaf = literal(VariableValue.FromString(whole.serialized))
+    elif whole.function == VARIABLE:
+        leaf = VariableAssignment(variable_name=str(whole.value))
+    elif whole.function == OUTPUT:
+        leaf = VariableAssignment(node_output={"node_name": whole.value})
     else:
-        leaf = VariableAssignment(node_output={"node_name": name})
+        return call(whole.function, *(message(part, True) for part in whole.arguments))
     return leaf if is_part else call("same", leaf)

@@ -1,1 +1,17 @@
-"""Builds the WfSpec of a workflow, with its interfaces and its source."""
+"""Builds the WfSpec of a workflow, with its interfaces and its source.
+
+The WfSpec does not decide what happens next; activations do. It has a node for each call that may start an operation,
+so that the server can execute and show it, and a variable for each local of the workflow function.
+
+| File | Job |
+|---|---|
+| `places.py` | finds the calls and awaits that become nodes |
+| `graph.py` | builds the nodes |
+| `flow.py` | finds which of them can follow which, for the diagram |
+| `interfaces.py` | defines the events and forms, and collects the schemas |
+| `signatures.py` | refuses parameters and results that cannot be passed |
+| `variables.py`, `guessed_types.py` | declare the variables, with the types that the source shows |
+| `annotations.py` | evaluates the annotations in the source |
+| `masked_defaults.py` | hides the defaults of masked parameters |
+| `source_map.py` | says which line each node stands for |
+"""

@@ -1,143 +1,188 @@
-"""Finds which place can follow which, for the diagram. No run depends on it, so it guesses what the source hides."""
+"""Finds which place can follow which, for the diagram. No run depends on it, so it guesses what the source hides.
+
+It walks the source with the *front*: the stops that the current statement can follow. A new stop gets an edge from each
+of them, and becomes the front.
+
+    await reserve()                 front: reserve
+    if is_large:
+        await ask(Approval)         reserve -> ask
+    await charge()                  reserve -> charge, ask -> charge
+
+A call that is not awaited at once starts a *branch*, which the next `await` without an operation of its own joins.
+"""
 
 from __future__ import annotations
 
 import ast
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import Any
 
 from littlehorse.definitions.spec_extensions import END_NODE, RAISE, RETURN_NODE
-from littlehorse.durable.compiler.spec.places import Places
-from littlehorse.durable.compiler.syntax.names import COMPREHENSIONS, UNKNOWN, static_value, suspends
-from littlehorse.durable.machine.operations import DEADLINE, HANDLE
+from littlehorse.durable.compiler.spec.places import Place, Places
+from littlehorse.durable.compiler.syntax.names import Comprehension, NamedFunction, suspends
+from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, static_value
+from littlehorse.durable.compiler.syntax.trees import children, last_name, walk
+from littlehorse.durable.format.nodes import DEADLINE, HANDLE
 
-ENTRY = "0-entrypoint-ENTRYPOINT"
+ENTRY_NODE = "0-entrypoint-ENTRYPOINT"
 """The node at which a run begins. While a function is visited, it stands for whatever precedes its call."""
 
-_FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
+Stop = Place | str | ast.AST
+"""A place, the name of a node, or the operand or statement at which a branch waits for others."""
+Stops = frozenset[Stop]
 
-Stops = frozenset[Any]
-"""Places, names of nodes, and the operands or statements at which a branch waits for others."""
+_NONE: Stops = frozenset()
+
+
+def find_flow(places: Places, main: NamedFunction) -> set[tuple[Stop, Stop]]:
+    """Returns the edges between the stops of a workflow, whose trees must not be lowered yet."""
+    return _Flow(places).edges_of(main)
 
 
 @dataclass
 class _Walk:
     """The stops of one function, by what follows them."""
 
-    front: Stops = frozenset([ENTRY])
-    """Those that the current statement follows."""
-    first: Stops = frozenset()
-    returned: Stops = frozenset()
-    raised: Stops = frozenset()
-    broken: Stops = frozenset()
-    continued: Stops = frozenset()
-    branches: Stops = frozenset()
+    front: Stops = frozenset([ENTRY_NODE])
+    first: Stops = _NONE
+    """Those that follow its call."""
+    returned: Stops = _NONE
+    raised: Stops = _NONE
+    broken: Stops = _NONE
+    continued: Stops = _NONE
+    branches: Stops = _NONE
     """The last stops of the branches that nothing has awaited yet."""
-    forks: Stops = frozenset()
+    forks: Stops = _NONE
     """Those at which these branches begin."""
-    seen: list[Any] = field(default_factory=list)
+    seen: list[Stop] = field(default_factory=list)
+    """All so far, in their order."""
 
-    def take(self, name: str, replacement: Stops = frozenset()) -> Stops:
-        """Returns one of the sets, and replaces it."""
-        stops: Stops = getattr(self, name)
-        setattr(self, name, replacement)
-        return stops
+    def take_branches(self) -> tuple[Stops, Stops]:
+        """Returns `branches` and `forks`, and clears both."""
+        taken = self.branches, self.forks
+        self.branches = self.forks = _NONE
+        return taken
 
 
-class Flow(ast.NodeVisitor):
-    """The `edges` between the stops of a workflow. It reads the trees before they are lowered."""
+def _substituted(stops: Stops, placeholder: Stop, actual: Stops) -> Stops:
+    return stops - {placeholder} | actual if placeholder in stops else stops
 
-    def __init__(self, places: Places, main: Any) -> None:
-        self.edges: set[tuple[Any, Any]] = set()
-        self._places, self._walks, self._walk = places, dict[Any, _Walk](), _Walk()
-        self._functions = [it for unit in places.units for it in ast.walk(unit.tree) if isinstance(it, _FUNCTIONS)]
+
+class _Flow(ast.NodeVisitor):
+    def __init__(self, places: Places) -> None:
+        self._edges: set[tuple[Stop, Stop]] = set()
+        self._places = places
+        self._walk = _Walk()
+        self._walks: dict[NamedFunction, _Walk] = {}
+        self._functions_by_name: dict[str, list[NamedFunction]] = {}
+        self._functions_by_id: dict[int, list[NamedFunction]] = {}
+        for unit, tree in places.trees.items():
+            if isinstance(tree, NamedFunction):
+                self._functions_by_id.setdefault(id(unit.value), []).append(tree)
+            for node in walk(tree):
+                if isinstance(node, NamedFunction):
+                    self._functions_by_name.setdefault(node.name, []).append(node)
+
+    def edges_of(self, main: NamedFunction) -> set[tuple[Stop, Stop]]:
         self._link(self._call(main), [RETURN_NODE])
         self._link(self._walk.raised, [RAISE])
-        self.edges |= {(ENTRY, each) for each in self._walk.first}
+        return self._edges | {(ENTRY_NODE, stop) for stop in self._walk.first}
 
-    def _link(self, sources: Iterable[Any], sinks: Iterable[Any]) -> None:
+    def _link(self, sources: Iterable[Stop], sinks: Iterable[Stop]) -> None:
         for source in sources:
-            if source == ENTRY:
+            if source == ENTRY_NODE:
                 self._walk.first |= set(sinks)
             else:
-                self.edges |= {(source, sink) for sink in sinks}
+                self._edges.update((source, sink) for sink in sinks)
 
-    def _enter(self, stop: Any, sources: Stops) -> Stops:
+    def _enter(self, stop: Stop, sources: Stops) -> Stops:
+        """Adds a stop after some others, and returns it as a front."""
         self._link(sources, [stop])
         self._walk.seen.append(stop)
         return frozenset([stop])
 
-    def _body(self, nodes: Iterable[Any], front: Stops) -> Stops:
+    def _follow(self, nodes: Iterable[ast.AST | None], front: Stops) -> Stops:
+        """Visits nodes after a front, and returns the front after them."""
         self._walk.front = front
-        for node in filter(None, nodes):
-            self.visit(node)
+        for node in nodes:
+            if node is not None:
+                self.visit(node)
         return self._walk.front
 
-    def _call(self, function: Any) -> Stops:
+    def _call(self, function: NamedFunction) -> Stops:
         """Returns the last stops of a call. All callers share the function's stops."""
-        walk = self._walk
+        caller = self._walk
         if function not in self._walks:
-            self._walk = inner = self._walks[function] = _Walk()
-            last = self._body(function.body, inner.front)
-            inner.returned |= last
-            if isinstance(function, ast.FunctionDef) and inner.branches:  # its caller awaits them
-                inner.returned = inner.take("branches")
-            self._link(inner.branches, [END_NODE])
-            self._walk = walk
-        inner = self._walks[function]
-        self._link(walk.front, inner.first)
-        walk.seen += dict.fromkeys(inner.seen)
-        walk.raised |= inner.raised - {ENTRY} | (walk.front if ENTRY in inner.raised else set())
-        return inner.returned - {ENTRY} | (walk.front if ENTRY in inner.returned else set())
+            self._walk = self._walks[function] = _Walk()
+            self._follow_body(function)
+            self._walk = caller
+        callee = self._walks[function]
+        self._link(caller.front, callee.first)
+        caller.seen += dict.fromkeys(callee.seen)
+        caller.raised |= _substituted(callee.raised, ENTRY_NODE, caller.front)
+        return _substituted(callee.returned, ENTRY_NODE, caller.front)
 
-    def _functions_of(self, node: Any) -> list[Any]:
+    def _follow_body(self, function: NamedFunction) -> None:
+        walk = self._walk
+        last = self._follow(function.body, walk.front)
+        walk.returned |= last
+        if isinstance(function, ast.FunctionDef) and walk.branches:  # its caller awaits them
+            walk.returned = walk.branches
+            walk.branches = _NONE
+        self._link(walk.branches, [END_NODE])
+
+    def _functions_of(self, node: ast.expr) -> list[NamedFunction]:
+        """Returns the user's functions that an expression may stand for."""
         value = static_value(node)
-        own = [unit.tree for unit in self._places.units if unit.value is value and isinstance(unit.tree, _FUNCTIONS)]
-        is_foreign = getattr(value, "__module__", "") in ("builtins", "asyncio.tasks")
-        name = getattr(value, "__name__", None) or getattr(node, "id", None) or getattr(node, "attr", None)
-        return own or [each for each in self._functions if each.name == name and not is_foreign]
+        if id(value) in self._functions_by_id:
+            return self._functions_by_id[id(value)]
+        if getattr(value, "__module__", "") in ("builtins", "asyncio.tasks"):
+            return []
+        return self._functions_by_name.get(str(getattr(value, "__name__", None) or last_name(node)), [])
 
     def _fork(self, last: Stops) -> None:
+        """Starts a branch at the front, which has come as far as some stops."""
         if last - self._walk.front:
             self._walk.branches |= last
             self._walk.forks |= self._walk.front
 
-    def _join(self, stop: Any) -> None:
-        walk = self._walk
-        walk.front = self._enter(stop, walk.front - walk.take("forks") | walk.take("branches"))
+    def _join(self, stop: Stop) -> None:
+        branches, forks = self._walk.take_branches()
+        self._walk.front = self._enter(stop, self._walk.front - forks | branches)
 
-    def visit_Name(self, node: Any) -> None:
+    def visit_Name(self, node: ast.Name | ast.Attribute) -> None:
         """Takes the mention of a function or a task for the start of a branch."""
         self.generic_visit(node)
         for function in self._functions_of(node):
             self._fork(self._call(function))
         value = static_value(node)
-        for place in self._places.all if value is not UNKNOWN and value is not None else ():
-            if place.unit is None and any(each is value for each in place.targets):
+        if value is UNKNOWN or value is None:
+            return
+        for place in self._places.all:
+            if place.unit is None and place.targets[0] is value:
                 self._fork(self._enter(place, self._walk.front))
 
     visit_Attribute = visit_Name
 
     def visit_Call(self, node: ast.Call) -> None:
         """Starts a branch, which the `await` around it may continue."""
-        place, walk = getattr(node, "place_", None), self._walk
-        self._body([*node.args, *node.keywords, None if place else node.func], walk.front)
-        if place is not None and place.kind == DEADLINE:
+        walk = self._walk
+        place = self._places.of_calls.get(node)
+        self._follow([*node.args, *node.keywords], walk.front)
+        if place is None:
+            self.visit(node.func)
+        elif place.kind == DEADLINE:
             walk.raised |= self._enter(place, walk.front)
-        elif place is not None:
+        else:
             self._fork(self._enter(place, walk.front))
 
     def visit_Await(self, node: ast.Await) -> None:
         """Continues after the branches that the operand starts, or else after those that are open."""
-        walk, function = self._walk, getattr(node.value, "func", None)
-        outer = walk.take("branches"), walk.take("forks")
+        walk = self._walk
+        outer = walk.take_branches()
         self.visit(node.value)
-        callee = static_value(function)
-        is_call = hasattr(node.value, "place_") and vars(node.value)["place_"].kind != DEADLINE
-        is_call |= callee is asyncio.wait_for or bool(function and self._functions_of(function))
-        if is_call or (callee is UNKNOWN and isinstance(function, ast.Name)):
+        if self._is_direct_call(node.value):
             walk.front = walk.branches or walk.front
         elif walk.branches:
             self._join(node.value)
@@ -147,103 +192,156 @@ class Flow(ast.NodeVisitor):
             return
         walk.branches, walk.forks = outer
 
-    def visit_FunctionDef(self, node: Any) -> None:
+    def _is_direct_call(self, operand: ast.expr) -> bool:
+        """Returns whether awaiting an expression goes on in the same branch."""
+        if not isinstance(operand, ast.Call):
+            return False
+        place = self._places.of_calls.get(operand)
+        if place is not None and place.kind != DEADLINE:
+            return True
+        callee = static_value(operand.func)
+        is_variable = callee is UNKNOWN and isinstance(operand.func, ast.Name)
+        return is_variable or callee is asyncio.wait_for or bool(self._functions_of(operand.func))
+
+    def visit_FunctionDef(self, node: NamedFunction) -> None:
         """Draws the handler of an event. Other functions are drawn where they are mentioned."""
         front = self._walk.front
-        for place in (getattr(each, "place_", None) for each in getattr(node, "decorator_list", ())):
+        for decorator in node.decorator_list:
+            place = self._places.of_calls.get(decorator)
             if place is not None and place.kind == HANDLE:
                 self._walk.front = self._enter(place, front)
                 self._link(self._call(node), [END_NODE])
         self._walk.front = front
 
-    visit_AsyncFunctionDef = visit_ClassDef = visit_FunctionDef
+    visit_AsyncFunctionDef = visit_FunctionDef
 
-    def visit_If(self, node: Any) -> None:
-        """Follows both cases."""
-        front = self._body([node.test], self._walk.front)
-        cases = (node.body, node.orelse) if isinstance(node, ast.If) else ([node.body], [node.orelse])
-        self._walk.front = self._body(cases[0], front) | self._body(cases[1], front)
+    def visit_ClassDef(self, node: ast.ClassDef) -> None:
+        """Draws nothing: its methods are drawn where they are mentioned."""
 
-    visit_IfExp = visit_If
+    def visit_If(self, node: ast.If) -> None:
+        self._choose(node.test, node.body, node.orelse)
+
+    def visit_IfExp(self, node: ast.IfExp) -> None:
+        self._choose(node.test, [node.body], [node.orelse])
+
+    def _choose(self, test: ast.expr, body: Sequence[ast.AST], orelse: Sequence[ast.AST]) -> None:
+        front = self._follow([test], self._walk.front)
+        self._walk.front = self._follow(body, front) | self._follow(orelse, front)
 
     def visit_BoolOp(self, node: ast.BoolOp) -> None:
         """Continues after any operand."""
-        self._walk.front = Stops().union(*[self._body([each], self._walk.front) for each in node.values])
+        ends = [self._follow([operand], self._walk.front) for operand in node.values]
+        self._walk.front = _NONE.union(*ends)
 
     def visit_Match(self, node: ast.Match) -> None:
-        """Follows all cases."""
-        front, last = self._body([node.subject], self._walk.front), node.cases[-1]
-        is_complete = isinstance(last.pattern, ast.MatchAs) and not (last.pattern.pattern or last.guard)
-        ends = [self._body([case.guard, *case.body], front) for case in node.cases]
-        self._walk.front = (Stops() if is_complete else front).union(*ends)
+        front = self._follow([node.subject], self._walk.front)
+        ends = [self._follow([case.guard, *case.body], front) for case in node.cases]
+        last = node.cases[-1]
+        has_default = isinstance(last.pattern, ast.MatchAs) and not (last.pattern.pattern or last.guard)
+        self._walk.front = (_NONE if has_default else front).union(*ends)
 
-    def _loop(self, test: Any, body: list[Any], otherwise: list[Any]) -> None:
-        """Draws a loop. The edge that skips a `for` loop is left out, unless that has no stop."""
-        walk, head = self._walk, object()
-        before, outer = walk.front, (walk.take("broken"), walk.take("continued"))
-        tested = self._body([test], frozenset([head]))
-        again = self._body(body, tested) | walk.take("continued", outer[1])
-        leaving = Stops() if static_value(test) is True else tested
-        sinks = {sink for source, sink in self.edges if source is head}
-        sources = (before | again) - {head}
-        self.edges = {edge for edge in self.edges if edge[0] is not head}
-        self._link(sources, sinks)
-        walk.front = (again - {head} or before) if leaving and test is None else leaving
-        for name in ("front", "returned", "raised", "broken", "branches", "forks"):
-            if head in getattr(walk, name):
-                setattr(walk, name, getattr(walk, name) - {head} | sources)
-        broken = walk.take("broken", outer[0])
-        walk.front = self._body(otherwise, walk.front) | broken
+    def _loop(self, test: ast.expr | None, body: Sequence[ast.AST], orelse: Sequence[ast.AST]) -> None:
+        """Draws a loop; a `for` loop has no test. The edge that skips that is left out, unless it has no stop."""
+        walk = self._walk
+        before = walk.front
+        outer_broken = walk.broken
+        outer_continued = walk.continued
+        walk.broken = walk.continued = _NONE
+        head = ast.AST()  # stands for all that precedes a round, which is known only after the body
+        tested = self._follow([test], frozenset([head]))
+        again = (self._follow(body, tested) | walk.continued) - {head}
+        walk.continued = outer_continued
+        first_stops = {sink for source, sink in self._edges if source is head}
+        self._edges = {edge for edge in self._edges if edge[0] is not head}
+        sources = before | again
+        self._link(sources, first_stops)
+        if test is None:
+            walk.front = again or before
+        else:
+            walk.front = _NONE if static_value(test) is True else _substituted(tested, head, sources)
+        walk.returned = _substituted(walk.returned, head, sources)
+        walk.raised = _substituted(walk.raised, head, sources)
+        walk.branches = _substituted(walk.branches, head, sources)
+        walk.forks = _substituted(walk.forks, head, sources)
+        broken = _substituted(walk.broken, head, sources)
+        walk.broken = outer_broken
+        walk.front = self._follow(orelse, walk.front) | broken
 
     def visit_While(self, node: ast.While) -> None:
-        """Draws a loop."""
         self._loop(node.test, node.body, node.orelse)
 
-    def visit_For(self, node: Any) -> None:
+    def visit_For(self, node: ast.For | ast.AsyncFor) -> None:
         """Draws a loop. The stops of a generator precede the body."""
         self.visit(node.iter)
         if isinstance(node, ast.AsyncFor) and self._walk.branches:
-            self._walk.front = self._walk.take("branches")
+            self._walk.front = self._walk.branches
+            self._walk.branches = _NONE
         self._loop(None, node.body, node.orelse)
 
     visit_AsyncFor = visit_For
 
-    def generic_visit(self, node: Any) -> None:
+    def _comprehension(self, node: Comprehension) -> None:
+        self._follow([loop.iter for loop in node.generators], self._walk.front)
+        parts = [test for loop in node.generators for test in loop.ifs]
+        parts += [node.key, node.value] if isinstance(node, ast.DictComp) else [node.elt]
+        self._loop(None, parts, [])
+
+    visit_ListComp = visit_SetComp = visit_DictComp = visit_GeneratorExp = _comprehension
+
+    def generic_visit(self, node: ast.AST) -> None:
         """Follows the parts of a node in their order, and leaves at a jump."""
-        if isinstance(node, COMPREHENSIONS):
-            self._body([each.iter for each in node.generators], self._walk.front)
-            parts = [test for each in node.generators for test in each.ifs]
-            parts += [node.key, node.value] if isinstance(node, ast.DictComp) else [node.elt]
-            self._loop(None, parts, [])
-            return
-        super().generic_visit(node)
-        name = {ast.Return: "returned", ast.Raise: "raised", ast.Break: "broken", ast.Continue: "continued"}.get(
-            type(node)
-        )
-        if name is not None:
-            setattr(self._walk, name, getattr(self._walk, name) | self._walk.take("front"))
+        for child in children(node):
+            self.visit(child)
+        walk = self._walk
+        match node:
+            case ast.Return():
+                walk.returned |= walk.front
+            case ast.Raise():
+                walk.raised |= walk.front
+            case ast.Break():
+                walk.broken |= walk.front
+            case ast.Continue():
+                walk.continued |= walk.front
+            case _:
+                return
+        walk.front = _NONE
 
     def visit_AsyncWith(self, node: ast.AsyncWith) -> None:
         """Joins the branches that a TaskGroup has started."""
         walk = self._walk
-        self._body(node.items, walk.front)
-        walk.front = walk.branches if walk.branches and not walk.forks - walk.front else walk.front
-        outer = walk.take("branches") - walk.front, walk.take("forks")
-        self._body(node.body, walk.front)
+        self._follow(node.items, walk.front)
+        if walk.branches and walk.forks <= walk.front:  # entering the context has stops
+            walk.front = walk.branches
+        outer_branches, outer_forks = walk.take_branches()
+        outer_branches -= walk.front
+        self._follow(node.body, walk.front)
         if walk.branches:
             self._join(node)
-        walk.branches, walk.forks = outer
+        walk.branches = outer_branches
+        walk.forks = outer_forks
 
-    def visit_Try(self, node: Any) -> None:
+    def visit_Try(self, node: ast.Try | ast.TryStar) -> None:
         """Leads from each stop of the body to the handlers, and from all ends through the `finally` block."""
         walk = self._walk
-        count, outer = len(walk.seen), {name: walk.take(name) for name in ("raised", "returned")}
-        front = self._body(node.body, walk.front)
-        failing = frozenset(walk.seen[count:]) | walk.take("raised") if node.handlers else Stops()
-        front = self._body(node.orelse, front).union(*[self._body(each.body, failing) for each in node.handlers])
-        last = self._body(node.finalbody, front | walk.raised | walk.returned) if suspends(*node.finalbody) else None
-        for name, stops in outer.items():
-            setattr(walk, name, stops | (last if last is not None and getattr(walk, name) else getattr(walk, name)))
-        walk.front = last if last is not None and front else front
+        stops_before = len(walk.seen)
+        outer_raised = walk.raised
+        outer_returned = walk.returned
+        walk.raised = walk.returned = _NONE
+        front = self._follow(node.body, walk.front)
+        failing = _NONE
+        if node.handlers:
+            failing = frozenset(walk.seen[stops_before:]) | walk.raised
+            walk.raised = _NONE
+        front = self._follow(node.orelse, front)
+        for handler in node.handlers:
+            front |= self._follow(handler.body, failing)
+        if suspends(*node.finalbody):
+            last = self._follow(node.finalbody, front | walk.raised | walk.returned)
+            front = front and last
+            walk.raised = walk.raised and last
+            walk.returned = walk.returned and last
+        walk.front = front
+        walk.raised |= outer_raised
+        walk.returned |= outer_returned
 
     visit_TryStar = visit_Try

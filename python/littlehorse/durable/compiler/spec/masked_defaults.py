@@ -1,34 +1,47 @@
-"""Keeps the defaults of masked parameters from those who can read a WfSpec, but not its stored code (03/E-1357)."""
+"""Keeps the defaults of masked parameters from those who can read a WfSpec, but not its stored code (03/E-1357).
+
+    @workflow(masked=["pin", "key"])
+    async def unlock(pin: str = "0000", key: str = os.environ["KEY"]): ...
+
+The server supplies the default of `pin`, and leaves it out of what it returns. That of `key` is *hidden*: it is
+computed, so only a worker supplies it. The stored source shows neither.
+"""
 
 from __future__ import annotations
 
 import ast
 import inspect
-from typing import Any
 
 from littlehorse.durable.compiler.syntax.names import defaults_of
 from littlehorse.durable.compiler.syntax.trees import walk
-from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
+from littlehorse.durable.definitions import AnyDefinition
 
-Definition = TaskDefinition[..., Any] | WorkflowDefinition[..., Any]
+_FIRST_LINE = 2
+"""The number that `_defaults_in` gives the first line of a text."""
 
 
-def masked_defaults(definition: Definition) -> list[str]:
+def is_marked_masked(parameter: inspect.Parameter) -> bool:
+    """Returns whether the annotation of a parameter has an `LHType` that masks it."""
+    return any(getattr(mark, "masked", False) for mark in getattr(parameter.annotation, "__metadata__", ()))
+
+
+def masked_defaults(definition: AnyDefinition) -> list[str]:
     """Returns the masked parameters whose defaults are not empty."""
     return [
         name
-        for name, each in definition.signature.parameters.items()
-        if name in definition.options.masked
-        or any(getattr(it, "masked", False) for it in getattr(each.annotation, "__metadata__", ()))
-        if each.default is not each.empty and each.default
+        for name, parameter in definition.signature.parameters.items()
+        if name in definition.options.masked or is_marked_masked(parameter)
+        if parameter.default is not parameter.empty and parameter.default
     ]
 
 
-def hidden_defaults(definition: Definition) -> list[str]:
-    """Returns those of them that only a worker supplies. The server supplies a literal, and omits it from reads."""
+def hidden_defaults(definition: AnyDefinition) -> list[str]:
+    """Returns those of them that only a worker supplies."""
     masked = masked_defaults(definition)
+    if not masked:
+        return []
     try:
-        written = _defaults_in(inspect.getsource(definition.function)) if masked else {}
+        written = _defaults_in(inspect.getsource(definition.function))
     except (OSError, TypeError):  # without the source, every default counts as computed
         return masked
     return [name for name in masked if not isinstance(written.get(name), ast.Constant)]
@@ -36,20 +49,24 @@ def hidden_defaults(definition: Definition) -> list[str]:
 
 def without_defaults(source: str, names: list[str]) -> str:
     """Returns the text of a function with the mask in place of the defaults of some parameters. Its lines stay."""
-    lines = source.encode().splitlines(keepends=True)
-    for name, node in reversed(_defaults_in(source).items() if names else {}.items()):
-        if name in names and not isinstance(node, (ast.Name, ast.Attribute)):
-            first, last = node.lineno - 2, (node.end_lineno or 0) - 2
+    if not names:
+        return source
+    lines = source.encode().splitlines(keepends=True)  # columns count bytes
+    for name, default in reversed(_defaults_in(source).items()):
+        if name in names and not isinstance(default, (ast.Name, ast.Attribute)):
+            first = default.lineno - _FIRST_LINE
+            last = (default.end_lineno or 0) - _FIRST_LINE
             mask = b'"*****"' + b"\n" * (last - first)
-            text = lines[first][: node.col_offset] + mask + lines[last][node.end_col_offset :]
+            text = lines[first][: default.col_offset] + mask + lines[last][default.end_col_offset :]
             lines[first : last + 1] = text.splitlines(keepends=True)
     return b"".join(lines).decode()
 
 
 def _defaults_in(source: str) -> dict[str, ast.expr]:
-    """Returns the defaults of the first function in a text, in their order. Its first line has the number 2."""
+    """Returns the defaults of the first function in a text, which may be indented, in their order."""
+    opening = "if True:\n" if source[0].isspace() else "\n"
     try:
-        tree = ast.parse(("if True:\n" if source[0].isspace() else "\n") + source)
+        tree = ast.parse(opening + source)
     except SyntaxError:  # a lambda in a part of a statement
         return {}
-    return next((defaults_of(it) for it in walk(tree) if isinstance(it, ast.arguments)), {})
+    return next((defaults_of(node) for node in walk(tree) if isinstance(node, ast.arguments)), {})

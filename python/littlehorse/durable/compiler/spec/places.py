@@ -1,4 +1,12 @@
-"""Finds the places at which a workflow starts operations or waits, each of which becomes a node."""
+"""Finds the places at which a workflow starts operations or waits, each of which becomes a node.
+
+    await charge(order)         place 0, a task. Frozen code passes the number on: `_rt_.placed(charge(order), 0)`
+    await asyncio.gather(a, b)  a place at which the branch waits for others
+    await steps[name]()         only the run knows the callee, so each task in `steps` gets a place without a line
+
+An `await` of any kind has a place too, so that a step can record the calls that have led to it. Places are numbered in
+the order in which they are added, which is therefore part of the digest.
+"""
 
 from __future__ import annotations
 
@@ -6,19 +14,21 @@ import ast
 import asyncio
 import inspect
 import re
-from collections.abc import Iterator
-from dataclasses import dataclass, field
-from typing import Any
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
 
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.durable import primitives
-from littlehorse.durable.compiler.freezing.freezer import Freezer, Unit
+from littlehorse.durable.compiler.freezing.unit_table import UnitTable
+from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.lowering.blocks import Blocks, Site
-from littlehorse.durable.compiler.syntax.names import UNKNOWN, defaults_of, parameter_names, static_value
+from littlehorse.durable.compiler.syntax.names import NamedFunction, defaults_of, parameter_names, targets_of
+from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, static_callee, static_value
 from littlehorse.durable.compiler.syntax.templates import expression
-from littlehorse.durable.compiler.syntax.trees import Transformer, children, walk
-from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
-from littlehorse.durable.machine.operations import (
+from littlehorse.durable.compiler.syntax.trees import Transformer, children, last_name, walk
+from littlehorse.durable.definitions import DEFINITION_CLASSES, AnyDefinition, TaskDefinition, WorkflowDefinition
+from littlehorse.durable.format.nodes import (
     ASK,
     CHILD,
     DEADLINE,
@@ -31,16 +41,20 @@ from littlehorse.durable.machine.operations import (
     SLEEP,
     START,
     TASK,
+    WAIT,
+    NodeKind,
 )
 
-WAIT = "wait"
-"""The kind of a place at which a branch waits for other branches."""
+Target = AnyDefinition | str | type | None
+"""What a node executes: a task or a workflow, the name of an event, or a form."""
 
-_KINDS: dict[Any, str] = {
+_KINDS_OF_FUNCTIONS: dict[object, NodeKind] = {
     asyncio.sleep: SLEEP,
-    **dict.fromkeys(
-        (asyncio.timeout, asyncio.timeout_at, asyncio.wait_for, asyncio.wait, asyncio.as_completed), DEADLINE
-    ),
+    asyncio.timeout: DEADLINE,
+    asyncio.timeout_at: DEADLINE,
+    asyncio.wait_for: DEADLINE,
+    asyncio.wait: DEADLINE,
+    asyncio.as_completed: DEADLINE,
     primitives.receive: RECEIVE,
     primitives.on: HANDLE,
     primitives.on_request: HANDLE,
@@ -48,199 +62,288 @@ _KINDS: dict[Any, str] = {
     primitives.emit: EMIT,
     primitives.send_event: SEND,
 }
-_METHODS = {"start": START, "continue_as_new": RENEW}
+"""The functions that start operations. What replaces each in `library/` takes the number of the place as `_place_`."""
+_KINDS_OF_METHODS: dict[str, NodeKind] = {"start": START, "continue_as_new": RENEW}
+_KINDS_WITH_DEFINITIONS = (TASK, CHILD, START, RENEW)
 _EVENT_NAME = re.compile(r"[A-Za-z0-9]([-A-Za-z0-9]*[A-Za-z0-9])?")
+
+_ASSIGNMENTS_MAX = 4
+"""Number of the assignments and calls through which the name of an event is followed."""
 
 
 @dataclass(eq=False)
 class Place:
-    """A call or an await in the source. `targets` are the tasks, workflows, events or forms that it may use."""
+    """A call or an await in the source."""
 
     number: int
-    unit: Unit | None
-    function: Any
+    kind: NodeKind | None
+    """None for one without a node, such as an await that only calls further code."""
+    targets: Sequence[Target] = (None,)
+    """It has a node for each."""
+    unit: Unit | None = None
+    """None for the place of calls that the source does not show."""
+    function: NamedFunction | None = None
     """The innermost `def` around it."""
-    line: int
-    end_line: int
-    kind: str = ""
-    """Empty for an await that only calls further code."""
-    targets: list[Any] = field(default_factory=list)
+    line: int = 0
+    end_line: int = 0
     call: ast.Call | None = None
-    label: str = ""
     site: Site | None = None
+    label: str = ""
+    """What an await waits for."""
+
+
+class _Position(NamedTuple):
+    """What surrounds a node."""
+
+    unit: Unit
+    function: NamedFunction | None
+    statement: ast.stmt | ast.expr | None
+    """For a node in a decorator, that decorator."""
 
 
 class Places:
-    """The places of a workflow, in the order in which its units were found."""
+    """The places of a workflow. Create it before the code is lowered; the places of awaits are added after that."""
 
-    def __init__(self, freezer: Freezer) -> None:
+    def __init__(self, table: UnitTable) -> None:
         self.all: list[Place] = []
-        self._freezer = freezer
-        self.units = [unit for unit in freezer.units if unit.tree is not None and not unit.is_library]
-        called = set[ast.AST]()
-        for unit in self.units:
-            for node, function, statement in _walk(unit.tree, None, None):
-                if isinstance(node, ast.Call) and (kind := _kind_of_call(node)):
-                    called.add(_callee(node))
-                    self._check_options(unit, node.func)
-                    self._add_call(unit, node, kind, function, statement or node)
-        self._add_unplaced(called)
+        self.of_calls: dict[ast.AST, Place] = {}
+        self.trees = table.own_trees()
+        self._table = table
+        self._calls = [
+            call for unit, tree in self.trees.items() for call in _calls_in(tree, _Position(unit, None, None))
+        ]
+        """All calls of the user's code."""
+        placed_callees: set[ast.AST] = set()
+        for call, position in self._calls:
+            kind = _kind_of_call(call)
+            if kind is not None:
+                placed_callees.add(_callee(call))
+                self._check_options(call, position.unit)
+                self._add_call(call, kind, position)
+        self._add_hidden_calls(placed_callees)
 
-    def add(self, unit: Unit | None, function: Any, statement: Any, **fields: Any) -> Place:
-        """Adds a place in a statement, of which only the head counts."""
+    def add_statement(self, unit: Unit, function: NamedFunction | None, statement: ast.stmt | ast.expr) -> Place:
+        """Adds a place without a node in a statement, of which only the head counts."""
         body = getattr(statement, "body", None)
-        end = body[0].lineno - 1 if isinstance(body, list) and body else getattr(statement, "end_lineno", 0)
-        line = getattr(statement, "lineno", 0)
-        self.all.append(place := Place(len(self.all), unit, function, line, max(line, end or 0), **fields))
+        end_line = body[0].lineno - 1 if isinstance(body, list) and body else statement.end_lineno or 0
+        place = Place(len(self.all), None, (), unit, function, statement.lineno, max(statement.lineno, end_line))
+        self.all.append(place)
         return place
-
-    def _check_options(self, unit: Unit, callee: ast.expr) -> None:
-        """Refuses the keywords that `with_options` does not have."""
-        at = callee.value if isinstance(callee, ast.Attribute) else callee
-        keywords = []
-        while isinstance(at, ast.Call) and isinstance(at.func, ast.Attribute):
-            keywords += at.keywords
-            at = at.func.value
-        if keywords and isinstance(definition := static_value(at), (TaskDefinition, WorkflowDefinition)):
-            known = inspect.signature(definition.with_options).parameters
-            for each in (it for it in keywords if it.arg and it.arg not in known):
-                reason = f"with_options takes {', '.join(known)}, but not {each.arg}: see the options of the decorator"
-                self._freezer.refuse(reason, unit, each.lineno)
-
-    def _add_call(self, unit: Unit, call: ast.Call, kind: str, function: Any, statement: Any) -> None:
-        callee = static_value(_callee(call))
-        has_timeout = callee not in (asyncio.wait, asyncio.as_completed) or any(
-            it.arg == "timeout" for it in call.keywords
-        )
-        if not has_timeout:
-            return
-        targets = [callee] if kind in (TASK, CHILD, START, RENEW) else [None]
-        if kind == RENEW and callee.function is not self._freezer.units[0].value:
-            self._freezer.refuse("a run can continue as new only as its own workflow", unit, call.lineno)
-            return
-        if kind in (RECEIVE, HANDLE, EMIT, ASK, SEND):
-            targets = list(dict.fromkeys(self._constants(call.args[0] if call.args else None, function, 0)))
-            if kind == ASK and not all(isinstance(each, type) for each in targets or [None]):
-                self._freezer.refuse(
-                    "the form must be a dataclass or a Pydantic model: write its name", unit, call.lineno
-                )
-                return
-            if kind != ASK and not all(isinstance(it, str) and _EVENT_NAME.fullmatch(it) for it in targets or [None]):
-                reason = "an event needs a constant name of letters, digits and hyphens: put the rest in its key"
-                self._freezer.refuse(reason, unit, call.lineno)
-                return
-        if callee is primitives.on_request:
-            targets = [f"{REQUEST_PREFIX}{each}" for each in targets]
-            self.add(unit, function, statement, kind=REPLY, targets=targets, call=call)
-        vars(call)["place_"] = self.add(unit, function, statement, kind=kind, targets=targets, call=call)
-
-    def _constants(self, node: ast.AST | None, function: Any, depth: int) -> Iterator[Any]:
-        """Yields the values that an argument can have, as far as the source shows them; UNKNOWN for any other."""
-        if (value := static_value(node)) is not UNKNOWN:
-            yield from (
-                value
-                if depth and isinstance(value, (list, tuple, set, frozenset, dict))
-                else [getattr(value, "value", value) if isinstance(value, str) else value]
-            )
-        elif isinstance(node, (ast.IfExp, ast.Tuple, ast.List)):
-            for part in (node.body, node.orelse) if isinstance(node, ast.IfExp) else node.elts:
-                yield from self._constants(part, function, depth + 1)
-        elif isinstance(node, ast.Name) and function is not None and depth < 4:
-            sources = list(self._assigned(node.id, function))
-            for source, owner in sources:
-                yield from self._constants(source, owner, depth + 1)
-            yield from () if sources else [UNKNOWN]
-        else:
-            yield UNKNOWN
-
-    def _assigned(self, name: str, function: Any) -> Iterator[tuple[ast.AST | None, Any]]:
-        """Yields the expressions from which a variable gets its values, each with its function."""
-        for node in walk(function):
-            targets = getattr(node, "targets", [getattr(node, "target", None)])
-            if any(getattr(target, "id", None) == name for target in targets):
-                yield (
-                    (None if isinstance(node, ast.AugAssign) else getattr(node, "iter", getattr(node, "value", None))),
-                    function,
-                )
-        names = parameter_names(function.args)
-        if name not in names:
-            return
-        for call, caller, _ in (each for unit in self.units for each in _walk(unit.tree, None, None)):
-            if (
-                isinstance(call, ast.Call)
-                and getattr(call.func, "attr", getattr(call.func, "id", "").rpartition("__")[2]) == function.name
-            ):
-                positional = names[names[0] in ("self", "cls") :]
-                given = defaults_of(function.args) | dict(zip(positional, call.args, strict=False))
-                given |= {str(it.arg): it.value for it in call.keywords}
-                yield given.get(name), caller
-
-    def _add_unplaced(self, called: set[ast.AST]) -> None:
-        """Adds places without a line, for calls whose callee only the run knows."""
-        used = [static_value(node) for unit in self.units for node in walk(unit.tree) if node not in called]
-        attributes = {getattr(node, "attr", None) for unit in self.units for node in walk(unit.tree)}
-        in_constants = {entry for unit in self._freezer.units if unit.tree is None for entry in unit.uses}
-        for entry, definition in self._freezer.definitions.items():
-            if entry in in_constants or any(each is definition for each in used):
-                self.add(None, None, None, kind=_kind_of(definition), targets=[definition])
-                if isinstance(definition, WorkflowDefinition) and "start" in attributes:
-                    self.add(None, None, None, kind=START, targets=[definition])
-        for kind in (SLEEP, DEADLINE, WAIT):
-            self.add(None, None, None, kind=kind, targets=[None])
 
     def add_site(self, unit: Unit, function: Blocks, site: Site) -> Place:
         """Adds the place of an await. It has a node unless the await leads to that of another place."""
-        operand = site.operand
-        callee = static_value(operand.func) if isinstance(operand, ast.Call) else UNKNOWN
-        is_own = inspect.iscoroutinefunction(callee) and not callee.__module__.startswith(("asyncio", "littlehorse"))
-        kind = _kind_of_call(operand) if isinstance(operand, ast.Call) else ""
-        has_node = kind not in ("", DEADLINE) or is_own or not site.is_await
-        label = getattr(callee, "__name__", None) or getattr(getattr(operand, "func", None), "attr", "wait").strip("_")
-        if any("TaskGroup" in ast.unparse(item) for item in getattr(site.statement, "items", ())):
-            label = "TaskGroup"
-        label = "wait" if label in ("aenter", "aexit", "Awaiting") else label
-        kind = "" if has_node else WAIT
-        return self.add(unit, function.node, site.statement, kind=kind, targets=[None], label=label, site=site)
+        callee = static_callee(site.operand)
+        is_helper = inspect.iscoroutinefunction(callee) and not callee.__module__.startswith(("asyncio", "littlehorse"))
+        is_operation = isinstance(site.operand, ast.Call) and _kind_of_call(site.operand) not in (None, DEADLINE)
+        place = self.add_statement(unit, function.node, site.statement)
+        place.kind = WAIT if site.is_await and not (is_operation or is_helper) else None
+        place.targets = [None]
+        place.site = site
+        place.label = _label(site)
+        return place
+
+    def _check_options(self, call: ast.Call, unit: Unit) -> None:
+        """Refuses the keywords that `with_options` does not have."""
+        callee = call.func.value if isinstance(call.func, ast.Attribute) else call.func
+        keywords: list[ast.keyword] = []
+        while isinstance(callee, ast.Call) and isinstance(callee.func, ast.Attribute):
+            keywords += callee.keywords
+            callee = callee.func.value
+        definition = static_value(callee)
+        if not keywords or not isinstance(definition, DEFINITION_CLASSES):
+            return
+        known = inspect.signature(definition.with_options).parameters
+        for keyword in keywords:
+            if keyword.arg and keyword.arg not in known:
+                reason = f"with_options takes {', '.join(known)}, but not {keyword.arg}"
+                self._table.refuse(f"{reason}: see the options of the decorator", unit, keyword.lineno)
+
+    def _add_call(self, call: ast.Call, kind: NodeKind, position: _Position) -> None:
+        callee = static_value(_callee(call))
+        has_timeout = any(keyword.arg == "timeout" for keyword in call.keywords)
+        if (callee is asyncio.wait or callee is asyncio.as_completed) and not has_timeout:
+            return
+        try:
+            targets = self._targets(call, kind, position.function)
+        except _InvalidTarget as error:
+            self._table.refuse(str(error), position.unit, call.lineno)
+            return
+
+        def add(kind: NodeKind, targets: Sequence[Target]) -> Place:
+            place = self.add_statement(position.unit, position.function, position.statement or call)
+            place.kind = kind
+            place.targets = targets
+            place.call = call
+            return place
+
+        if callee is primitives.on_request:
+            targets = [f"{REQUEST_PREFIX}{name}" for name in targets]
+            add(REPLY, targets)
+        self.of_calls[call] = add(kind, targets)
+
+    def _targets(self, call: ast.Call, kind: NodeKind, function: NamedFunction | None) -> Sequence[Target]:
+        """Returns what a call may execute. Raises _InvalidTarget."""
+        callee = static_value(_callee(call))
+        if isinstance(callee, DEFINITION_CLASSES):
+            if kind == RENEW and callee.function is not self._table.units[0].value:
+                raise _InvalidTarget("a run can continue as new only as its own workflow")
+            return [callee]
+        if kind in (SLEEP, DEADLINE):
+            return [None]
+        values = list(dict.fromkeys(self._constants(call.args[0] if call.args else None, function, 0)))
+        if kind == ASK:
+            forms = [value for value in values if isinstance(value, type)]
+            if not forms or len(forms) < len(values):
+                raise _InvalidTarget("the form must be a dataclass or a Pydantic model: write its name")
+            return forms
+        names = [value for value in values if isinstance(value, str) and _EVENT_NAME.fullmatch(value)]
+        if not names or len(names) < len(values):
+            raise _InvalidTarget(
+                "an event needs a constant name of letters, digits and hyphens: put the rest in its key"
+            )
+        return names
+
+    def _constants(self, node: ast.AST | None, function: NamedFunction | None, depth: int) -> Iterator[object]:
+        """Yields the values that an argument can have, as far as the source shows them; UNKNOWN for any other."""
+        value = static_value(node)
+        if depth and isinstance(value, (list, tuple, set, frozenset, dict)):  # a loop takes its items
+            yield from value
+        elif isinstance(value, str):
+            yield getattr(value, "value", value)  # it may be a member of an enumeration
+        elif value is not UNKNOWN:
+            yield value
+        elif isinstance(node, (ast.IfExp, ast.Tuple, ast.List)):
+            for part in (node.body, node.orelse) if isinstance(node, ast.IfExp) else node.elts:
+                yield from self._constants(part, function, depth + 1)
+        elif isinstance(node, ast.Name) and function is not None and depth < _ASSIGNMENTS_MAX:
+            sources = [*_assigned(node.id, function), *self._passed(node.id, function)]
+            for source, owner in sources:
+                yield from self._constants(source, owner, depth + 1)
+            if not sources:
+                yield UNKNOWN
+        else:
+            yield UNKNOWN
+
+    def _passed(self, name: str, function: NamedFunction) -> Iterator[tuple[ast.AST | None, NamedFunction | None]]:
+        """Yields what the calls with the name of a function give a parameter, each with the calling function."""
+        parameters = parameter_names(function.args)
+        if name not in parameters:
+            return
+        positional = parameters[1:] if parameters[0] in ("self", "cls") else parameters
+        for call, position in self._calls:
+            # A function of another module has the name `module__function`.
+            callee = call.func.id.rpartition("__")[2] if isinstance(call.func, ast.Name) else last_name(call.func)
+            if callee == function.name:
+                given = defaults_of(function.args) | dict(zip(positional, call.args, strict=False))
+                given |= {str(keyword.arg): keyword.value for keyword in call.keywords}
+                yield given.get(name), position.function
+
+    def _add_hidden_calls(self, placed_callees: set[ast.AST]) -> None:
+        """Adds places without a line, for the tasks that are passed around as values, and for timers and waits."""
+        nodes = [node for tree in self.trees.values() for node in walk(tree)]
+        mentioned = {id(static_value(node)) for node in nodes if node not in placed_callees}
+        may_start = any(isinstance(node, ast.Attribute) and node.attr == "start" for node in nodes)
+        in_constants = {entry for unit in self._table.units if unit.tree is None for entry in unit.uses}
+
+        def add(kind: NodeKind | None, target: Target) -> None:
+            self.all.append(Place(len(self.all), kind, [target]))
+
+        for entry, definition in self._table.definitions.items():
+            if entry in in_constants or id(definition) in mentioned:
+                add(_kind_of(definition), definition)
+                if may_start and isinstance(definition, WorkflowDefinition):
+                    add(START, definition)
+        for kind in (SLEEP, DEADLINE, WAIT):
+            add(kind, None)
+
+
+class _InvalidTarget(Exception):
+    """The source does not show what a call executes. The text says what to write."""
 
 
 class Numbering(Transformer):
     """Gives each call of an operation the number of its place."""
 
-    def visit_Call(self, node: ast.Call) -> Any:
+    def __init__(self, places: Mapping[ast.AST, Place]) -> None:
+        self._unnumbered = dict(places)
+
+    def visit_Call(self, node: ast.Call) -> ast.expr:
         """Returns a call that passes its number on."""
         self.generic_visit(node)
-        place = vars(node).pop("place_", None)
-        if place is not None and place.kind in (TASK, CHILD, START, RENEW):
+        place = self._unnumbered.pop(node, None)
+        if place is None:
+            return node
+        if place.kind in _KINDS_WITH_DEFINITIONS:  # all their keywords belong to the user
             return expression(f"_rt_.placed(V, {place.number})", node, V=node)
-        if place is not None:
-            node.keywords.append(ast.keyword("_place_", expression(str(place.number), node)))
+        node.keywords.append(ast.keyword("_place_", expression(str(place.number), node)))
         return node
+
+
+def _label(site: Site) -> str:
+    """Returns what people are shown for an await without an operation."""
+    items = site.statement.items if isinstance(site.statement, (ast.With, ast.AsyncWith)) else []
+    if any("TaskGroup" in ast.unparse(item) for item in items):
+        return "TaskGroup"
+    label = getattr(static_callee(site.operand), "__name__", "")
+    if not label and isinstance(site.operand, ast.Call) and isinstance(site.operand.func, ast.Attribute):
+        label = site.operand.func.attr.strip("_")
+    return "wait" if label in ("", "aenter", "aexit", "Awaiting") else label
+
+
+def _assigned(name: str, function: NamedFunction) -> Iterator[tuple[ast.AST | None, NamedFunction]]:
+    """Yields the expressions from which a variable gets its values, each with the function; None for unknown ones."""
+    for node in walk(function):
+        if not any(isinstance(target, ast.Name) and target.id == name for target in targets_of(node)):
+            continue
+        if isinstance(node, (ast.For, ast.AsyncFor, ast.comprehension)):
+            yield node.iter, function
+        elif isinstance(node, (ast.Assign, ast.AnnAssign, ast.NamedExpr)):
+            yield node.value, function
+        else:
+            yield None, function
 
 
 def _callee(call: ast.Call) -> ast.expr:
     """Returns the function of a call; for `f.with_options(...).start(...)` and its like, that is `f`."""
-    at = call.func.value if isinstance(call.func, ast.Attribute) and call.func.attr in _METHODS else call.func
-    while isinstance(at, ast.Call) and isinstance(at.func, ast.Attribute) and at.func.attr == "with_options":
-        at = at.func.value
-    return at if _kind_of(static_value(at)) in (TASK, CHILD) else call.func
+    callee = call.func
+    if isinstance(callee, ast.Attribute) and callee.attr in _KINDS_OF_METHODS:
+        callee = callee.value
+    while (
+        isinstance(callee, ast.Call) and isinstance(callee.func, ast.Attribute) and callee.func.attr == "with_options"
+    ):
+        callee = callee.func.value
+    return callee if isinstance(static_value(callee), DEFINITION_CLASSES) else call.func
 
 
-def _kind_of_call(call: ast.Call) -> str:
-    kind, method = _kind_of(static_value(_callee(call))), getattr(call.func, "attr", "")
-    return (_METHODS.get(method, kind) if kind == CHILD else "") if _callee(call) is not call.func and method else kind
+def _kind_of_call(call: ast.Call) -> NodeKind | None:
+    """Returns the kind of the operation that a call starts."""
+    callee = _callee(call)
+    kind = _kind_of(static_value(callee))
+    if isinstance(call.func, ast.Attribute) and callee is not call.func:  # only a workflow has these methods
+        return _KINDS_OF_METHODS[call.func.attr] if kind == CHILD else None
+    return kind
 
 
-def _kind_of(callee: Any) -> str:
-    if isinstance(callee, (TaskDefinition, WorkflowDefinition)):
-        return TASK if isinstance(callee, TaskDefinition) else CHILD
-    return _KINDS.get(callee, "") if inspect.isfunction(callee) else ""
+def _kind_of(callee: object) -> NodeKind | None:
+    if isinstance(callee, TaskDefinition):
+        return TASK
+    if isinstance(callee, WorkflowDefinition):
+        return CHILD
+    return _KINDS_OF_FUNCTIONS.get(callee) if inspect.isfunction(callee) else None
 
 
-def _walk(node: ast.AST, function: Any, statement: Any) -> Iterator[tuple[ast.AST, Any, Any]]:
-    """Yields nodes in the order of their evaluation, each with its innermost `def` and statement."""
-    inner = node if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)) else function
+def _calls_in(node: ast.AST, position: _Position) -> Iterator[tuple[ast.Call, _Position]]:
+    """Yields the calls in a tree, in the order of their evaluation."""
+    inside = position
+    if isinstance(node, NamedFunction):
+        inside = _Position(position.unit, node, node)
+    elif isinstance(node, ast.stmt):
+        inside = _Position(position.unit, position.function, node)
+    decorators = node.decorator_list if isinstance(node, (NamedFunction, ast.ClassDef)) else []
     for child in children(node):
-        is_decorator = child in getattr(node, "decorator_list", ())
-        own = child if is_decorator else node if isinstance(node, ast.stmt) else statement
-        yield from _walk(child, function if is_decorator else inner, own)
-    yield node, function, statement
+        if isinstance(child, ast.expr) and child in decorators:
+            yield from _calls_in(child, position._replace(statement=child))
+        else:
+            yield from _calls_in(child, inside)
+    if isinstance(node, ast.Call):
+        yield node, position

@@ -3,65 +3,108 @@
 from __future__ import annotations
 
 import ast
-from typing import Any
+from collections.abc import Mapping, Sequence
 
 from littlehorse.connection.admin.admin_pb2 import SourceNode, WfSpecSource
 from littlehorse.definitions.spec_extensions import PYTHON_RULES
 from littlehorse.definitions.workflow_source import shown_path
-from littlehorse.durable.compiler.freezing.sources import first_line
 from littlehorse.durable.compiler.freezing.units import Unit
-from littlehorse.durable.compiler.spec.graph import ENTRYPOINT, START, Graph
-from littlehorse.durable.compiler.spec.places import WAIT, Place
-from littlehorse.durable.machine.operations import CHILD, DEADLINE, HANDLE
+from littlehorse.durable.compiler.spec.flow import ENTRY_NODE
+from littlehorse.durable.compiler.spec.graph import MAIN_THREAD, Graph, Step
+from littlehorse.durable.compiler.spec.places import Place
+from littlehorse.durable.compiler.syntax.names import Definition, NamedFunction, first_line
+from littlehorse.durable.compiler.syntax.trees import line_of
+from littlehorse.durable.format.nodes import CHILD, DEADLINE, HANDLE, WAIT
 
 _ROLES = {WAIT: SourceNode.JOIN, HANDLE: SourceNode.HANDLER, DEADLINE: SourceNode.DEADLINE}
 
+InlinedCalls = Mapping[ast.AST, Sequence[int]]
+"""The calls in helpers that were inlined into the workflow function, each with the lines that have called these."""
 
-def map_source(main: Unit, graph: Graph, places: list[Place], variables: dict[str, str]) -> WfSpecSource:
+
+def map_source(
+    main: Unit, graph: Graph, places: list[Place], variables: Mapping[str, str], inlined: InlinedCalls
+) -> WfSpecSource:
     """Returns the text of the functions with the lines of nodes and places. `variables` has the names in the WfSpec."""
-    message = WfSpecSource()
-    numbers: dict[tuple[Unit, int], int] = {}
-
-    def number_of(unit: Unit, line: int) -> int:
-        assert unit.source is not None
-        trees = [it for same in unit.source.functions.values() for it in same if not isinstance(it, ast.Lambda)]
-        around = [it for it in trees if first_line(it) <= line <= (it.end_lineno or 0)]
-        inside = [it for it in around if it.lineno >= getattr(unit.tree, "lineno", 0)]
-        tree: Any = min(inside or around, key=first_line, default=unit.tree)  # a standalone function contains helpers
-        first = first_line(tree) if hasattr(tree, "lineno") else line
-        if (unit, first) not in numbers:
-            numbers[unit, first] = len(numbers)
-            text = "".join(unit.source.lines[first - 1 : getattr(tree, "end_lineno", line)])
-            message.functions.add(
-                name=getattr(tree, "name", "<lambda>"), file=shown_path(unit.file), first_line=first, text=text
-            )
-        return numbers[unit, first]
-
-    number_of(main, main.tree.lineno)
+    assert main.tree is not None
+    source = _SourceMap(main, inlined)
+    source.function_number(main, line_of(main.tree))
     for place in places:
-        frame = message.places.add()
-        if place.unit is not None:
-            frame.function, frame.line, frame.end_line = number_of(place.unit, place.line), place.line, place.end_line
-    thread = message.threads[ENTRYPOINT]
-    thread.label = graph.request.name
-    for name in graph.thread.nodes.keys() - {START}:
-        thread.nodes[name].is_hidden = True
-    for step in graph.steps:
-        for name in {step.name, step.awaited}:
-            entry = thread.nodes[name]
-            entry.is_hidden = step.place.kind == CHILD and name == step.name
-            entry.label = "" if entry.is_hidden else step.label
-            role = SourceNode.CONDITION if step.label == "until" and step.place.kind == WAIT else None
-            entry.role = SourceNode.UNKNOWN if entry.is_hidden else role or _ROLES.get(step.place.kind, entry.OPERATION)
-            if (call := step.place.call) is not None and name == step.name:
-                entry.call_end_line, entry.call_end_column = call.end_lineno or 0, call.end_col_offset or 0
-            for line in getattr(call, "callers_", ()):
-                entry.frames.add(function=number_of(main, line), line=line, end_line=line)
-            entry.frames.extend([message.places[step.place.number]] if step.place.unit else [])
-    for name in graph.request.thread_specs.keys() - {ENTRYPOINT, PYTHON_RULES}:  # a `gather` that needs no worker
-        message.threads[name].label = "gather"
-        for node in graph.request.thread_specs[name].nodes.keys() - {START}:
-            message.threads[name].nodes[node].CopyFrom(thread.nodes.get(node, SourceNode(is_hidden=True)))
+        source.add_place(place)
+    source.add_nodes(graph)
     for stored, name in variables.items():
-        message.variables[stored].name = name
-    return message
+        source.message.variables[stored].name = name
+    return source.message
+
+
+class _SourceMap:
+    def __init__(self, main: Unit, inlined: InlinedCalls) -> None:
+        self.message = WfSpecSource()
+        self._main = main
+        self._inlined = inlined
+        self._numbers: dict[tuple[Unit, int], int] = {}
+        """The numbers of the functions, by their units and first lines."""
+
+    def function_number(self, unit: Unit, line: int) -> int:
+        """Returns the number of the function around a line, and adds its text if it is new."""
+        assert unit.source is not None
+        tree = _function_around(unit, line)
+        first = first_line(tree) if isinstance(tree, Definition) else line_of(tree) or line
+        if (unit, first) not in self._numbers:
+            self._numbers[unit, first] = len(self._numbers)
+            text = "".join(unit.source.lines[first - 1 : getattr(tree, "end_lineno", line)])
+            name = tree.name if isinstance(tree, NamedFunction) else "<lambda>"
+            self.message.functions.add(name=name, file=shown_path(unit.file), first_line=first, text=text)
+        return self._numbers[unit, first]
+
+    def add_place(self, place: Place) -> None:
+        frame = self.message.places.add()
+        if place.unit is not None:
+            frame.function = self.function_number(place.unit, place.line)
+            frame.line = place.line
+            frame.end_line = place.end_line
+
+    def add_nodes(self, graph: Graph) -> None:
+        thread = self.message.threads[MAIN_THREAD]
+        thread.label = graph.request.name
+        for name in graph.thread.nodes.keys() - {ENTRY_NODE}:
+            thread.nodes[name].is_hidden = True
+        for step in graph.steps:
+            for name in {step.name, step.awaited}:
+                self._describe(thread.nodes[name], step, is_start=name == step.name)
+        # The other threads are those of a `gather` that needs no worker. Their nodes are copies.
+        for thread_name in graph.request.thread_specs.keys() - {MAIN_THREAD, PYTHON_RULES}:
+            fan_out = self.message.threads[thread_name]
+            fan_out.label = "gather"
+            for name in graph.request.thread_specs[thread_name].nodes.keys() - {ENTRY_NODE}:
+                fan_out.nodes[name].CopyFrom(thread.nodes.get(name, SourceNode(is_hidden=True)))
+
+    def _describe(self, node: SourceNode, step: Step, is_start: bool) -> None:
+        """Describes a node of a step. Of the two nodes of a child run, people see the one that waits."""
+        node.is_hidden = is_start and step.kind == CHILD
+        if not node.is_hidden:
+            node.label = step.label
+            is_condition = step.kind == WAIT and step.label == "until"
+            node.role = SourceNode.CONDITION if is_condition else _ROLES.get(step.kind, SourceNode.OPERATION)
+        call = step.place.call
+        if call is not None and is_start:
+            node.call_end_line = call.end_lineno or 0
+            node.call_end_column = call.end_col_offset or 0
+        if call is not None:
+            for line in self._inlined.get(call, ()):
+                node.frames.add(function=self.function_number(self._main, line), line=line, end_line=line)
+        if step.place.unit is not None:
+            node.frames.append(self.message.places[step.place.number])
+
+
+def _function_around(unit: Unit, line: int) -> ast.AST:
+    """Returns the outermost function around a line that is in a unit, or else the tree of the unit.
+
+    The line may be in another function of the module, because a standalone workflow contains its helpers.
+    """
+    assert unit.source is not None
+    assert unit.tree is not None
+    functions = [tree for trees in unit.source.functions.values() for tree in trees if isinstance(tree, NamedFunction)]
+    around = [tree for tree in functions if first_line(tree) <= line <= (tree.end_lineno or 0)]
+    inside = [tree for tree in around if tree.lineno >= line_of(unit.tree)]
+    return min(inside or around, key=first_line) if around else unit.tree

@@ -12,7 +12,8 @@ import json
 from collections.abc import Collection, Iterable
 from typing import Any
 
-from littlehorse.durable.compiler.freezing.sources import Project, attribute, path_of
+from littlehorse.durable.compiler.freezing.sources import Project, attribute
+from littlehorse.durable.compiler.syntax.trees import path_of
 from littlehorse.values.converter.json_schema import OWN_DEFAULTS, UNCHECKED, Schema
 from littlehorse.values.schemas import record_schema_of
 
@@ -48,7 +49,7 @@ def keeps_default(task: Any, path: Path, defaulted: Collection[Path], classes: I
     """
     function = getattr(task.function, "__func__", task.function)
     project = Project(str(function.__module__).partition(".")[0])
-    found = project.function_tree(function) if project.has_function(function) else None
+    found = project.function_source(function) if project.has_function(function) else None
     if found is None or _contains_itself(task.schemas()["result"]):
         return False
     records = [each for each in classes if _fields(each)]

@@ -1,0 +1,139 @@
+"""Holds the units of one workflow while they are collected. `freezer.py` decides which unit an object gets."""
+
+from __future__ import annotations
+
+import abc
+import ast
+import logging
+from collections.abc import Callable, Hashable
+from dataclasses import dataclass, field
+
+from littlehorse.definitions.spec_extensions import stable_module_name
+from littlehorse.durable.compiler.freezing.methods import Methods
+from littlehorse.durable.compiler.freezing.origins import Global, Origins, VariableKey
+from littlehorse.durable.compiler.freezing.sources import Project, globals_of
+from littlehorse.durable.compiler.freezing.units import Cells, Unit
+from littlehorse.durable.compiler.refusal import Location, Refusals
+from littlehorse.durable.compiler.syntax.names import is_lowered
+from littlehorse.durable.compiler.syntax.trees import walk
+from littlehorse.durable.definitions import AnyDefinition
+from littlehorse.durable.format.units import UNIT_PREFIX, Entry, LiveUnit, StoredNamespace, unit_entry, unit_index
+
+
+@dataclass
+class Revisions:
+    """What freezing finds out only after it has decided otherwise. It then begins again, and knows these."""
+
+    live_ids: set[int] = field(default_factory=set)
+    """The ids of the functions and classes that must stay the worker's own."""
+    changing_variables: set[VariableKey] = field(default_factory=set)
+    """The variables that another module changes."""
+    reads_annotations: bool = False
+    """Whether the code reads the annotations of functions, which are otherwise left out."""
+
+    def count(self) -> int:
+        """Returns a number that grows with each revision."""
+        return len(self.live_ids) + len(self.changing_variables) + self.reads_annotations
+
+
+class UnitTable(abc.ABC):
+    """The units of one workflow, in the order in which it reaches them. That order is part of its digest."""
+
+    def __init__(self, project: Project, revisions: Revisions) -> None:
+        self.project = project
+        self.origins = Origins(project)
+        self.revisions = revisions
+        self.refusals = Refusals()
+        self.methods = Methods()
+        self.units: list[Unit] = []
+        self.namespaces: list[StoredNamespace] = []
+        self.definitions: dict[Entry, AnyDefinition] = {}
+        """The tasks and child workflows."""
+        self._known: dict[Hashable, Unit] = {}
+        """The units by the ids of their objects, or by other keys where an id would depend on the interpreter."""
+        self._live_variables: dict[tuple[str, str], VariableKey] = {}
+        """The variable that each live module and name stand for."""
+
+    @abc.abstractmethod
+    def entry_of(
+        self, value: object, variable: Global | None, user: Unit | None, is_needed: bool = False, line: int = 0
+    ) -> Entry:
+        """Returns the entry for an object that a unit uses at a line, and adds its unit if it is new.
+
+        A computed constant is frozen only if it `is_needed`.
+        """
+
+    def refuse(self, reason: str, unit: Unit, line: int) -> None:
+        """Records a place that cannot be deployed."""
+        self.refusals.add(reason, Location(unit.file, line), unit.callers)
+
+    def unit(self, entry: Entry) -> Unit:
+        """Returns the unit of an entry that is not one of the runtime."""
+        return self.units[unit_index(entry)]
+
+    def own_trees(self) -> dict[Unit, ast.AST]:
+        """Returns the trees of the user's definitions."""
+        return {unit: unit.tree for unit in self.units if unit.tree is not None and not unit.is_library}
+
+    def knows(self, value: object) -> bool:
+        """Returns whether an object has a unit of its own."""
+        return id(value) in self._known
+
+    def is_live(self, entry: Entry) -> bool:
+        """Returns whether each worker takes an entry from its own program."""
+        return entry.startswith(UNIT_PREFIX) and self.unit(entry).kind == "live"
+
+    def bind(self, unit: Unit, name: str, entry: Entry) -> str:
+        """Adds an entry to the globals of a unit, and returns the name that it has there."""
+        names = self.namespaces[unit.namespace]["names"]
+        while names.setdefault(name, entry) != entry:
+            name += "_"
+        return name
+
+    def has_methods(self, cls: type, is_wanted: Callable[[ast.AST], bool] = is_lowered) -> bool:
+        """Returns whether a class has frozen coroutines or generators."""
+        for base in cls.__mro__:
+            unit = self._known.get(id(base))
+            if unit is not None and unit.tree is not None and any(map(is_wanted, walk(unit.tree))):
+                return True
+        return False
+
+    def live(self, variable: Global | None, value: object) -> Unit:
+        """Returns the unit of something that each worker takes from its own program."""
+        key = "live", variable.key if variable else id(value)
+        if key in self._known:
+            return self._known[key]
+        return self._make_live(self._add(Unit(value, variable=variable), key))
+
+    def _add(self, unit: Unit, key: Hashable = None) -> Unit:
+        """Gives a unit its entry. This precedes the units that it uses, which may use it in turn."""
+        unit.entry = unit_entry(len(self.units))
+        self.units.append(unit)
+        self._known[key or id(unit.value)] = unit
+        return unit
+
+    def _make_live(self, unit: Unit) -> Unit:
+        """Turns a unit into a live one, with a module and a name under which later workers find its object."""
+        value = unit.value
+        variable = unit.variable
+        if isinstance(value, type):
+            defining = Global(globals_of(value.__module__), value.__qualname__)
+            if defining.value is value:
+                variable = defining
+        if variable is None:
+            module = stable_module_name(str(getattr(value, "__module__", "")))
+            name = getattr(value, "__qualname__", type(value).__name__)
+            variable = Global({name: value}, name)
+        else:
+            module = stable_module_name(variable.module)
+            name = variable.name
+        if not module and isinstance(variable.namespace, Cells):
+            module = variable.namespace.label
+        while self._live_variables.setdefault((module, name), variable.key) != variable.key:
+            name += "'"
+        unit.variable = variable
+        unit.tree = None
+        unit.stored = stored = LiveUnit(kind="live", module=module, name=name)
+        if isinstance(value, logging.Logger):
+            stored["is_logger"] = True
+        return unit

@@ -1,0 +1,115 @@
+"""Freezes a workflow function: the first pass, whose result all others read."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from littlehorse.durable.compiler.freezing.constants import ConstantTable
+from littlehorse.durable.compiler.freezing.freezer import Freezer
+from littlehorse.durable.compiler.freezing.sources import Project
+from littlehorse.durable.compiler.freezing.unit_table import Revisions, UnitTable
+from littlehorse.durable.compiler.freezing.units import Unit
+from littlehorse.durable.compiler.refusal import Location
+from littlehorse.durable.compiler.spec.annotations import Annotation
+from littlehorse.durable.compiler.spec.masked_defaults import hidden_defaults
+from littlehorse.durable.compiler.spec.signatures import require_signature
+from littlehorse.durable.compiler.spec.variables import assigned_results, local_annotations, shown_locals
+from littlehorse.durable.compiler.syntax.names import NamedFunction
+from littlehorse.durable.definitions import AnyWorkflow
+from littlehorse.durable.format.bundle import Interface
+from littlehorse.durable.format.rows import ConstantRows
+from littlehorse.values.passing.annotations import type_of
+from littlehorse.worker.task_definition import input_name
+
+
+@dataclass(frozen=True)
+class FrozenWorkflow:
+    """A workflow function with all that it reaches."""
+
+    definition: AnyWorkflow
+    location: Location
+    freezer: Freezer
+    """Has the units, whose trees later passes change in place, and the refusals of all passes."""
+    tree: NamedFunction
+    """That of the function inside all decorators."""
+    is_wrapped: bool
+    """Whether a decorator stands between a run and that function. Its variables are then not shown."""
+    interface: Interface
+    annotations: Mapping[str, Annotation]
+    """The types that the source shows for its variables."""
+
+
+def location_of(definition: AnyWorkflow) -> Location:
+    """Returns the first line of a workflow's function."""
+    code = inspect.unwrap(definition.function).__code__
+    return Location(code.co_filename, code.co_firstlineno)
+
+
+def freeze(definition: AnyWorkflow) -> FrozenWorkflow:
+    """Returns the frozen workflow. Raises CompileError if the function itself is unfit; other refusals are recorded."""
+    project = Project(str(definition.function.__module__).partition(".")[0])
+    revisions = Revisions()
+    while True:
+        known_revisions = revisions.count()
+        workflow = _freeze_once(definition, Freezer(definition.function, project, revisions))
+        if revisions.count() == known_revisions:
+            return workflow
+
+
+def _freeze_once(definition: AnyWorkflow, freezer: Freezer) -> FrozenWorkflow:
+    location = location_of(definition)
+    tree = freezer.main.tree
+    if not isinstance(tree, NamedFunction):
+        name = definition.function.__name__
+        freezer.refusals.add(f"{name} cannot be deployed: define it with `async def` in a file", location)
+        freezer.refusals.check()
+    assert isinstance(tree, NamedFunction)
+    if freezer.is_live(freezer.entry):
+        freezer.refusals.add("a run cannot resume a decorator from a package: move it to a task", location)
+    if not require_signature(definition, location, freezer.refusals):
+        freezer.refusals.check()
+    is_wrapped = freezer.main.value is not definition.function
+    annotations = {} if is_wrapped else local_annotations(tree, freezer.main)
+    variables = _variables(definition, [] if is_wrapped else shown_locals(tree))
+    interface = _interface(definition, freezer, tree, variables, annotations)
+    freezer.finish()
+    return FrozenWorkflow(definition, location, freezer, tree, is_wrapped, interface, annotations)
+
+
+def _variables(definition: AnyWorkflow, local_names: list[str]) -> dict[str, str]:
+    """Returns the names of the parameters and the other variables, by their names in the WfSpec."""
+    parameters = definition.signature.parameters
+    inputs = {input_name(parameter): name for name, parameter in parameters.items()}
+    return inputs | {name: name for name in local_names if name not in parameters and name not in inputs}
+
+
+def _interface(
+    definition: AnyWorkflow,
+    freezer: Freezer,
+    tree: NamedFunction,
+    variables: dict[str, str],
+    annotations: Mapping[str, Annotation],
+) -> Interface:
+    interface = Interface(
+        workflow=definition.name,
+        signature=ConstantTable(freezer, Unit(None)).signature_rows(definition),
+        variables=variables,
+        types=stored_types(freezer, {name: annotations[name] for name in annotations if name in variables}),
+        results=sorted(assigned_results(tree)),
+        masked=sorted(definition.options.masked),
+        searchable=sorted(definition.options.searchable),
+        main=freezer.entry,
+    )
+    # For any other parameter, the caller passes the default, since None is one of its values.
+    parameters = definition.signature.parameters
+    supplied = [name for name in hidden_defaults(definition) if not type_of(parameters[name].annotation).is_optional]
+    return {"hidden_defaults": supplied, **interface} if supplied else interface
+
+
+def stored_types(table: UnitTable, annotations: Mapping[str, Annotation]) -> dict[str, ConstantRows]:
+    """Returns the rows of the annotations that have any, and freezes the classes in them."""
+    constants = ConstantTable(table, Unit(None))
+    written = {name: constants.rows(annotation) for name, annotation in annotations.items()}
+    return {name: rows for name, rows in written.items() if rows}

@@ -1,0 +1,56 @@
+"""Describes an exception of a workflow as a failure (03/E-1001). Workers and shortcuts must agree on it."""
+
+from __future__ import annotations
+
+import json
+from asyncio import CancelledError
+from typing import Any
+
+from littlehorse.durable.machine.scope import Fault
+from littlehorse.durable.values.failures import failure_of_class, json_data
+from littlehorse.exceptions import LHTaskException
+from littlehorse.utils import sendable
+from littlehorse.worker.calling.exception_data import classes_of, text_of
+
+UNREADABLE = "_lh_unreadable"
+"""Attribute of an exception from reading an event or a result: the number of its operation (03/E-1352, E-1373)."""
+
+SOURCE = "_lh_failure"
+"""Attribute of an exception that an operation has raised: its number, and its failure as JSON text."""
+
+_ERROR_NAMES = (
+    "CHILD_FAILURE", "VAR_SUB_ERROR", "VAR_MUTATION_ERROR", "USER_TASK_CANCELLED", "TIMEOUT", "TASK_FAILURE",
+    "VAR_ERROR", "TASK_ERROR", "INTERNAL_ERROR",
+)  # fmt: skip
+
+
+def own_failure(error: BaseException) -> dict[str, Any]:
+    """Returns the failure for an exception that the workflow has raised itself."""
+    text = text_of(error)
+    if isinstance(error, Fault):
+        return {"name": "VAR_SUB_ERROR", "message": text, "classes": [], "text": text, "fields": {}}
+    failure = failure_of_class(type(error), text) | {"classes": classes_of(error)}
+    if isinstance(error, LHTaskException):
+        given = {"name": sendable(str(error.exception_name)), "message": sendable(str(error.message))}
+        return failure | given | {"content": json_data(error.content)}
+    if isinstance(error, BaseExceptionGroup):
+        first = error.exceptions[0]
+        failure["message"] = f"{text}: {classes_of(first)[0]}: {text_of(first)}"
+        members = list(map(_failure_of_member, error.exceptions))
+        if is_rescuable(failure) and not any(map(is_rescuable, members)):
+            failure |= {key: members[0][key] for key in ("name", "message", "content") if key in members[0]}
+    if UNREADABLE in vars(error):
+        return failure | {"name": "VAR_SUB_ERROR"}
+    return failure | {"name": "cancelled"} if isinstance(error, CancelledError) else failure
+
+
+def _failure_of_member(error: BaseException) -> dict[str, Any]:
+    if SOURCE not in vars(error):
+        return own_failure(error)
+    failure: dict[str, Any] = json.loads(vars(error)[SOURCE][1])
+    return failure
+
+
+def is_rescuable(failure: dict[str, Any]) -> bool:
+    """Returns whether a failure ends a run in ERROR, rather than as a business exception."""
+    return failure["name"] in _ERROR_NAMES
