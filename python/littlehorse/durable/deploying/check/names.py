@@ -16,11 +16,15 @@ from littlehorse.durable.compiler.freezing.origins import Origins
 from littlehorse.durable.compiler.freezing.sources import Project
 from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.durable.deploying.check.findings import OF_LOST_FIELD, Problem
-from littlehorse.durable.format.bundle import LIVE_PARAMETERS, RELIED_ON, Bundle
+from littlehorse.durable.format.bundle import LIBRARY_FILE, LIVE_PARAMETERS, RELIED_ON, Bundle
+from littlehorse.durable.format.units import UNIT_PREFIX
 from littlehorse.worker.calling.exception_data import attributes_of, former_names, is_record
 
 _RAISED = "raised"
 """Key in the `lines` of a bundle. What tasks may raise is no part of the workflow's code, so no digest covers it."""
+
+_words_of_library: dict[tuple[str, str], set[str]] = {}
+"""The names in the definitions of `library/`, by their modules and qualified names."""
 
 
 def reached_classes(functions: Iterable[Any], package: str) -> dict[int, type]:
@@ -29,17 +33,38 @@ def reached_classes(functions: Iterable[Any], package: str) -> dict[int, type]:
     return Reach((getattr(each, "__func__", each) for each in functions), project, Origins(project)).classes
 
 
-def _words(data: Any) -> set[str]:
+def _words(data: object) -> set[str]:
     """Returns the names in frozen code or constants, apart from those that are only assigned."""
-    found, pending = set(), [data]
-    for each in pending:
-        if isinstance(each, str):
-            found.add(each.replace(":", ".").rpartition(".")[2])
-        elif isinstance(each, (list, tuple)):
-            pending += each
-        elif isinstance(each, dict):
-            pending += (it for key, it in each.items() if key != "arg" and not (key == "attr" and "ctx" in each))
-    return found
+    texts: set[str] = set()
+    pending = [data]
+    for part in pending:
+        if isinstance(part, str):
+            texts.add(part)
+        elif isinstance(part, dict):
+            if "arg" in part:
+                part = part | {"arg": None}
+            if "attr" in part and "ctx" in part:  # a stored tree has no `ctx` for a read
+                part = part | {"attr": None}
+            pending += part.values()
+        elif isinstance(part, (list, tuple)):
+            pending += part
+    return {text.replace(":", ".").rpartition(".")[2] for text in texts}
+
+
+def _words_of_bundle(bundle: Bundle) -> set[str]:
+    """Does the same for a bundle of this process. Most of a typical bundle is `library/`, which is read only once."""
+    words = _words([{**bundle.code, "units": None}, bundle.data])
+    for number, unit in enumerate(bundle.code["units"]):
+        lines = bundle.lines["units"].get(f"{UNIT_PREFIX}{number}")
+        is_library = lines is not None and lines["file"] == LIBRARY_FILE
+        if not is_library or "qualname" not in unit:
+            words |= _words(unit)
+            continue
+        key = bundle.code["namespaces"][unit["namespace"]]["module"], unit["qualname"]
+        if key not in _words_of_library:
+            _words_of_library[key] = _words(unit["tree"])
+        words |= _words_of_library[key] | _words({**unit, "tree": None})
+    return words
 
 
 def record_raised(bundle: Bundle, named: Collection[type], functions: Iterable[Any], package: str) -> None:
@@ -48,7 +73,7 @@ def record_raised(bundle: Bundle, named: Collection[type], functions: Iterable[A
     if raised := sorted(class_name(cls) for cls in named if id(cls) in reached):
         bundle.lines[_RAISED] = raised
     if errors := [cls for cls in reached.values() if issubclass(cls, BaseException)]:
-        words = _words([bundle.code, bundle.data]) | {cls.__name__ for cls in named}
+        words = _words_of_bundle(bundle) | {cls.__name__ for cls in named}
         bundle.lines[RELIED_ON] = {
             class_name(cls): {
                 "bases": [name for name in class_names(cls)[1:] if name.rpartition(".")[2] in words],
