@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from datetime import UTC, timedelta
+from datetime import UTC, date, datetime, time, timedelta
 
 import grpc
 import pytest
@@ -279,3 +279,58 @@ def test_http(server: Server) -> None:
         assert "needs cron" in problem(api.put("/schedules/naps", json={"workflow": "nap"}), 422)
         assert [api.delete("/schedules/naps").status_code for _ in range(2)] == [204, 404]
         problem(api.get("/schedules/naps"), 404)
+
+
+def test_month_ends_between_two_dates(server: Server) -> None:
+    """07/E-2510, E-2512: both dates count, in the zone of the schedule. There, 0:30 is on the day before in UTC."""
+    year = server.now().year + 1
+    with Client() as client:
+
+        def schedule(last_date: date | None) -> Schedule:
+            options = {"key": "invoices", "time_zone": "Asia/Tokyo", "first_date": date(year, 3, 31), "update": True}
+            return client.schedule("nap", "30 0 L * *", last_date=last_date, **options)
+
+        invoices = schedule(date(year, 5, 31))
+        server.skip_to(datetime(year, 8, 15, tzinfo=UTC))
+        status = invoices.status()
+        assert [f"{start.time:%m-%d %H:%M}" for start in status.starts] == ["03-31 00:30", "04-30 00:30", "05-31 00:30"]
+        assert (status.next_start, status.last_date) == (None, date(year, 5, 31))
+
+        # A program that starts after the end does not fail, and a later date makes up for nothing.
+        assert schedule(date(year, 5, 31)).status().next_start is None
+        assert invoices.run_now().outcome == "started"
+        assert invoices.update(overlap="skip").last_date == date(year, 5, 31)
+        assert f"{invoices.update(last_date=None).next_start:%m-%d}" == "08-31"
+        with pytest.raises(InvalidRequest, match=f"last date, {year}-03-30, is before the first date"):
+            invoices.update(last_date=date(year, 3, 30))
+        with pytest.raises(TypeError, match="first_date must be a date without a time"):
+            invoices.update(first_date=server.now())
+        with pytest.raises(Conflict, match="other dates"):
+            client.schedule("nap", "30 0 L * *", key="invoices", time_zone="Asia/Tokyo")
+
+
+def test_an_interval_begins_on_its_first_date(server: Server) -> None:
+    """07/E-2512."""
+    first = server.now().date() + timedelta(days=3)
+    with Client() as client:
+        wages = client.schedule("nap", every=timedelta(days=14), first_date=first, last_date=first + timedelta(days=27))
+        server.skip(days=50)
+        expected = [datetime.combine(first + timedelta(days=days), time(), UTC) for days in (0, 14)]
+        assert [start.time for start in wages.status().starts] == expected
+
+
+def test_dates_in_lh_and_http(server: Server, capsys: pytest.CaptureFixture[str]) -> None:
+    """07/E-2512."""
+
+    def lh(command: str) -> str:
+        assert main(shlex.split(f"schedules {command}")) == 0
+        return " ".join(capsys.readouterr().out.split())
+
+    assert "First date 2100-01-31" in lh("create nap '0 9 L * *' --id naps --first-date '31 Jan 2100'")
+    assert "Next start ended" in lh("update naps --first-date none --last-date 2020-01-31")
+    assert "date" not in lh("create nap '0 9 L * *' --id naps --update")
+    with serving(server.address) as api:
+        changed = ok(api.patch("/schedules/naps", json={"first_date": "2100-02-01"}))
+        assert (changed["first_date"], changed["next_start"]) == ("2100-02-01", "2100-02-28T09:00:00+00:00")
+        assert "last_date" in problem(api.patch("/schedules/naps", json={"last_date": "2100-02-30"}), 422)
+        assert "first_date" not in ok(api.put("/schedules/naps", json={"workflow": "nap", "cron": "0 9 L * *"}))

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from datetime import datetime
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from itertools import islice, takewhile
 from random import Random
@@ -21,6 +21,10 @@ from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest, ListSc
 from littlehorse.connection.admin.client import AdminClient
 from littlehorse.connection.admin.schedule_options_pb2 import ScheduleOptions, ScheduleStart
 from littlehorse.model import LittleHorseStub, ScheduleWfRequest
+from littlehorse import create_workflow_spec
+from littlehorse.client import Client
+from littlehorse.config import LHConfig
+from littlehorse.testing import Server
 from littlehorse.workflow import Workflow
 from tests.faults.soak.calls import CHANNEL_OPTIONS
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
@@ -82,31 +86,40 @@ def field(random: Random, low: int, high: int, star: float, near: int, names: tu
     return "*" if random.random() < star else ",".join(part() for _ in range(random.choice([1, 1, 1, 2, 3])))
 
 
+def with_relative_day(random: Random, text: str, days: list[str]) -> str:
+    """Sometimes replaces or extends a day field with one of these days, or spells it as `*/1`."""
+    day = random.choice(days)
+    return random.choices([text, day, f"{text},{day}", "*/1"], [17, 1, 1, 1])[0]
+
+
 def expression(random: Random, local: datetime) -> str:
     """Generates an expression that often matches times close to this one."""
+    weekday = local.isoweekday() % 7
+    weekdays = field(random, 0, 6, 0.7, weekday, WEEKDAYS) if random.random() < 0.95 else "5-7"
     fields = (
         field(random, 0, 59, 0.05, random.choice([0, 30])),
         field(random, 0, 23, 0.15, local.hour),
-        field(random, 1, 31, 0.7, local.day),
+        with_relative_day(random, field(random, 1, 31, 0.7, local.day), ["L", "LW"]),
         field(random, 1, 12, 0.8, local.month, MONTHS),
-        field(random, 0, 6, 0.7, local.isoweekday() % 7, WEEKDAYS) if random.random() < 0.95 else "5-7",
+        with_relative_day(random, weekdays, [f"{weekday}L", f"{WEEKDAYS[weekday]}#{random.randint(1, 4)}"]),
     )
     return " ".join(fields)
 
 
 def library_times(cron: str, zone: str, after_ms: int) -> Iterator[int]:
-    """Yields the library's times. Its expression has ranges for the stars that our rules do not count as such.
+    """Yields the library's times. The day fields are passed as they are.
 
-    For it, a field that begins with a star is unrestricted. For us, only `*` is, and the minute does not matter.
+    When clocks change, it makes no exception for a minute or an hour that begins with a star, so `0 */12 * * *` would
+    lose a start. For us, that holds only if the hour is `*` or `*/1`, so other stars are passed as ranges.
     """
     minute, hour, day, month, weekday = cron.split()
-    if hour != "*":
+    is_every_hour = hour in ("*", "*/1")
+    if not is_every_hour:
         minute, hour = minute.replace("*", "0-59"), hour.replace("*", "0-23")
-    day, weekday = day.replace("*/", "1-31/"), weekday.replace("*/", "0-6/")
     # It begins earlier, because the library does not know that a repeated hour has occurred before.
     begin = datetime.fromtimestamp(after_ms // 1000 - 3 * 3600, ZoneInfo(zone))
     # With a single minute, it steps by hours, and overlooks one when clocks change by half an hour.
-    has_extra = hour == "*" and zone == "Australia/Lord_Howe"
+    has_extra = is_every_hour and zone == "Australia/Lord_Howe"
     minutes = CronSim(f"{minute} * * * *", begin).minutes
     for found in CronSim(f"{minute}{',0,1' * has_extra} {hour} {day} {month} {weekday}", begin):
         if (time_ms := int(found.timestamp()) * 1000) > after_ms and (found.minute in minutes or not has_extra):
@@ -181,6 +194,21 @@ def after_outage(
             return list(found) if found[0].next_ms > outage.stop else None
 
         return eventually(caught_up, "the schedules catch up", pause=1)
+
+
+def test_first_starts_equal_the_library(lh_server: Server) -> None:
+    """07/E-2510, E-2511: 300 expressions, of which many have stars with steps, `L` or `#` in their day fields."""
+    random, now = Random(0), lh_server.now()
+    days = ["*", "*/1", "*/2", "*/10,3", "3,*/10", "1-31", "1-7", "13", "L", "LW", "15,L"]
+    weekdays = ["*", "*/1", "*/2", "*/7", "1,*/3", "0-6", "MON", "7", "5L", "7L", "TUE#2", "1#5,FRI"]
+    with LHConfig() as config, Client(config) as client:
+        create_workflow_spec(Workflow("nothing", lambda thread: None), config)
+        for _ in range(300):
+            cron = f"0 9 {random.choice(days)} {random.choice(['*', '2', '*/5', '9'])} {random.choice(weekdays)}"
+            first_date = now.date() + timedelta(days=random.randint(2, 400))
+            schedule = client.schedule("nothing", cron, first_date=first_date)
+            expected = next(CronSim(cron, datetime(*first_date.timetuple()[:3], tzinfo=UTC)))
+            assert schedule.status().next_start == expected, (cron, first_date)
 
 
 @pytest.mark.slow

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from datetime import datetime, timedelta
+from datetime import date, datetime, timedelta
 from typing import Self
 from zoneinfo import ZoneInfo
 
@@ -48,9 +48,11 @@ class ScheduleStatus:
     catch_up: CatchUp
     is_paused: bool
     next_start: datetime | None
-    """With the offset of the schedule's zone; None while it is paused."""
+    """With the offset of the schedule's zone; None while it is paused, and after its last start."""
     starts: list[ScheduleStart]
     """Those that wait, the latest ten with a run and the latest ten without one; the oldest first."""
+    first_date: date | None = None
+    last_date: date | None = None
 
     @classmethod
     def from_message(cls, schedule: Schedule) -> Self:
@@ -65,6 +67,8 @@ class ScheduleStatus:
             options.is_paused,
             local_time(schedule.next) if schedule.HasField("next") else None,
             [ScheduleStart.from_message(start) for start in schedule.starts],
+            schedules.date_of(options.first_date),
+            schedules.date_of(options.last_date),
         )
 
 

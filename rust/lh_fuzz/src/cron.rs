@@ -2,13 +2,13 @@
 //! fields. An independent, simpler evaluation of the fields provides the expected minute.
 
 use jiff::{
-    Timestamp,
-    civil::DateTime,
+    Timestamp, ToSpan,
+    civil::{Date, DateTime, Weekday},
     tz::{AmbiguousOffset, TimeZone},
 };
 use lh_machine::{
     MachineVersion,
-    cron::{self, Cron},
+    cron::{self, Cron, Dialect},
 };
 
 use crate::source::Source;
@@ -43,8 +43,10 @@ const MINUTES: i64 = 2_000;
 
 const MINUTE_MS: i64 = 60_000;
 
-const PARTS: [&str; 16] =
-    ["*", "0", "1", "2", "3", "*/2", "30", "1-5", "59", "2/7", "*/40", "SUN", "7", "jan", "1-3,5", "29,31"];
+const PARTS: [&str; 20] = [
+    "*", "0", "1", "2", "3", "*/2", "30", "1-5", "59", "2/7", "*/40", "SUN", "7", "jan", "1-3,5", "29,31", "L", "LW",
+    "0L", "SUN#5",
+];
 
 /// Parses a text as a cron expression and compares its next minute with the fields.
 pub fn cron(bytes: &[u8]) {
@@ -54,11 +56,12 @@ pub fn cron(bytes: &[u8]) {
     let moment_ms = source.pick(&MOMENTS) * 1_000;
     let is_far = source.one_in(16);
     let after_ms = if is_far { source.number() as i64 } else { moment_ms + source.below(1 << 16) as i64 * 997 };
+    let dialect = source.pick(&[Dialect::Debian, Dialect::Original]);
     let text = match source.one_in(4) {
         true => String::from_utf8_lossy(source.rest()).into_owned(),
         false => [(); 5].map(|()| source.pick(&PARTS)).join(" "),
     };
-    let Ok(cron) = Cron::parse(&text) else { return };
+    let Ok(cron) = Cron::parse(&text, dialect) else { return };
     let next_ms = cron.next(after_ms, &zone, MachineVersion::FIRST);
     assert!(next_ms.is_none_or(|next_ms| next_ms > after_ms), "'{text}' in {name} goes back from {after_ms}");
     // After a gap in local time, the current version may fire earlier, to make up for the skipped minutes.
@@ -70,24 +73,53 @@ pub fn cron(bytes: &[u8]) {
     let fields: Vec<&str> = text.split_ascii_whitespace().collect();
     let first_ms = after_ms - after_ms.rem_euclid(MINUTE_MS) + MINUTE_MS;
     let minutes = (0..MINUTES).map(|minute| first_ms + minute * MINUTE_MS);
-    let expected_ms = minutes.clone().find(|at_ms| matches_fields(&fields, *at_ms, &zone));
+    let expected_ms = minutes.clone().find(|at_ms| matches_fields(&fields, dialect, *at_ms, &zone));
     let found_ms = next_ms.filter(|next_ms| *next_ms < first_ms + MINUTES * MINUTE_MS);
     assert_eq!(found_ms, expected_ms, "'{text}' in {name} after {after_ms}");
 }
 
-fn matches_fields(fields: &[&str], at_ms: i64, zone: &TimeZone) -> bool {
+fn matches_fields(fields: &[&str], dialect: Dialect, at_ms: i64, zone: &TimeZone) -> bool {
     let at = Timestamp::from_millisecond(at_ms).expect("a time near to now");
     let local = zone.to_datetime(at);
-    let has = |field: usize, value: i8| fields[field].split(',').any(|part| matches_part(part, field, value));
+    let has = |field: usize, value: i8| {
+        fields[field].split(',').any(|part| {
+            matches_relative_day(part, field, local.date()).unwrap_or_else(|| matches_part(part, field, value))
+        })
+    };
     let weekday = local.weekday().to_sunday_zero_offset();
     let (has_day, has_weekday) = (has(2, local.day()), has(4, weekday) || weekday == 0 && has(4, 7));
     let is_day = match (fields[2], fields[4]) {
+        (day, weekday) if dialect == Dialect::Debian && (day.starts_with('*') || weekday.starts_with('*')) => {
+            has_day && has_weekday
+        }
         ("*", _) => has_weekday,
         (_, "*") => has_day,
         _ => has_day || has_weekday,
     };
     let is_minute = has(0, local.minute()) && has(1, local.hour()) && has(3, local.month()) && is_day;
-    is_minute && (fields[1] == "*" || !is_repeated(local, at, zone))
+    let is_every_hour = fields[1] == "*" || (dialect == Dialect::Debian && fields[1] == "*/1");
+    is_minute && (is_every_hour || !is_repeated(local, at, zone))
+}
+
+/// Returns whether a part with `L` or `#` matches the date; `None` for other parts.
+fn matches_relative_day(part: &str, field: usize, date: Date) -> Option<bool> {
+    let part = part.to_lowercase();
+    let nth = |nth: i8, weekday: &str| {
+        let weekday = Weekday::from_sunday_zero_offset(number(weekday) % 7).expect("a day of the week");
+        date.nth_weekday_of_month(nth, weekday).is_ok_and(|found| found == date)
+    };
+    match (field, part.as_str()) {
+        (2, "l") => Some(date == date.last_of_month()),
+        (2, "lw") => {
+            let mut backwards = date.last_of_month().series(-1.day());
+            Some(backwards.find(|day| day.weekday().to_monday_one_offset() <= 5) == Some(date))
+        }
+        (4, _) => match part.split_once('#') {
+            Some((weekday, occurrence)) => Some(nth(number(occurrence), weekday)),
+            None => part.strip_suffix('l').map(|weekday| nth(-1, weekday)),
+        },
+        _ => None,
+    }
 }
 
 /// Returns whether this is the second occurrence of a local time that occurs twice.

@@ -7,12 +7,12 @@ use std::{ops::RangeInclusive, sync::LazyLock};
 use crate::{MachineVersion, internal::ZoneRules};
 use jiff::{
     Timestamp, ToSpan,
-    civil::{Date, DateTime, time},
+    civil::{Date, DateTime, Weekday, time},
     tz::{AmbiguousOffset, Offset, TimeZone, TimeZoneDatabase},
 };
 
-/// The longest interval between two 29 Februaries.
-const YEARS_MAX: i64 = 8;
+/// The longest interval between two 29 Februaries on the same day of the week.
+const YEARS_MAX: i64 = 40;
 
 const MINUTE_MS: i64 = 60_000;
 
@@ -41,6 +41,28 @@ const MONTH: Field = Field {
 const WEEKDAY: Field =
     Field { name: "day of week", range: 0..=7, last: 6, names: &["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"] };
 
+/// The rules by which an expression is read. A schedule keeps the dialect in which its expression was set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dialect {
+    /// Only `*` leaves a field unrestricted.
+    Original,
+    /// A day field that begins with `*` is unrestricted, and `L` and `#` name days within a month (07/E-2510, E-2511).
+    Debian,
+}
+
+/// Days that are named by their position in the month.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct RelativeDays {
+    /// `L`
+    has_last_day: bool,
+    /// `LW`: the last day from Monday to Friday.
+    has_last_working_day: bool,
+    /// `5L`: the set of weekdays whose last occurrence matches.
+    last_weekdays: u64,
+    /// `5#2`: for each occurrence, the set of weekdays.
+    numbered_weekdays: [u64; 5],
+}
+
 /// A cron expression. Each field is a set of values, with one bit for each value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cron {
@@ -49,9 +71,10 @@ pub struct Cron {
     days: u64,
     months: u64,
     weekdays: u64,
+    relative_days: RelativeDays,
     /// Both day fields are restricted: a date matches if either of them does (07/SC-4).
     is_either_day: bool,
-    /// The hour field is `*`: the expression matches in every hour, also in one that occurs twice.
+    /// The hour field is `*` or `*/1`: the expression matches in every hour, also in one that occurs twice.
     is_every_hour: bool,
     /// Description of a part that can never match as written, although the expression matches some minutes. New
     /// schedules with such an expression are rejected.
@@ -82,22 +105,28 @@ impl Cron {
     ///
     /// # Errors
     /// One sentence that describes the problem.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str, dialect: Dialect) -> Result<Self, String> {
         let fields: Vec<&str> = text.split_ascii_whitespace().collect();
         let [minute, hour, day, month, weekday] = fields[..] else {
             let count = fields.len();
             return Err(format!("it has {count} fields, not minute, hour, day of month, month and day of week"));
         };
         let mut findings = Findings::default();
-        let weekdays = WEEKDAY.set(weekday, &mut findings)?;
+        let mut relative_days = RelativeDays::default();
+        let is_debian = dialect == Dialect::Debian;
+        let plain_weekdays = weekday.split(',').filter(|part| !(is_debian && relative_days.add_weekday(part)));
+        let weekdays = WEEKDAY.set(plain_weekdays, &mut findings)?;
+        let plain_days = day.split(',').filter(|part| !(is_debian && relative_days.add_day(part)));
+        let is_unrestricted = |field: &str| if is_debian { field.starts_with('*') } else { field == "*" };
         Ok(Self {
-            minutes: MINUTE.set(minute, &mut findings)?,
-            hours: HOUR.set(hour, &mut findings)?,
-            days: DAY.set(day, &mut findings)?,
-            months: MONTH.set(month, &mut findings)?,
+            minutes: MINUTE.set(minute.split(','), &mut findings)?,
+            hours: HOUR.set(hour.split(','), &mut findings)?,
+            days: DAY.set(plain_days, &mut findings)?,
+            months: MONTH.set(month.split(','), &mut findings)?,
             weekdays: weekdays | weekdays >> 7,
-            is_either_day: day != "*" && weekday != "*",
-            is_every_hour: hour == "*",
+            relative_days,
+            is_either_day: !is_unrestricted(day) && !is_unrestricted(weekday),
+            is_every_hour: hour == "*" || (is_debian && hour == "*/1"),
             doubt: findings.doubt,
             ends_on_sunday: findings.ends_on_sunday,
         })
@@ -156,8 +185,8 @@ impl Cron {
     }
 
     fn has_date(&self, date: Date) -> bool {
-        let has_day = has(self.days, date.day() as u32);
-        let has_weekday = has(self.weekdays, date.weekday().to_sunday_zero_offset() as u32);
+        let has_day = has(self.days, date.day() as u32) || self.relative_days.has_day(date);
+        let has_weekday = has(self.weekdays, weekday_number(date)) || self.relative_days.has_weekday(date);
         let has_either = if self.is_either_day { has_day || has_weekday } else { has_day && has_weekday };
         has(self.months, date.month() as u32) && has_either
     }
@@ -170,6 +199,56 @@ impl Cron {
     }
 }
 
+impl RelativeDays {
+    /// Adds a part of the field for the day of the month; returns false if it is not such a day.
+    fn add_day(&mut self, part: &str) -> bool {
+        let flag = match part {
+            "L" | "l" => &mut self.has_last_day,
+            _ if part.eq_ignore_ascii_case("LW") => &mut self.has_last_working_day,
+            _ => return false,
+        };
+        *flag = true;
+        true
+    }
+
+    /// Does the same for the day of the week.
+    fn add_weekday(&mut self, part: &str) -> bool {
+        let (weekday, set) = if let Some(weekday) = part.strip_suffix(['L', 'l']) {
+            (weekday, &mut self.last_weekdays)
+        } else if let Some((weekday, occurrence)) = part.split_once('#')
+            && let Some(occurrence @ 1..=5) = number(occurrence)
+        {
+            (weekday, &mut self.numbered_weekdays[occurrence as usize - 1])
+        } else {
+            return false;
+        };
+        let Ok(weekday) = WEEKDAY.value(weekday) else { return false };
+        *set |= 1 << (weekday % 7);
+        true
+    }
+
+    fn has_day(&self, date: Date) -> bool {
+        let days_left = date.days_in_month() - date.day();
+        let is_last_working_day = match date.weekday() {
+            Weekday::Saturday | Weekday::Sunday => false,
+            Weekday::Friday => days_left <= 2,
+            _ => days_left == 0,
+        };
+        (self.has_last_day && days_left == 0) || (self.has_last_working_day && is_last_working_day)
+    }
+
+    fn has_weekday(&self, date: Date) -> bool {
+        let weekday = weekday_number(date);
+        let earlier_occurrences = (date.day() as usize - 1) / 7;
+        let is_last = date.day() + 7 > date.days_in_month();
+        has(self.numbered_weekdays[earlier_occurrences], weekday) || (is_last && has(self.last_weekdays, weekday))
+    }
+}
+
+fn weekday_number(date: Date) -> u32 {
+    date.weekday().to_sunday_zero_offset() as u32
+}
+
 fn has(set: u64, value: u32) -> bool {
     set >> value & 1 == 1
 }
@@ -180,8 +259,8 @@ fn is_repeated(local: DateTime, offset: Offset, zone: &TimeZone) -> bool {
 }
 
 impl Field {
-    fn set(&self, text: &str, findings: &mut Findings) -> Result<u64, String> {
-        text.split(',').try_fold(0, |set, part| Ok(set | self.part(part, findings)?))
+    fn set<'a>(&self, mut parts: impl Iterator<Item = &'a str>, findings: &mut Findings) -> Result<u64, String> {
+        parts.try_fold(0, |set, part| Ok(set | self.part(part, findings)?))
     }
 
     /// Parses `*`, a value or a range, each with or without a step. A value with a step

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import uuid
 from collections.abc import Iterable, Mapping
+from datetime import date
 
 import grpc
 
@@ -22,8 +23,11 @@ from littlehorse.connection.admin.schedule_options_pb2 import ScheduleStart
 from littlehorse.connection.admin.scheduled_time import local_text
 from littlehorse.connection.admin.schedules import (
     CATCH_UPS,
+    DATE_OPTIONS,
     OUTCOMES,
     OVERLAPS,
+    date_of,
+    set_dates,
     find_schedule_id,
     is_problem,
     set_policies,
@@ -42,7 +46,7 @@ from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.text.keys import id_of_key
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.readers.durations import interval_ms, second_text
-from littlehorse.values.readers.timestamps import from_milliseconds, time_text
+from littlehorse.values.readers.timestamps import from_milliseconds, parse_date, time_text
 
 _WHEN_HELP = f"minute, hour, day, month, weekday, e.g. {EXAMPLE}; or an interval, e.g. 'every 15m'"
 
@@ -67,6 +71,21 @@ def _add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--catch-up", choices=CATCH_UPS, help="which starts are made up for after an outage; at first all, up to 100"
     )
+    for which in ("first", "last"):
+        parser.add_argument(
+            f"--{which}-date",
+            type=_date,
+            default=argparse.SUPPRESS,
+            metavar="DATE",
+            help=f"the {which} day with starts, e.g. 2027-01-31; or none",
+        )
+
+
+def _date(text: str) -> date | None:
+    try:
+        return None if text.strip().lower() == "none" else parse_date(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(f"{text!r} cannot be used, because {error}") from error
 
 
 def add_change_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
@@ -125,6 +144,7 @@ def schedule(connection: Connection, arguments: argparse.Namespace) -> CommandRe
         else:
             whole = ChangeScheduleRequest(target=request, time_zone="", keeps_existing=not arguments.update)
             set_policies(whole, "allow", "all")
+            set_dates(whole, dict.fromkeys(DATE_OPTIONS))
             whole.MergeFrom(change)
             reply = connection.call_admin("ChangeSchedule", whole).schedule
     except grpc.RpcError as error:
@@ -140,6 +160,7 @@ def schedule(connection: Connection, arguments: argparse.Namespace) -> CommandRe
 def _change_request(id: str, when: list[str], arguments: argparse.Namespace) -> ChangeScheduleRequest:
     request = ChangeScheduleRequest(id=id, time_zone=arguments.time_zone)
     set_policies(request, arguments.overlap, arguments.catch_up)
+    set_dates(request, {name: getattr(arguments, name) for name in DATE_OPTIONS if name in arguments})
     try:
         every_ms = interval_ms(" ".join(when))
     except ValueError as error:
@@ -162,7 +183,8 @@ def update(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         wf_spec = declaring_inputs(connection, arguments)
         request.MergeFrom(ChangeScheduleRequest(inputs=read_inputs(connection, arguments, wf_spec)))
     if request == ChangeScheduleRequest(id=id.id):
-        raise CliError("Name what to change: --when, --time-zone, --overlap, --catch-up or --var.", exit_code=2)
+        flags = "--when, --time-zone, --first-date, --last-date, --overlap, --catch-up or --var"
+        raise CliError(f"Name what to change: {flags}.", exit_code=2)
     reply: Schedule = connection.call_admin("ChangeSchedule", request)
     return CommandResult(reply, _blocks(reply.schedule, reply))
 
@@ -171,7 +193,7 @@ def pause(connection: Connection, arguments: argparse.Namespace) -> CommandResul
     """Pauses or resumes a schedule."""
     request = ChangeScheduleRequest(id=stored_id(connection, arguments).id, is_paused=arguments.is_paused)
     reply: Schedule = connection.call_admin("ChangeSchedule", request)
-    state = f"starts next at {_next_text(reply)}"
+    state = f"starts next at {_next_text(reply)}" if reply.next_ms else "has no start left until its last date"
     if arguments.is_paused:
         state = f"is paused. To continue: lh schedules resume {arguments.id}"
     return CommandResult(reply, [], f"Schedule {arguments.id} {state}")
@@ -212,6 +234,8 @@ def _blocks(scheduled: ScheduledWfRun, found: Schedule | None) -> list[Table | F
     details = [
         ("Interval", timing_text(found) if found.options.every_ms else ""),
         ("Time zone", found.time_zone),
+        ("First date", str(date_of(found.options.first_date) or "")),
+        ("Last date", str(date_of(found.options.last_date) or "")),
         ("Overlap", OVERLAPS[found.options.overlap]),
         ("Catch-up", CATCH_UPS[found.options.catch_up]),
         ("Next start", _next_text(found)),
@@ -231,8 +255,11 @@ def _blocks(scheduled: ScheduledWfRun, found: Schedule | None) -> list[Table | F
 def _next_text(row: Schedule) -> str:
     if row.HasField("next"):
         return local_text(row.next)
-    next_start = from_milliseconds(row.next_ms)  # earlier releases report no zone
-    return second_text(next_start) if row.next_ms else "paused" * row.options.is_paused
+    if row.next_ms:
+        return second_text(from_milliseconds(row.next_ms))  # earlier releases report no zone
+    if row.options.is_paused:
+        return "paused"
+    return "ended" if row.options.last_date else ""
 
 
 def _schedules(connection: Connection, wf_spec: str) -> list[Schedule]:

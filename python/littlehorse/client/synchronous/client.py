@@ -6,7 +6,7 @@ Made of `asynchronous/client.py` by `python -m tests.client.make_twin`: change t
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping
-from datetime import datetime, timedelta
+from datetime import date, datetime, timedelta
 from functools import partial
 from types import TracebackType
 from typing import Any, Literal, ParamSpec, Self, TypeVar, TypeVarTuple, Unpack, overload
@@ -41,7 +41,7 @@ from littlehorse.client.waiting import Status
 from littlehorse.client.workflow_call import AnyWorkflow, require_clear_options, scheduled_workflow, workflow_name
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest
-from littlehorse.connection.admin.schedules import CatchUp, Overlap
+from littlehorse.connection.admin.schedules import CatchUp, Overlap, set_dates
 from littlehorse.connection.event_ids import event_metadata
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.deploying.job_workflow import register_if_missing
@@ -353,6 +353,8 @@ class Client:
         time_zone: str | ZoneInfo | None = None,
         overlap: Overlap = "allow",
         catch_up: CatchUp = "all",
+        first_date: date | None = None,
+        last_date: date | None = None,
         update: bool = False,
     ) -> Schedule:
         """Starts a run of a workflow in each minute that matches a cron expression, or at an interval.
@@ -366,7 +368,7 @@ class Client:
         Args:
             workflow: The workflow or its name; each run uses the latest version at that time. A task, or
                 `task-NAME`, starts jobs with the options of its decorator.
-            cron: Minute, hour, day of month, month and day of week, as in a crontab.
+            cron: Minute, hour, day of month, month and day of week, as in a crontab. `L` is the month's last day.
             every: The time between two starts, instead of `cron`. The first one is that long from now.
             key: A string, integer or UUID that identifies the schedule. None creates a new schedule each time.
             inputs: Values by the names of the workflow's variables.
@@ -374,6 +376,8 @@ class Client:
             overlap: What a start does while the previous run is open: `allow` starts anyway, `skip` starts none,
                 `wait` starts after its end, and `replace` cancels it first.
             catch_up: Which starts that an outage has missed are made up for: `all` (up to 100), the `latest`, `none`.
+            first_date: No run starts before this day, in the schedule's zone. An interval is counted from its start.
+            last_date: No run starts after this day.
             update: Give an existing schedule with this key these arguments, instead of raising Conflict. A paused one
                 stays paused.
         """
@@ -381,7 +385,9 @@ class Client:
             raise TypeError("A schedule needs cron or every")
         options = change_request(schedule_id(self._connection, key), cron, every, time_zone or "", overlap, catch_up)
         options.keeps_existing = not update
-        is_plain = (every, time_zone, overlap, catch_up, update) == (None, None, "allow", "all", False)
+        set_dates(options, {"first_date": first_date, "last_date": last_date})
+        has_times = any(option is not None for option in (every, time_zone, first_date, last_date))
+        is_plain = not has_times and (overlap, catch_up, update) == ("allow", "all", False)
         name = workflow_name(workflow := scheduled_workflow(workflow))
         if named_task(name):
             self._connection.fetch_with(lambda call: register_if_missing(call, name))

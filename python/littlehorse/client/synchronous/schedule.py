@@ -6,17 +6,19 @@ Made of `asynchronous/schedule.py` by `python -m tests.client.make_twin`: change
 from __future__ import annotations
 
 from collections.abc import Mapping
-from datetime import timedelta
+from datetime import date, timedelta
 from typing import Any
 from zoneinfo import ZoneInfo
 
 from littlehorse.client.connection import Connection
 from littlehorse.client.errors import Conflict, InvalidRequest
+from littlehorse.client.job_call import NOT_GIVEN
 from littlehorse.client.keys import Key, key_text, new_id
 from littlehorse.client.schedule_status import ScheduleStart, ScheduleStatus, change_request
 from littlehorse.client.values import inputs_as_declared, moment, to_scheduled_values
 from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest
-from littlehorse.connection.admin.schedules import CatchUp, Overlap, find_schedule_id, start_now
+from littlehorse.connection.admin.admin_pb2 import Schedule as StoredSchedule
+from littlehorse.connection.admin.schedules import CatchUp, Overlap, find_schedule_id, set_dates, start_now
 from littlehorse.durable.deploying.job_workflow import register_if_missing
 from littlehorse.model import DeleteScheduledWfRunRequest, GetLatestWfSpecRequest, ScheduledWfRun, ScheduleWfRequest
 
@@ -55,12 +57,16 @@ class Schedule:
         time_zone: str | ZoneInfo | None = None,
         overlap: Overlap | None = None,
         catch_up: CatchUp | None = None,
+        first_date: date | None = NOT_GIVEN,
+        last_date: date | None = NOT_GIVEN,
     ) -> ScheduleStatus:
         """Changes what is given, and keeps everything else, also other inputs. No start that is due is lost.
 
-        The arguments are those of `client.schedule`.
+        The arguments are those of `client.schedule`. None removes a date.
         """
         request = change_request(self.id, cron, every, time_zone, overlap, catch_up)
+        dates = {"first_date": first_date, "last_date": last_date}
+        set_dates(request, {name: day for name, day in dates.items() if day is not NOT_GIVEN})
         if inputs:
             self._connection.fetch_with(lambda call: register_if_missing(call, self.workflow, creates=False))
             request.MergeFrom(ChangeScheduleRequest(inputs=_declared(self._connection, self.workflow, inputs)))
@@ -91,6 +97,8 @@ class Schedule:
 
     def _call(self, rpc: str, request: Any) -> ScheduleStatus:
         found = self._connection.call(getattr(self._connection.rpcs, rpc), request)
+        if isinstance(request, ChangeScheduleRequest):
+            _require_dates(request, found)
         self.workflow, self.cron = found.schedule.wf_spec_id.name, found.schedule.cron_expression
         return ScheduleStatus.from_message(found)
 
@@ -131,8 +139,16 @@ def _store(connection: Connection, request: ScheduleWfRequest, options: ChangeSc
     except Conflict as conflict:
         hint = "Note that inputs differ if they have a generated default. To change it, pass update=True."
         raise Conflict(f"{conflict.message} {hint}") from conflict.__cause__
+    if options is not None:
+        _require_dates(options, reply)
     stored: ScheduledWfRun = reply if options is None else reply.schedule
     return stored
+
+
+def _require_dates(request: ChangeScheduleRequest, stored: StoredSchedule) -> None:
+    """Raises Conflict if a server of an earlier release has ignored the dates of a request."""
+    if (request.first_date or request.last_date) and not (stored.options.first_date or stored.options.last_date):
+        raise Conflict(f"The server has stored the schedule {request.id} without its dates: upgrade the server")
 
 
 def _declared(connection: Connection, workflow: str, inputs: Mapping[str, Any]) -> dict[str, Any]:

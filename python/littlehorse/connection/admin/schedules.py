@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Mapping
+from datetime import date, datetime
 from typing import Literal, get_args
 
 import grpc
@@ -20,6 +22,7 @@ Outcome = Literal["started", "waiting", "skipped", "missed", "failed"]
 OVERLAPS: tuple[Overlap, ...] = get_args(Overlap)
 CATCH_UPS: tuple[CatchUp, ...] = get_args(CatchUp)
 OUTCOMES: tuple[Outcome, ...] = get_args(Outcome)
+DATE_OPTIONS = ("first_date", "last_date")
 
 _DECISION_SECONDS = 10.0
 """Maximum wait for the outcome of a start. It takes a few messages between shards."""
@@ -49,6 +52,19 @@ def set_policies(request: ChangeScheduleRequest, overlap: str | None, catch_up: 
         request.overlap = getattr(ScheduleOptions, overlap.upper())
     if catch_up is not None:
         request.catch_up = getattr(ScheduleOptions, catch_up.upper())
+
+
+def set_dates(request: ChangeScheduleRequest, dates: Mapping[str, date | None]) -> None:
+    """Sets `first_date` and `last_date`, if they are among the keys. None removes a date. Raises TypeError."""
+    for name, day in dates.items():
+        if isinstance(day, datetime) or not isinstance(day, date | None):
+            raise TypeError(f"{name} must be a date without a time, such as date(2027, 1, 31), not {day!r}")
+        setattr(request, name, 0 if day is None else day.year * 10_000 + day.month * 100 + day.day)
+
+
+def date_of(number: int) -> date | None:
+    """Converts the first or the last date of a schedule."""
+    return date(number // 10_000, number // 100 % 100, number % 100) if number else None
 
 
 def find_schedule_id(call: Call, key: str, new_id: str) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import asdict
+from datetime import date
 from functools import partial
 from typing import Any
 
@@ -13,7 +14,9 @@ from littlehorse.client.schedule_status import ScheduleStart, ScheduleStatus
 from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest, ListSchedulesRequest, Schedule
 from littlehorse.connection.admin.schedules import (
     CATCH_UPS,
+    DATE_OPTIONS,
     OUTCOMES,
+    set_dates,
     OVERLAPS,
     find_schedule_id,
     set_policies,
@@ -22,7 +25,7 @@ from littlehorse.connection.admin.schedules import (
 from littlehorse.durable.deploying.job_workflow import register_if_missing
 from littlehorse.model import DeleteScheduledWfRunRequest, ScheduledWfRunId, ScheduleWfRequest
 from littlehorse.runs.fallback.names import named_task
-from littlehorse.values.converter.json_schema import Schema, record_schema
+from littlehorse.values.converter.json_schema import Schema, record_schema, text_schema
 from littlehorse.web.api import response_schemas as schemas
 from littlehorse.web.api.interfaces import WorkflowInterface
 from littlehorse.web.api.operation import Call, Operation
@@ -38,7 +41,11 @@ _OPTIONS: dict[str, Schema] = {
     "overlap": {"type": "string", "enum": list(OVERLAPS), "description": "For a start while the previous run is open"},
     "catch_up": {"type": "string", "enum": list(CATCH_UPS), "description": "Missed starts that are made up for"},
 }
-_CHANGES = _TIMING | _OPTIONS
+_DATES = {
+    "first_date": schemas.described(text_schema("date"), "The first day with starts"),
+    "last_date": schemas.described(text_schema("date"), "The last day with starts"),
+}
+_CHANGES = _TIMING | _OPTIONS | _DATES
 _START = schemas.object_of(
     {"time": schemas.TIME, "outcome": {"type": "string", "enum": list(OUTCOMES)}, "is_manual": schemas.BOOLEAN},
     {"run": schemas.TEXT, "reason": schemas.described(schemas.TEXT, "Why it has no run")},
@@ -46,7 +53,7 @@ _START = schemas.object_of(
 _SCHEDULE = schemas.object_of(
     {"schedule": schemas.TEXT, "workflow": schemas.TEXT, "is_paused": schemas.BOOLEAN, **_OPTIONS}
     | {"starts": schemas.described(schemas.array_of(_START), "The latest ones, the oldest first")},
-    {**_TIMING, "next_start": schemas.TIME},
+    {**_TIMING, **_DATES, "next_start": schemas.TIME},
 )
 
 
@@ -62,6 +69,8 @@ def _schedule_json(found: Schedule) -> dict[str, Any]:
         "every": None,
         "every_seconds": status.every and status.every.total_seconds(),
         "next_start": status.next_start and status.next_start.isoformat(),
+        "first_date": status.first_date and status.first_date.isoformat(),
+        "last_date": status.last_date and status.last_date.isoformat(),
         "starts": [_start_json(start) for start in status.starts],
     }
     return {name: value for name, value in fields.items() if value is not None}
@@ -80,6 +89,7 @@ async def _request(call: Call, fields: dict[str, Any]) -> ChangeScheduleRequest:
         id=await _id(call), cron=fields.get("cron"), every_ms=every_ms, time_zone=fields.get("time_zone")
     )
     set_policies(request, fields.get("overlap"), fields.get("catch_up"))
+    set_dates(request, {name: fields[name] and date.fromisoformat(fields[name]) for name in _DATES if name in fields})
     return request
 
 
@@ -89,7 +99,8 @@ async def _change(call: Call, request: ChangeScheduleRequest) -> Response:
 
 
 async def _put(call: Call) -> Response:
-    fields = {"time_zone": "", "overlap": "allow", "catch_up": "all"} | await call.fields()
+    fields: dict[str, Any] = {"time_zone": "", "overlap": "allow", "catch_up": "all"} | dict.fromkeys(DATE_OPTIONS)
+    fields |= await call.fields()
     if fields.keys().isdisjoint(_TIMING):
         raise Problem(422, "A schedule needs cron or every_seconds")
     if named_task(name := fields["workflow"]):

@@ -147,8 +147,12 @@ async fn open(parts: StartupParts, threads: &EngineThreads) -> io::Result<(Runni
         shared_peers.update(metadata);
     });
     // Every cluster starts with one server, and a server that joins gets a copy of its data.
-    let replication =
-        ReplicationConfig { server, network: peers.clone(), machine_version, ..ReplicationConfig::single_server() };
+    let replication = ReplicationConfig {
+        server,
+        network: peers.clone(),
+        machine_version: machine_version.clone(),
+        ..ReplicationConfig::single_server()
+    };
     let config = shards_config(&settings, &directory, metrics, replication, on_failure)?;
     let retained_from = settings.log_retained_from;
     let shards = RunningShards::open(&environment, stores, &effects, &peers, &config, (threads, retained_from))?;
@@ -157,7 +161,7 @@ async fn open(parts: StartupParts, threads: &EngineThreads) -> io::Result<(Runni
         settings.process_memory_bytes,
         environment.clock.clone(),
     ));
-    let shared_parts = SharedParts { effects: &effects, identities, cluster_peers, slots, threads };
+    let shared_parts = SharedParts { effects: &effects, identities, cluster_peers, slots, threads, machine_version };
     let outcome = tokio::select! {
         outcome = serve(&settings, certificates, &environment, test_clock, &shards, shared_parts, cold_pool) => outcome,
         // If the log fails, no shard replies, so the recovery would never end.
@@ -227,6 +231,7 @@ struct SharedParts<'a> {
     cluster_peers: Arc<ClusterPeers>,
     slots: SharedSlotTable,
     threads: &'a EngineThreads,
+    machine_version: ClusterMachineVersion,
 }
 
 /// Waits until the shards have recovered, then listens. One of several servers cannot recover without the others, so it
@@ -293,7 +298,7 @@ fn frontend_parts(
     shared_parts: SharedParts<'_>,
     cold_pool: Arc<dyn ColdPool>,
 ) -> FrontendParts {
-    let SharedParts { effects, identities, cluster_peers, slots, .. } = shared_parts;
+    let SharedParts { effects, identities, cluster_peers, slots, machine_version, .. } = shared_parts;
     FrontendParts {
         slots,
         run_shards: shards.run.clone(),
@@ -307,6 +312,7 @@ fn frontend_parts(
         version: settings.version.clone(),
         max_connections: settings.max_connections,
         time_zone: settings.time_zone.clone(),
+        machine_version,
         call_memory_bytes: settings.call_memory_bytes,
         disk_space: shards.disk_space.clone(),
         peer_hosts: cluster_peers,

@@ -64,8 +64,8 @@ use crate::{
         test_clock::TestClock,
     },
     ports::{
-        Clock, Entropy, EventWaitRegistry, PeerHosts, PollService, RunShards, ShardError, ShardHandle, ShardMessage,
-        SharedDiskSpace, SharedLeader, SharedSlotTable,
+        Clock, ClusterMachineVersion, Entropy, EventWaitRegistry, PeerHosts, PollService, RunShards, ShardError,
+        ShardHandle, ShardMessage, SharedDiskSpace, SharedLeader, SharedSlotTable,
     },
     traces::Tracer,
 };
@@ -94,6 +94,8 @@ pub struct FrontendParts {
     pub version: pb::LittleHorseVersion,
     /// Time zone of cron expressions: a name in the IANA database (07/SC-5).
     pub time_zone: String,
+    /// The latest machine version that all servers of the cluster support.
+    pub machine_version: ClusterMachineVersion,
     /// Maximum number of open connections; further ones are refused.
     pub max_connections: usize,
     /// Maximum memory of all calls in progress, in bytes.

@@ -107,6 +107,7 @@ impl Bench {
             version: pb::LittleHorseVersion { major_version: 1, minor_version: 3, ..Default::default() },
             max_connections,
             time_zone: "UTC".to_owned(),
+            machine_version: lh_core::ports::ClusterMachineVersion::default(),
             call_memory_bytes,
             disk_space: SharedDiskSpace::default(),
             peer_hosts: Arc::new(()),

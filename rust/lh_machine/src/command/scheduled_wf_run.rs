@@ -10,6 +10,7 @@ mod change;
 mod starts;
 mod timetable;
 
+pub use change::require_dates;
 pub(crate) use starts::{on_due, on_run_status, on_watch, record_refusal, report_end, report_rerun, send_refusal};
 pub use timetable::add_leader_zone;
 pub(crate) use timetable::{adopt_zone_rules, reschedule};
@@ -135,13 +136,16 @@ impl CommandBehavior for internal::ScheduleWf {
             }),
             created_ms: stamp.now_ms,
             zone_rules: if version.changes_schedules() { self.zone_rules.clone() } else { Vec::new() },
+            has_debian_dialect: version.has_calendar_schedules(),
             ..Default::default()
         };
         bind_to_spec(&mut schedule, state, tenant, version)?;
         let next_ms = timetable::first_start(&schedule, stamp, version.checks_schedules())?;
         let reply = Reply::ScheduledWfRun(Box::new(masked_schedule(&schedule)));
         let mut record = new_record(tenant, schedule);
-        schedule_start(&mut record, next_ms);
+        if let Some(next_ms) = next_ms {
+            schedule_start(&mut record, next_ms);
+        }
         auxiliary_record::put_back_or_delete(state, stamp, record, effects);
         Ok(reply)
     }

@@ -17,7 +17,7 @@ impl MachineVersion {
     pub const FIRST: Self = Self(0);
 
     /// Version that this machine stamps its batches with.
-    pub const CURRENT: Self = Self(17);
+    pub const CURRENT: Self = Self(18);
 
     /// Returns the version that a batch was written with.
     pub fn from_stamp(stamp: &Stamp) -> Self {
@@ -50,6 +50,12 @@ impl MachineVersion {
     /// version 11, it had one event, which every wait received again (05/E-86, E-88).
     pub fn has_event_series(self) -> bool {
         self.0 >= 11
+    }
+
+    /// Returns whether schedules can have a first and a last date, and new expressions have the dialect of Debian's
+    /// cron. Before version 18, they had no `L` or `#`, and `*/1` restricted a day (07/E-2510 to E-2512).
+    pub fn has_calendar_schedules(self) -> bool {
+        self.0 >= 18
     }
 
     /// Returns whether runs can be traced. Before version 10, the trace context of a start was ignored.

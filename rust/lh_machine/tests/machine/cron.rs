@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use lh_machine::{
     MachineVersion,
-    cron::{Cron, zone},
+    cron::{Cron, Dialect, zone},
 };
 
 /// Returns the next minutes after a time, formatted in UTC.
@@ -12,7 +12,8 @@ fn next(expression: &str, zone_name: &str, after: &str, count: usize) -> Vec<Str
 }
 
 fn next_by(version: MachineVersion, expression: &str, zone_name: &str, after: &str, count: usize) -> Vec<String> {
-    let cron = Cron::parse(expression).unwrap();
+    let dialect = if version.has_calendar_schedules() { Dialect::Debian } else { Dialect::Original };
+    let cron = Cron::parse(expression, dialect).unwrap();
     let mut at_ms = after.parse::<Timestamp>().unwrap().as_millisecond();
     let mut next = || {
         at_ms = cron.next(at_ms, &zone(zone_name).unwrap(), version)?;
@@ -95,14 +96,14 @@ fn steps_that_are_never_reached() {
         ("0 9-17/10 * * *", "the step 10 of its hour is never reached, because 9-17 has 9 values"),
     ];
     for (expression, doubt) in cases {
-        assert_eq!(Cron::parse(expression).unwrap().doubt.as_deref(), Some(doubt), "{expression}");
+        assert_eq!(Cron::parse(expression, Dialect::Debian).unwrap().doubt.as_deref(), Some(doubt), "{expression}");
     }
     for usual in ["*/60 * * * *", "0 */24 * * *", "5/25 * * * *", "0 0 1 */12 *", "0 0 * * */7", "0 9-17/8 * * 1/6"] {
-        assert_eq!(Cron::parse(usual).unwrap().doubt, None, "{usual}");
+        assert_eq!(Cron::parse(usual, Dialect::Debian).unwrap().doubt, None, "{usual}");
     }
 }
 
-/// 07/SC-4: seconds, `?`, `L`, `W`, `#` and names for whole expressions are invalid; ranges must ascend.
+/// 07/SC-4: seconds, `?`, `W` and names for whole expressions are invalid; ranges must ascend.
 #[test]
 fn invalid_expressions() {
     let cases = [
@@ -110,9 +111,11 @@ fn invalid_expressions() {
         ("@daily", "it has 1 fields"),
         ("0 0 12 * * ?", "it has 6 fields"),
         ("0 0 ? * *", "'?' is not a valid day of month"),
-        ("0 0 L * *", "'L' is not a valid day of month"),
+        ("0 0 L/2 * *", "'L' is not a valid day of month"),
+        ("0 0 * * L", "'L' is not a valid day of week"),
+        ("0 0 * * 8L", "'8L' is not a valid day of week"),
         ("0 0 1W * *", "'1W' is not a valid day of month"),
-        ("0 0 * * 5#2", "'5#2' is not a valid day of week"),
+        ("0 0 * * 5#6", "'5#6' is not a valid day of week"),
         ("60 * * * *", "'60' is not a valid minute"),
         ("* 24 * * *", "'24' is not a valid hour"),
         ("* * 0 * *", "'0' is not a valid day of month"),
@@ -129,7 +132,42 @@ fn invalid_expressions() {
         ("* * * * FRI-MON", "the range FRI-MON of its day of week does not ascend"),
     ];
     for (expression, reason) in cases {
-        let error = Cron::parse(expression).unwrap_err();
+        let error = Cron::parse(expression, Dialect::Debian).unwrap_err();
         assert!(error.starts_with(reason), "'{expression}': {error}");
+    }
+}
+
+/// 07/E-2510: `L`, `LW` and `#` name days by their position in the month.
+#[test]
+fn days_within_a_month() {
+    let cases = [
+        ("0 0 L * *", ["2028-01-31", "2028-02-29", "2028-03-31"]),
+        ("0 0 15,l * *", ["2028-01-15", "2028-01-31", "2028-02-15"]),
+        ("0 0 LW 4,5,9 *", ["2028-04-28", "2028-05-31", "2028-09-29"]),
+        ("0 0 * * 5L", ["2028-01-28", "2028-02-25", "2028-03-31"]),
+        ("0 0 * * SUNL", ["2028-01-30", "2028-02-27", "2028-03-26"]),
+        ("0 0 * * MON#1,7#5", ["2028-01-03", "2028-01-30", "2028-02-07"]),
+        ("0 0 * 2 2#5", ["2028-02-29", "2056-02-29", "2084-02-29"]),
+    ];
+    for (expression, dates) in cases {
+        let expected = dates.map(|date| format!("{date}T00:00:00Z"));
+        assert_eq!(next(expression, "UTC", "2028-01-01T00:00:00Z", 3), expected, "{expression}");
+        assert!(Cron::parse(expression, Dialect::Original).is_err(), "{expression}");
+    }
+}
+
+/// 07/E-2511: a star with a step does not add days, and `*/1` is every hour, unless the schedule is older than that.
+#[test]
+fn stars_with_steps() {
+    let earlier = MachineVersion::from_number(17);
+    let cases = [
+        ("0 9 */1 * MON", "2026-10-26T08:00:00Z", "2026-10-25T08:00:00Z"),
+        ("0 9 */2 * MON", "2026-11-09T08:00:00Z", "2026-10-25T08:00:00Z"),
+        ("0 9 1-7 * */7", "2026-11-01T08:00:00Z", "2026-10-25T08:00:00Z"),
+        ("0 */1 * * *", "2026-10-25T01:00:00Z", "2026-10-25T02:00:00Z"),
+    ];
+    for (expression, now, before) in cases {
+        assert_eq!(next(expression, "Europe/Berlin", "2026-10-25T00:30:00Z", 1), [now], "{expression}");
+        assert_eq!(next_by(earlier, expression, "Europe/Berlin", "2026-10-25T00:30:00Z", 1), [before], "{expression}");
     }
 }

@@ -6,6 +6,7 @@ use http::HeaderMap;
 use lh_machine::{
     Read, Reply,
     admin::{ChangeScheduleRequest, change_schedule_request::Timing},
+    command::scheduled_wf_run::require_dates,
     cron,
     internal::{ChangeSchedule, ScheduleWf, StartRefused, ZoneRules, command},
     pb,
@@ -45,6 +46,10 @@ pub async fn change(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
     let request: ChangeScheduleRequest = decode("ChangeSchedule", request)?;
     require_id_length(&request.id, "id")?;
     require_id_length(request.run_id(), "run_id")?;
+    if request.first_date() != 0 || request.last_date() != 0 {
+        // A replica of an earlier release would execute the command without the dates.
+        require_dates(frontend.parts.machine_version.get()).map_err(|rejection| status::from_rejection(&rejection))?;
+    }
     let zone = Some(zone_named(frontend, request.time_zone())?);
     let (cron, every_ms) = match request.timing {
         Some(Timing::Cron(cron)) => (Some(cron), None),
@@ -65,6 +70,8 @@ pub async fn change(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
         run_id: request.run_id,
         keeps_existing: request.keeps_existing,
         leader_zone: None,
+        first_date: request.first_date,
+        last_date: request.last_date,
     };
     let shard = frontend.shard_of_schedule(&caller.tenant, &request.id).clone();
     frontend.propose(&shard, caller, command::Kind::ChangeSchedule(Box::new(command))).await?;

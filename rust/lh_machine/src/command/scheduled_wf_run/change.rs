@@ -3,12 +3,15 @@
 use super::{
     adopt_zone_rules, already_exists, auxiliary_record, bind_to_spec, check_size, new_record, on_due, record_key,
     request_of, require_id, schedule_start, starts,
-    timetable::{cron_text, first_start},
+    timetable::{cron_text, date_of, first_start},
     zone_name,
 };
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
-    admin::schedule_options::{CatchUp, Overlap},
+    admin::{
+        ScheduleOptions,
+        schedule_options::{CatchUp, Overlap},
+    },
     check::name::is_name,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     internal::{ChangeSchedule, Schedule},
@@ -49,7 +52,7 @@ impl CommandBehavior for ChangeSchedule {
         }
         record.deadlines.clear();
         deadline::cancel_timer(&mut record, &mut context);
-        if !new.options.unwrap_or_default().is_paused {
+        if let Some(next_ms) = next_ms.filter(|_| !new.options.unwrap_or_default().is_paused) {
             schedule_start(&mut record, next_ms);
         }
         if let Some(schedule) = record.kind.schedule_mut() {
@@ -65,7 +68,12 @@ impl CommandBehavior for ChangeSchedule {
 }
 
 /// Returns the schedule as the command defines it, and its first time.
-fn check(change: &ChangeSchedule, state: &State, stamp: &Stamp, tenant: &str) -> Result<(Schedule, i64), Rejection> {
+fn check(
+    change: &ChangeSchedule,
+    state: &State,
+    stamp: &Stamp,
+    tenant: &str,
+) -> Result<(Schedule, Option<i64>), Rejection> {
     let version = MachineVersion::from_stamp(stamp);
     if !version.changes_schedules() {
         let text = "Schedules can change and have options once all servers of the cluster are upgraded.";
@@ -80,6 +88,11 @@ fn check(change: &ChangeSchedule, state: &State, stamp: &Stamp, tenant: &str) ->
         return Err(Rejection::invalid("A new schedule needs a cron expression or an interval."));
     }
     let mut new = changed(change, known, stamp.now_ms);
+    // A program that sets the same expression at each start keeps its times.
+    if known.is_none_or(|known| cron_text(known) != cron_text(&new)) {
+        new.has_debian_dialect = version.has_calendar_schedules();
+    }
+    check_dates(new.options.unwrap_or_default(), version)?;
     if let Some(what) = known.filter(|_| change.keeps_existing).and_then(|known| difference(known, &new)) {
         return Err(already_exists(&change.id, &format!(", with {what}. Update it, or choose another id")));
     }
@@ -103,6 +116,7 @@ fn difference(known: &Schedule, new: &Schedule) -> Option<&'static str> {
     let differences = [
         (cron_text(known) != cron_text(new) || one.every_ms != other.every_ms, "other times"),
         (!zone_name(known).eq_ignore_ascii_case(zone_name(new)), "another time zone"),
+        (one.first_date != other.first_date || one.last_date != other.last_date, "other dates"),
         (one != other, "other policies"),
         (request_of(known) != request_of(new), "another workflow or other inputs"),
     ];
@@ -125,6 +139,33 @@ fn check_fields(change: &ChangeSchedule) -> Result<(), Rejection> {
     Ok(())
 }
 
+fn check_dates(options: ScheduleOptions, version: MachineVersion) -> Result<(), Rejection> {
+    for number in [options.first_date, options.last_date].into_iter().filter(|number| *number != 0) {
+        require_dates(version)?;
+        if date_of(number).is_none() {
+            return Err(Rejection::invalid(format!("{number} is not a date such as 20270131.")));
+        }
+    }
+    match (date_of(options.first_date), date_of(options.last_date)) {
+        (Some(first), Some(last)) if last < first => {
+            Err(Rejection::invalid(format!("The last date, {last}, is before the first date, {first}.")))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Checks that all servers know the first and the last date of a schedule.
+///
+/// # Errors
+/// `FAILED_PRECONDITION` before that.
+pub fn require_dates(version: MachineVersion) -> Result<(), Rejection> {
+    if version.has_calendar_schedules() {
+        return Ok(());
+    }
+    let text = "A schedule can have a first and a last date once all servers of the cluster are upgraded.";
+    Err(Rejection::new(RejectionCode::FailedPrecondition, text.to_owned()))
+}
+
 fn changed(change: &ChangeSchedule, known: Option<&Schedule>, now_ms: i64) -> Schedule {
     let mut new = known.cloned().unwrap_or_else(|| Schedule { created_ms: now_ms, ..Default::default() });
     let (command, options) = (new.command.get_or_insert_default(), new.options.get_or_insert_default());
@@ -145,6 +186,8 @@ fn changed(change: &ChangeSchedule, known: Option<&Schedule>, now_ms: i64) -> Sc
     options.overlap = change.overlap.unwrap_or(options.overlap);
     options.catch_up = change.catch_up.unwrap_or(options.catch_up);
     options.is_paused = change.is_paused.unwrap_or(options.is_paused);
+    options.first_date = change.first_date.unwrap_or(options.first_date);
+    options.last_date = change.last_date.unwrap_or(options.last_date);
     let renewed = change.leader_zone.as_ref().filter(|zone| zone.name.eq_ignore_ascii_case(&command.time_zone));
     if let Some(zone) = change.zone.as_ref().filter(|_| change.sets_zone || known.is_none()).or(renewed) {
         command.time_zone.clone_from(&zone.name);

@@ -1,12 +1,12 @@
 //! Computes the times of a schedule, by the rules of its time zone that commands have brought (07/E-1707).
 
-use jiff::{Timestamp, tz::TimeZone};
+use jiff::{Timestamp, civil::Date, tz::TimeZone};
 
 use super::{id_of, record_key, request_of, schedule_start, zone_name};
 use crate::{
     Command, MachineVersion, Rejection, Stamp, State,
     admin::ScheduledTime,
-    cron::{self, Cron},
+    cron::{self, Cron, Dialect},
     internal::{Schedule, ZoneRules, command::Kind},
     key, placement,
     run::Run,
@@ -21,31 +21,35 @@ enum Recurrence {
 pub(super) struct Timetable {
     recurrence: Recurrence,
     zone: TimeZone,
+    /// The start of the first date, and that of the day after the last date (07/E-2512).
+    begin_ms: Option<i64>,
+    end_ms: Option<i64>,
     version: MachineVersion,
 }
 
 impl Timetable {
     /// Parses the expression and the time zone. That never fails for a stored schedule.
     pub fn new(schedule: &Schedule, version: MachineVersion) -> Result<Self, Rejection> {
-        let recurrence = match schedule.options.unwrap_or_default().every_ms {
-            0 => {
-                let text = cron_text(schedule);
-                let cron = Cron::parse(text).map_err(|reason| invalid_cron(text, &reason))?;
-                if cron.ends_on_sunday && !version.accepts_ranges_to_sunday() {
-                    return Err(invalid_cron(text, "a range of its day of week does not ascend"));
-                }
-                Recurrence::Cron(cron)
-            }
-            every_ms => Recurrence::Interval { every_ms, origin_ms: schedule.interval_origin_ms },
-        };
+        let options = schedule.options.unwrap_or_default();
+        let cron = (options.every_ms == 0).then(|| parse_cron(schedule, version)).transpose()?;
         let (name, rules) = (zone_name(schedule), &schedule.zone_rules);
         let zone = if rules.is_empty() { cron::zone(name) } else { TimeZone::tzif(name, rules).ok() };
         let zone = zone.ok_or_else(|| Rejection::invalid(format!("There is no time zone '{name}'.")))?;
-        Ok(Self { recurrence, zone, version })
+        let start_of = |date: Date| Some(zone.to_timestamp(date.at(0, 0, 0, 0)).ok()?.as_millisecond());
+        let begin_ms = date_of(options.first_date).and_then(start_of);
+        let end_ms = date_of(options.last_date).and_then(|date| start_of(date.tomorrow().ok()?));
+        let origin_ms = begin_ms.unwrap_or(schedule.interval_origin_ms);
+        let recurrence = cron.map_or(Recurrence::Interval { every_ms: options.every_ms, origin_ms }, Recurrence::Cron);
+        Ok(Self { recurrence, zone, begin_ms, end_ms, version })
     }
 
     /// Returns the first time after `after_ms`.
     pub fn next(&self, after_ms: i64) -> Option<i64> {
+        let after_ms = self.begin_ms.map_or(after_ms, |begin_ms| after_ms.max(begin_ms - 1));
+        self.next_on_any_date(after_ms).filter(|next_ms| self.end_ms.is_none_or(|end_ms| *next_ms < end_ms))
+    }
+
+    fn next_on_any_date(&self, after_ms: i64) -> Option<i64> {
         match self.recurrence {
             Recurrence::Cron(ref cron) => cron.next(after_ms, &self.zone, self.version),
             Recurrence::Interval { every_ms, origin_ms } => {
@@ -92,23 +96,44 @@ fn invalid_cron(cron_expression: &str, reason: &str) -> Rejection {
         .because("INVALID_CRON", &[])
 }
 
-/// Returns the first time of a new or changed schedule. If `is_strict`, no part of its expression may be ineffective.
-pub(super) fn first_start(schedule: &Schedule, stamp: &Stamp, is_strict: bool) -> Result<i64, Rejection> {
+fn parse_cron(schedule: &Schedule, version: MachineVersion) -> Result<Cron, Rejection> {
     let text = cron_text(schedule);
-    if let Some(reason) = Cron::parse(text).ok().and_then(|cron| cron.doubt).filter(|_| is_strict) {
-        return Err(invalid_cron(text, &reason));
+    let dialect = if schedule.has_debian_dialect { Dialect::Debian } else { Dialect::Original };
+    let cron = Cron::parse(text, dialect).map_err(|reason| invalid_cron(text, &reason))?;
+    if cron.ends_on_sunday && !version.accepts_ranges_to_sunday() {
+        return Err(invalid_cron(text, "a range of its day of week does not ascend"));
     }
-    Timetable::new(schedule, MachineVersion::from_stamp(stamp))?.next(stamp.now_ms).ok_or_else(|| {
-        Rejection::invalid(format!(
+    Ok(cron)
+}
+
+/// Returns the date that a number such as 20270131 stands for; `None` for 0 and other invalid numbers.
+pub(super) fn date_of(number: u32) -> Option<Date> {
+    let year = i16::try_from(number / 10_000).ok().filter(|year| *year > 0)?;
+    Date::new(year, (number / 100 % 100) as i8, (number % 100) as i8).ok()
+}
+
+/// Returns the first time of a new or changed schedule; `None` if none is left until its last date. If `is_strict`, no
+/// part of its expression may be ineffective.
+pub(super) fn first_start(schedule: &Schedule, stamp: &Stamp, is_strict: bool) -> Result<Option<i64>, Rejection> {
+    let text = cron_text(schedule);
+    let timetable = Timetable::new(schedule, MachineVersion::from_stamp(stamp))?;
+    if let Recurrence::Cron(Cron { doubt: Some(reason), .. }) = &timetable.recurrence
+        && is_strict
+    {
+        return Err(invalid_cron(text, reason));
+    }
+    if timetable.next_on_any_date(stamp.now_ms).is_none() {
+        return Err(Rejection::invalid(format!(
             "The cron expression '{text}' does not yield a next execution time: none of its months has such a day."
-        ))
-    })
+        )));
+    }
+    Ok(timetable.next(stamp.now_ms))
 }
 
 /// Computes the next start again if it was computed with a clock that was ahead and has been set back. Returns whether
 /// it has changed.
 pub(crate) fn reschedule(record: &mut Run, stamp: &Stamp) -> bool {
-    let next = record.kind.schedule().and_then(|schedule| first_start(schedule, stamp, false).ok());
+    let next = record.kind.schedule().and_then(|schedule| first_start(schedule, stamp, false).ok().flatten());
     let Some(next) = next.filter(|next| *next < record.armed_ms) else { return false };
     record.deadlines.clear();
     schedule_start(record, next);
