@@ -12,6 +12,7 @@ from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.values import to_request_value
 from littlehorse.client.workflow_call import checked_input, require_valid
 from littlehorse.durable.definitions import TaskDefinition
+from littlehorse.durable.discovery import task_below
 from littlehorse.durable.deploying.job_workflow import TIMEOUT_SECONDS_DEFAULT, Job
 from littlehorse.durable.options import TaskOptions, whole_seconds
 from littlehorse.exceptions import SerdeException
@@ -21,6 +22,7 @@ from littlehorse.values.passing.booleans import written_with_numbers
 from littlehorse.values.passing.passage import is_checked
 from littlehorse.worker.task_arguments import in_order_of
 from littlehorse.worker.task_definition import (
+    default_name,
     implementation_of,
     known_task,
     task_def_name,
@@ -65,6 +67,15 @@ def _parameters_of(function: Callable[..., Any], task_def_name: str) -> list[Par
     return known[1]
 
 
+def _without_decorators(task: Task) -> Task:
+    """Returns the task below other decorators, unless the program has listed their result as a plain function."""
+    if isinstance(task, str | TaskDefinition) or (below := task_below(task)) is None:
+        return task
+    known = known_task(default_name(task))
+    is_listed = task in tasks_of_module(task).values() or (known is not None and known.function is task)
+    return task if is_listed else below
+
+
 @dataclass(slots=True)
 class JobCall:
     """A call of `run_task` or of a `JobStarter`. With `shares_keywords`, an option may have been meant as an input."""
@@ -78,6 +89,7 @@ class JobCall:
     """Name of the TaskDef."""
 
     def __post_init__(self) -> None:
+        self.task = _without_decorators(self.task)
         self.name = self.task if isinstance(self.task, str) else task_def_name(self.task, tasks_of_module(self.task))
 
     @property

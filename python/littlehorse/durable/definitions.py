@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import inspect
+import itertools
 import json
 import sys
 from collections.abc import Callable, Coroutine, Iterable, Mapping
+from contextvars import ContextVar
 from dataclasses import replace
 from functools import cached_property, partial, update_wrapper
 from inspect import Signature
@@ -28,6 +30,7 @@ from typing import (
     cast,
     overload,
 )
+from weakref import WeakValueDictionary
 
 from littlehorse.definitions.workflow_release import checked_release
 from littlehorse.durable.direct import (
@@ -90,6 +93,25 @@ P = ParamSpec("P")
 R = TypeVar("R", covariant=True)
 T = TypeVar("T")
 
+declarations: WeakValueDictionary[int, Any] = WeakValueDictionary()
+"""What the decorators have returned, in that order. See `discovery.py`."""
+_declaration_numbers = itertools.count()
+
+called_as_function: ContextVar[object] = ContextVar("called_as_function", default=None)
+"""The task that a worker is executing through the decorators above it."""
+
+
+class _CallOfTask:
+    """The `__call__` of a task. For `called_as_function`, it is the plain function, which `async def` cannot be."""
+
+    def __init__(self, method: Callable[..., Any]) -> None:
+        self._method = method
+
+    def __get__(self, task: Any, owner: type | None = None) -> Any:
+        if task is not None and task is called_as_function.get():
+            return task.function
+        return self._method.__get__(task, owner)
+
 
 class _InstanceSignature(cached_property[Signature]):
     """A `__signature__` that is None on the class, so that `inspect` and `help` still show its constructor."""
@@ -119,6 +141,8 @@ class _Definition:
         self._masked = masked
         self.overrides: dict[str, Any] = {}
         """What `with_options` has set."""
+        if not isinstance(function, MethodType):
+            declarations[next(_declaration_numbers)] = self
 
     def _with(self, overrides: dict[str, Any]) -> Self:
         variant = object.__new__(type(self))
@@ -231,6 +255,9 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
             return await self._call(partial(self.function, *args, **kwargs))
         finally:
             working.discard(asyncio.current_task())
+
+    if not TYPE_CHECKING:
+        __call__ = _CallOfTask(__call__)
 
     def with_options(
         self, *, retries: int | None = None, backoff: Backoff | None = None, timeout: Duration | None = None

@@ -23,7 +23,7 @@ from littlehorse.cli.errors import CliError
 from littlehorse.cli.input import json_file
 from littlehorse.cli.input.required import required_inputs
 from littlehorse.cli.lookup import find
-from littlehorse.cli.user_code import import_source, output_to_stderr, with_user_location
+from littlehorse.cli.user_code import output_to_stderr, with_user_location
 from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, TaskDefId, WfSpec, WfSpecIdList
 from littlehorse.runs.display.spelling import word
 
@@ -59,10 +59,12 @@ def deploy(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         if arguments.check or arguments.migrate:
             raise CliError("--check and --migrate need a Python file or module.", 2)
         return _deploy_json(connection, source)
+    from littlehorse.cli.program import import_program
+
     drive, rest = os.path.splitdrive(source)  # a path on Windows may begin with `C:`
     location, _, name = rest.partition(":")
     with output_to_stderr() if arguments.output == "json" else nullcontext():
-        module = import_source(drive + location)
+        module = import_program(drive + location)
         if arguments.check:
             return _check(connection, source, module, name)
         result = deploy_module(connection, source, module, name, is_forced=arguments.force)
@@ -263,14 +265,20 @@ def _definitions(source: str, module: ModuleType, name: str) -> tuple[list[Any],
 
 def decorated_among(values: Iterable[Any], module: ModuleType, source: str) -> Deployment:
     """Compiles the values of a module that are decorated functions. Raises CliError."""
+    from littlehorse.cli.program import add_decorated_tasks, require_no_namesakes
     from littlehorse.durable import TaskDefinition, WorkflowDefinition
     from littlehorse.durable.deploying.deployment import Deployment
     from littlehorse.worker.task_definition import task_methods
 
+    values = list(values)
     with _refusals(source, module):
-        return Deployment(
+        deployment = Deployment(
             it for it in values if isinstance(it, TaskDefinition | WorkflowDefinition) or task_methods(it)
         )
+    listed = listed_tasks(module)
+    add_decorated_tasks(deployment, values, listed)
+    require_no_namesakes(module, deployment, listed)
+    return deployment
 
 
 @contextmanager

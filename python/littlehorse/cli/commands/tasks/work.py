@@ -32,7 +32,7 @@ from littlehorse.cli.commands.tasks.reload import SUPERVISED, WAITING, Reloader
 from littlehorse.cli.commands.tasks.supervisor import SAME_SIGNAL_SECONDS, Supervisor, ignore_forwarded_interrupts
 from littlehorse.cli.display.output import CommandResult, print_result
 from littlehorse.cli.errors import CliError, explain
-from littlehorse.cli.user_code import import_source, output_to_stderr, with_user_location, without_exit
+from littlehorse.cli.user_code import output_to_stderr, with_user_location, without_exit
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.runs.display.terminal import one_line
 from littlehorse.runs.fallback.names import queue_title
@@ -144,8 +144,10 @@ def _exists(source: str) -> bool:
 
 def _import_and_deploy(connection: Connection, arguments: argparse.Namespace) -> ModuleType:
     """Imports the user's code, and with --deploy registers it. Raises CliError."""
+    from littlehorse.cli.program import import_program
+
     _reset_logging()
-    module = import_source(arguments.source)
+    module = import_program(arguments.source)
     if arguments.deploy:
         try:
             print_result(deploy_module(connection, arguments.source, module, has_workers=True), "table")
@@ -315,7 +317,12 @@ def _handle_stop_signals() -> asyncio.Event:
 
 def _functions(module: ModuleType, source: str) -> Functions:
     """Returns the functions of the module's tasks by TaskDef."""
-    functions = decorated_among(vars(module).values(), module, source).task_functions()
+    from littlehorse.cli.program import omissions
+
+    deployment = decorated_among(vars(module).values(), module, source)
+    for text in omissions(module, deployment, listed_tasks(module)):
+        print(f"lh: {text}.", file=sys.stderr, flush=True)
+    functions = deployment.task_functions()
     functions |= listed_tasks(module)
     for workflow in workflows_in(module, source):
         for name in static_task_defs(compile_workflow(workflow, module)):
