@@ -101,6 +101,8 @@ class LHConfig:
 
     def __init__(self) -> None:
         self._settings = client_settings.ClientSettings()
+        if redirection.current is None:  # they belong to another server than that of a test
+            self._settings.load_program_defaults()
         self._choice = ServerChoice()
         self._channels = ChannelCache()
         self._tls_pauses: dict[str, float] = {}

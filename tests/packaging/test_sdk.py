@@ -26,7 +26,8 @@ for module in pkgutil.walk_packages(littlehorse.__path__, "littlehorse.", onerro
         print(module.name)
 """
 # Modules that need the server, an extra or pytest.
-OPTIONAL = r"littlehorse\.(server|worker\.session\.extension_pipe|mcp_server\..*|pydantic_ai.*|testing\.plugin)"
+WITH_EXTRAS = r"mcp_server\..*|pydantic_ai.*|django.*|outbox\.sqlalchemy"
+OPTIONAL = rf"littlehorse\.(server|worker\.session\.extension_pipe|{WITH_EXTRAS}|testing\.plugin)"
 
 
 @pytest.fixture(scope="module")

@@ -17,13 +17,13 @@ import grpc
 import pytest
 from cronsim import CronSim, CronSimError
 
+from littlehorse import create_workflow_spec
+from littlehorse.client import Client, InvalidRequest
+from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest, ListSchedulesRequest, Schedule
 from littlehorse.connection.admin.client import AdminClient
 from littlehorse.connection.admin.schedule_options_pb2 import ScheduleOptions, ScheduleStart
 from littlehorse.model import LittleHorseStub, ScheduleWfRequest
-from littlehorse import create_workflow_spec
-from littlehorse.client import Client
-from littlehorse.config import LHConfig
 from littlehorse.testing import Server
 from littlehorse.workflow import Workflow
 from tests.faults.soak.calls import CHANNEL_OPTIONS
@@ -206,9 +206,12 @@ def test_first_starts_equal_the_library(lh_server: Server) -> None:
         for _ in range(300):
             cron = f"0 9 {random.choice(days)} {random.choice(['*', '2', '*/5', '9'])} {random.choice(weekdays)}"
             first_date = now.date() + timedelta(days=random.randint(2, 400))
-            schedule = client.schedule("nothing", cron, first_date=first_date)
-            expected = next(CronSim(cron, datetime(*first_date.timetuple()[:3], tzinfo=UTC)))
-            assert schedule.status().next_start == expected, (cron, first_date)
+            expected = next(CronSim(cron, datetime(*first_date.timetuple()[:3], tzinfo=UTC)), None)
+            if expected is None:
+                with pytest.raises(InvalidRequest, match="none of its months has such a day"):
+                    client.schedule("nothing", cron, first_date=first_date)
+            else:
+                assert client.schedule("nothing", cron, first_date=first_date).status().next_start == expected, cron
 
 
 @pytest.mark.slow

@@ -19,11 +19,12 @@ PACKAGE = "littlehorse."
 # package and the modules that are part of it, but lie at the root because the published client has them there.
 LAYERS: dict[str, Sequence[str]] = {
     "": (
+        "django",
         "cli",
         "web mcp_server testing",
         "server",
         "shard web_settings",
-        "pydantic_ai",
+        "pydantic_ai outbox",
         "client",
         "durable",
         "workflow",

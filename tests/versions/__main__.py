@@ -15,7 +15,17 @@ from tests.versions.combinations import EXTRAS, Combination, combinations
 
 ROOT = Path(__file__).resolve().parents[2]
 # What the tests themselves import.
-TEST_PACKAGES = ("pytest>=9,<10", "pytest-timeout", "pytest-xdist", "django>=5.2,<6", "httpx")
+TEST_PACKAGES = (
+    "pytest>=9,<10",
+    "pytest-timeout",
+    "pytest-xdist",
+    "httpx",
+    "aiosqlite",
+    "greenlet",
+    "psycopg[binary]",
+    "coverage",
+    "debugpy",
+)
 
 
 def install(combination: Combination, wheels: Path) -> Path:

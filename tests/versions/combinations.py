@@ -10,7 +10,7 @@ from packaging.specifiers import SpecifierSet
 
 # The newest Python that is released. The package without the server claims it, and `.ci/install` installs it.
 NEWEST_MINOR = 15
-EXTRAS = ("mcp", "pydantic-ai")
+EXTRAS = ("django", "mcp", "pydantic-ai", "sqlalchemy")
 # The parts of the SDK that use a dependency: channels, streams, messages, logins and the models of Pydantic.
 LIBRARY_TESTS = (
     "tests/client/test_connection.py",
@@ -53,6 +53,8 @@ SERVER_TESTS = (
 )
 # `make test` runs them with the lock file, which has the lowest versions of the extras.
 EXTRAS_TESTS = ("tests/mcp_server", "tests/pydantic_ai")
+# The lock file has neither the oldest SQLAlchemy nor Django 6, which needs a newer Python.
+APPLICATION_TESTS = ("tests/applications", "tests/examples/test_django_billing.py")
 
 
 @dataclass(frozen=True)
@@ -75,9 +77,13 @@ def combinations(repository: Path) -> list[Combination]:
     ranges = project["dependencies"] + [line for extra in EXTRAS for line in project["optional-dependencies"][extra]]
     return [
         Combination(
-            "oldest", pythons[0], LIBRARY_TESTS + SERVER_TESTS, has_server=True, pins=tuple(map(lowest, ranges))
+            "oldest",
+            pythons[0],
+            LIBRARY_TESTS + SERVER_TESTS + APPLICATION_TESTS,
+            has_server=True,
+            pins=tuple(map(lowest, ranges)),
         ),
-        Combination("newest", pythons[-1], SERVER_TESTS + EXTRAS_TESTS, has_server=True),
+        Combination("newest", pythons[-1], SERVER_TESTS + EXTRAS_TESTS + APPLICATION_TESTS, has_server=True),
         Combination("sdk", f"python3.{NEWEST_MINOR}", LIBRARY_TESTS + PYTHON_TESTS, has_server=False),
     ]
 

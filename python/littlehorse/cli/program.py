@@ -16,7 +16,7 @@ from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.discovery import DecoratedTask, Definition
 
 if TYPE_CHECKING:
-    from littlehorse.durable.deployment import Deployment
+    from littlehorse.durable.deploying.deployment import Deployment
 
 _definitions_of_import: WeakKeyDictionary[ModuleType, list[Definition]] = WeakKeyDictionary()
 """What the import of each source has defined, in any module. A program that calls `main` may have further ones."""

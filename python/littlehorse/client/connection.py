@@ -50,9 +50,10 @@ def _note_answers(direct: Any, outcomes: Sequence[Any]) -> None:
 
 
 class Connection:
-    """Makes blocking calls. It is thread-safe."""
+    """Makes blocking calls, by default with a deadline of `call_seconds`. It is thread-safe."""
 
-    def __init__(self, config: LHConfig | None) -> None:
+    def __init__(self, config: LHConfig | None, call_seconds: float = CALL_SECONDS) -> None:
+        self._call_seconds = call_seconds
         self._closes = config is None
         self.recent = Recent()
         self.config = LHConfig() if config is None else config
@@ -63,16 +64,17 @@ class Connection:
         """All RPCs of the contract."""
         return cast("LittleHorseStub", Rpcs(self.config))
 
-    def call(self, rpc: Callable[..., T], request: Any, seconds: float = CALL_SECONDS) -> T:
+    def call(self, rpc: Callable[..., T], request: Any, seconds: float | None = None) -> T:
         """Calls an RPC; returns its response. Raises ClientError."""
         address = self.config.bootstrap_server
         try:
-            return rpc(request, timeout=seconds)
+            return rpc(request, timeout=self._call_seconds if seconds is None else seconds)
         except grpc.RpcError as error:
             raise client_error(error, address) from error
 
-    def call_many(self, rpc: str, requests: Sequence[Any], seconds: float = CALL_SECONDS) -> list[Any]:
+    def call_many(self, rpc: str, requests: Sequence[Any], seconds: float | None = None) -> list[Any]:
         """Calls an RPC of the contract concurrently; returns the response or the ClientError of each request."""
+        seconds = self._call_seconds if seconds is None else seconds
         address = self.config.bootstrap_server
         try:
             results = self.config._watch(rpc).run(partial(self._call_all, rpc, requests, seconds))
@@ -144,7 +146,7 @@ class Connection:
         rpcs = self.rpcs
 
         def call(name: str, request: Any) -> Any:
-            return getattr(rpcs, name)(request, timeout=CALL_SECONDS)
+            return getattr(rpcs, name)(request, timeout=self._call_seconds)
 
         with as_client_errors(self.config.bootstrap_server):
             return fetch(call)

@@ -12,8 +12,8 @@ from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.values import to_request_value
 from littlehorse.client.workflow_call import checked_input, require_valid
 from littlehorse.durable.definitions import TaskDefinition
-from littlehorse.durable.discovery import task_below
 from littlehorse.durable.deploying.job_workflow import TIMEOUT_SECONDS_DEFAULT, Job
+from littlehorse.durable.discovery import task_below
 from littlehorse.durable.options import TaskOptions, whole_seconds
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TaskDef, VariableDef, VariableType, VariableValue

@@ -25,13 +25,29 @@ from littlehorse.worker.task_definition import input_name
 
 
 @functools.lru_cache(256)
-def _own_inputs(workflow: Any) -> Schema:
+def own_inputs(workflow: Any) -> Schema:
+    """Returns the schema by which a client writes the inputs of a decorated workflow."""
     return parameters_schema(workflow.signature.parameters.values(), input_name)
 
 
 def has_records(workflow: Any) -> bool:
     """Returns whether the parameters of a decorated workflow contain classes with fields."""
-    return "$defs" in _own_inputs(workflow)
+    return "$defs" in own_inputs(workflow)
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class StoredSchema:
+    """Stands for the `record_type` of an event that another process has written: its `event_schema` as JSON."""
+
+    text: str
+
+
+def event_schema(name: str, annotation: Any) -> Schema:
+    """Returns the schema by which a client writes the content of an event."""
+    if isinstance(annotation, StoredSchema):
+        stored: Schema = json.loads(annotation.text)
+        return stored
+    return any_schema([annotation], "content" if name.startswith(REQUEST_PREFIX) else None)
 
 
 class Receiver:
@@ -47,12 +63,17 @@ class Receiver:
     @classmethod
     def of_inputs(cls, workflow: Any, latest: WfSpec) -> Self:
         """Compares the parameters of a decorated workflow."""
-        return cls(_own_inputs(workflow), schemas_of(latest).get("inputs"), latest.id, "Deploy this program first")
+        return cls.of_input_schema(own_inputs(workflow), latest)
+
+    @classmethod
+    def of_input_schema(cls, own: Schema, latest: WfSpec) -> Self:
+        """Compares the result of `own_inputs`."""
+        return cls(own, schemas_of(latest).get("inputs"), latest.id, "Deploy this program first")
 
     @classmethod
     def of_event(cls, name: str, annotation: Any, version: WfSpec) -> Self:
         """Compares the content of an event (09/E-1406). A class of another name may read a part of it on purpose."""
-        own = any_schema([annotation], "content" if name.startswith(REQUEST_PREFIX) else None)
+        own = event_schema(name, annotation)
         theirs = schemas_of(version).get("events", {}).get(name, {})
         is_same_class = not own.get("$defs", {}).keys().isdisjoint(theirs.get("$defs", ()))
         advice = "Migrate the run first, or leave the field at its default"

@@ -55,6 +55,22 @@ _HOST_AND_PORT = re.compile(r"([^:]+|\[.*\]):(\d+)")
 _INVALID_IN_HOSTS = re.compile(r"[\s\"'“”‘’<>,;=@]")
 
 
+_program_defaults: dict[str, str] = {}
+_source_of_program_defaults = ""
+
+
+def set_program_defaults(values: Mapping[str, str], source: str) -> None:
+    """Sets what every later LHConfig has unless the environment or `load` replaces it. Errors name the `source`."""
+    global _program_defaults, _source_of_program_defaults
+    _program_defaults = dict(values)
+    _source_of_program_defaults = source
+
+
+def program_defaults() -> dict[str, str]:
+    """Returns the values of `set_program_defaults`."""
+    return dict(_program_defaults)
+
+
 class ClientSettings:
     """Settings from the environment, dicts and properties files. The environment takes precedence (09/PY-7)."""
 
@@ -79,6 +95,12 @@ class ClientSettings:
         else:
             raise ValueError(f"Invalid type {type(source)}: a dict or the path of a properties file is needed")
         self._add(self._environment, "the environment")
+
+    def load_program_defaults(self) -> None:
+        """Adds the values of `set_program_defaults`, such as the settings of a Django project."""
+        if _program_defaults:
+            self._add(_program_defaults, _source_of_program_defaults)
+            self._add(self._environment, "the environment")
 
     def _add(self, values: Mapping[str, Any], source: str) -> None:
         """Adds the entries whose keys begin with one of the prefixes, as text (09/PY-6)."""

@@ -12,7 +12,8 @@
 |---|---|
 | `definitions.py`, `options.py` | the decorators, and the objects that they return |
 | `primitives.py` | what workflows use besides asyncio: events, requests, conditions, forms |
-| `discovery.py` | finds the tasks and workflows of a program |
+| `discovery.py`, `declarations.py` | find the tasks and workflows of a program |
+| `replacements.py` | executes a mock as the task that it replaces |
 | `direct.py` | runs a workflow as plain Python, for unit tests |
 | `deploying/` | registers a workflow with everything that it uses, and checks what that does to open runs |
 | `compiler/` | freezes a function with the code that it reaches, and builds its WfSpec |

@@ -5,11 +5,9 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import inspect
-import itertools
 import json
 import sys
 from collections.abc import Callable, Coroutine, Iterable, Mapping
-from contextvars import ContextVar
 from dataclasses import replace
 from functools import cached_property, partial, update_wrapper
 from inspect import Signature
@@ -30,9 +28,9 @@ from typing import (
     cast,
     overload,
 )
-from weakref import WeakValueDictionary
 
 from littlehorse.definitions.workflow_release import checked_release
+from littlehorse.durable.declarations import CallOfTask, declare
 from littlehorse.durable.direct import (
     UNFINISHED_HANDLER,
     Continued,
@@ -93,25 +91,6 @@ P = ParamSpec("P")
 R = TypeVar("R", covariant=True)
 T = TypeVar("T")
 
-declarations: WeakValueDictionary[int, Any] = WeakValueDictionary()
-"""What the decorators have returned, in that order. See `discovery.py`."""
-_declaration_numbers = itertools.count()
-
-called_as_function: ContextVar[object] = ContextVar("called_as_function", default=None)
-"""The task that a worker is executing through the decorators above it."""
-
-
-class _CallOfTask:
-    """The `__call__` of a task. For `called_as_function`, it is the plain function, which `async def` cannot be."""
-
-    def __init__(self, method: Callable[..., Any]) -> None:
-        self._method = method
-
-    def __get__(self, task: Any, owner: type | None = None) -> Any:
-        if task is not None and task is called_as_function.get():
-            return task.function
-        return self._method.__get__(task, owner)
-
 
 class _InstanceSignature(cached_property[Signature]):
     """A `__signature__` that is None on the class, so that `inspect` and `help` still show its constructor."""
@@ -142,7 +121,7 @@ class _Definition:
         self.overrides: dict[str, Any] = {}
         """What `with_options` has set."""
         if not isinstance(function, MethodType):
-            declarations[next(_declaration_numbers)] = self
+            declare(self)
 
     def _with(self, overrides: dict[str, Any]) -> Self:
         variant = object.__new__(type(self))
@@ -151,6 +130,12 @@ class _Definition:
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.name}>"
+
+    if not TYPE_CHECKING:
+
+        def __await__(self) -> NoReturn:
+            """Also makes `mock.patch` choose an AsyncMock, without changing what decorators take a definition for."""
+            raise TypeError(f"{self.__name__} must be called before it is awaited: write `await {self.__name__}(...)`")
 
     def __reduce__(self) -> str:
         """Supports pickling by name, like a function."""
@@ -257,7 +242,7 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
             working.discard(asyncio.current_task())
 
     if not TYPE_CHECKING:
-        __call__ = _CallOfTask(__call__)
+        __call__ = CallOfTask(__call__)
 
     def with_options(
         self, *, retries: int | None = None, backoff: Backoff | None = None, timeout: Duration | None = None

@@ -8,7 +8,8 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import wraps
 from typing import Any
 
-from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition, called_as_function, declarations
+from littlehorse.durable.declarations import called_as_function, declared
+from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.worker.calling.task_function import is_coroutine_function
 
 Definition = TaskDefinition[..., Any] | WorkflowDefinition[..., Any]
@@ -21,10 +22,17 @@ def module_level_definitions() -> list[Definition]:
     """Returns the tasks and workflows at the top level of all imported modules, in the order of their definition."""
     latest = {
         (definition.__module__, definition.__qualname__): definition
-        for reference in declarations.valuerefs()
-        if (definition := reference()) is not None and hasattr(definition, "__qualname__")
+        for definition in declared()
+        if hasattr(definition, "__qualname__")
     }
-    return [definition for definition in latest.values() if value_of_name(definition) is not None]
+    return [definition for definition in latest.values() if _is_declared_by_decorator(definition)]
+
+
+def _is_declared_by_decorator(definition: Definition) -> bool:
+    """Returns False for a definition inside a function, and after `other = task(function)`, which keeps the name."""
+    value = value_of_name(definition)
+    function = inspect.unwrap(definition.function, stop=lambda inner: inner is value)
+    return value is not None and value is not function
 
 
 def value_of_name(definition: Definition) -> object:

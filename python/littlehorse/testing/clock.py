@@ -36,13 +36,13 @@ def skip_to(address: str, moment: datetime, patience: float | None) -> datetime:
     return _call(address, "SkipTo", timestamp, patience)
 
 
-def require_no_loop() -> None:
+def require_no_loop(advice: str = "write `await server.async_skip(...)`") -> None:
     """Raises RuntimeError inside an event loop, because blocking it would block the workers in it, too."""
     try:
         asyncio.get_running_loop()
     except RuntimeError:
         return
-    raise RuntimeError("This would stop the event loop and its workers: write `await server.async_skip(...)`")
+    raise RuntimeError(f"This would stop the event loop and its workers: {advice}")
 
 
 def _call(address: str, method: str, request: Duration | Timestamp | Empty, patience: float | None) -> datetime:

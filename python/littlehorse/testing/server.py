@@ -8,7 +8,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from datetime import datetime, timedelta
 from pathlib import Path
@@ -17,7 +17,8 @@ from typing import TYPE_CHECKING, Self
 
 if TYPE_CHECKING:
     from littlehorse.durable.deploying.deployment import AnyDefinition
-    from littlehorse.worker import Workers
+    from littlehorse.testing.workers import ReadyWorkers
+    from littlehorse.worker.calling.hooks import Hook
     from littlehorse.worker.workers import Lifespan
 
 _MEMORY = Path("/dev/shm")
@@ -69,6 +70,7 @@ class Server:
         self._python = _server_python()
         self._folder = tempfile.TemporaryDirectory(prefix="lh-testing-", dir=_data_parent())
         self._process: subprocess.Popen[str] | None = None
+        self._before_skips: list[Callable[[], None]] = []
         self.address = ""
         """The address of the server, as HOST:PORT."""
 
@@ -132,37 +134,48 @@ class Server:
         """Returns the log of the server."""
         return self._log.read_text("utf-8", "replace")
 
-    def workers(self, *definitions: AnyDefinition | object, lifespan: Lifespan | None = None) -> Workers:
-        """Deploys decorated workflows and tasks, and returns their workers for an `async with` block.
+    def workers(
+        self, *definitions: AnyDefinition | object, lifespan: Lifespan | None = None, hooks: Iterable[Hook] = ()
+    ) -> ReadyWorkers:
+        """Deploys decorated workflows and tasks, and returns their workers for a `with` or `async with` block.
 
-        A listed task replaces the one with its name that a workflow uses, for example with a fake. Like clients, it
-        connects to the server of the environment, which the fixture `lh_server` sets; see `settings`. Tasks get
-        the value of `lifespan` as `context.resources`.
+        A listed task replaces the one with its name that a workflow uses, and so does `mock.patch` of the task. A
+        mapping such as `TASKS` adds plain functions. `lifespan` and `hooks` are those of `Workers`. Like clients, it
+        connects to the server of the environment, which the fixture `lh_server` sets; see `redirect_clients`.
         """
         from littlehorse.config import LHConfig  # gRPC is slow to import
         from littlehorse.durable.deploying.deployment import Deployment
-        from littlehorse.worker import Workers
+        from littlehorse.durable.discovery import with_decorators
+        from littlehorse.testing.patches import following_patches
+        from littlehorse.testing.workers import ReadyWorkers
 
-        deployment, config = Deployment(definitions), LHConfig()
-        try:
+        deployment = Deployment(with_decorators(value) for value in definitions if not isinstance(value, Mapping))
+        with LHConfig() as config:
             if config.bootstrap_server != self.address:
                 raise RuntimeError(f"The environment names another server than {self.address}: set {self.settings}")
             deployment.register(config)
+        functions = deployment.task_functions()
+        functions |= following_patches(deployment.tasks)
+        for value in definitions:
+            if isinstance(value, Mapping):
+                functions |= value
+        return ReadyWorkers(functions, lifespan=lifespan, hooks=hooks)
+
+    @contextmanager
+    def calling_before_skips(self, function: Callable[[], None]) -> Iterator[None]:
+        """Calls a function at the start of each `skip` during a `with` block, for example to send an outbox."""
+        self._before_skips.append(function)
+        try:
+            yield
         finally:
-            config.close()
+            self._before_skips.remove(function)
 
-        class ReadyWorkers(Workers):
-            async def __aenter__(self) -> Self:
-                """Returns when the server knows the workers, so that `skip` waits for them."""
-                await super().__aenter__()
-                try:
-                    await self.ready()
-                except BaseException as error:
-                    await self.__aexit__(type(error), error, error.__traceback__)
-                    raise
-                return self
+    def _prepare_skip(self) -> None:
+        from littlehorse.testing import clock
 
-        return ReadyWorkers(deployment.task_functions(), lifespan=lifespan)
+        clock.require_no_loop()
+        for function in self._before_skips:
+            function()
 
     def forget_everything(self) -> None:
         """Deletes all runs, events, schedules and definitions, leaving the server as good as new."""
@@ -199,7 +212,7 @@ class Server:
         """
         from littlehorse.testing import clock  # gRPC is slow to import
 
-        clock.require_no_loop()
+        self._prepare_skip()
         by += timedelta(days=days, hours=hours, minutes=minutes, seconds=seconds)
         return clock.skip(self.address, by, patience)
 
@@ -207,7 +220,7 @@ class Server:
         """Advances the clock to this moment, like `skip`. The moment must have a time zone."""
         from littlehorse.testing import clock
 
-        clock.require_no_loop()
+        self._prepare_skip()
         return clock.skip_to(self.address, moment, patience)
 
     async def async_skip(

@@ -1,4 +1,4 @@
-"""Workers and clients together with Sentry, Django, gevent and uWSGI. The recipes are those of docs/workers.md."""
+"""Workers and clients together with Sentry, gevent and uWSGI. The recipes are those of docs/workers.md."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import json
 import re
 import signal
 import subprocess
-import sys
 from pathlib import Path
 
 import httpx
@@ -108,53 +107,6 @@ def test_sentry_gets_each_error_once(tmp_path: Path, monkeypatch: pytest.MonkeyP
     assert not [it["user"] for it in events if "user" in it]
     assert [kind for it, (*_, kind) in zip(events, found, strict=True) if it["level"] != "error"] == ["RetryAfter"]
     assert "4242-4242" not in text
-
-
-SHOP = """
-import django
-from django.conf import settings
-
-settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "shop.db"}})
-django.setup()
-
-from django.db import models
-from littlehorse.durable import task
-
-class Order(models.Model):
-    email = models.TextField()
-
-    class Meta:
-        app_label = "shop"
-
-@task
-def send_receipt(order_id: int) -> str:
-    return Order.objects.get(id=order_id).email
-"""
-
-ORDERS = """
-from django.db import connection
-
-with connection.schema_editor() as editor:
-    editor.create_model(Order)
-with transaction.atomic():
-    place_order("undone@example.com")
-    place_order("undone@example.com")
-    transaction.set_rollback(True)
-place_order("ann@example.com")
-"""
-
-
-def test_a_job_starts_when_its_django_transaction_commits(tmp_path: Path) -> None:
-    """It finds the row, and a rollback starts none."""
-    write(
-        tmp_path,
-        {"shop.py": SHOP, "views.py": "from shop import Order, send_receipt\n" + recipe("on_commit") + ORDERS},
-    )
-    with lh_work(tmp_path, "shop.py"), Client() as client:
-        subprocess.run([sys.executable, "views.py"], cwd=tmp_path, check=True, timeout=SECONDS)
-        committed, undone = (client.run_task("send-receipt", 1, key=f"receipt-{number}") for number in (1, 2))
-        assert (committed.is_new, undone.is_new) == (False, True)
-        assert committed.result(timeout=SECONDS) == "ann@example.com"
 
 
 def test_the_lifespan_of_a_file(tmp_path: Path) -> None:

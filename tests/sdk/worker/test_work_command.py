@@ -1,4 +1,4 @@
-"""`lh work` as a process, with a real server: imports, logging, signals, forks, reloading, and the hooks for Django."""
+"""`lh work` as a process, with a real server: imports, logging, signals, forks and reloading."""
 
 from __future__ import annotations
 
@@ -13,7 +13,6 @@ from textwrap import dedent
 import pytest
 
 from littlehorse.client import Client
-from tests.docs.pages import blocks
 from tests.sdk.worker.runs import SECONDS, has_ended, process_ids, release
 from tests.support.driver import LH, ROOT, eventually
 
@@ -153,47 +152,6 @@ def test_reload_follows_the_code(tmp_path: Path) -> None:
         assert "Traceback" not in work.log.read_text()
         work.process.send_signal(signal.SIGINT)
         assert work.process.wait(SECONDS) == 130
-
-
-DJANGO_TASKS = """
-
-from django.db import connection
-
-
-def query(order: str) -> int:
-    with connection.cursor() as cursor:
-        cursor.execute("select 42")
-        (answer,) = cursor.fetchone()
-    if order == "break":
-        connection.connection.close()  # as when the database restarts
-    return answer
-
-
-async def async_query(order: str) -> int:
-    return await sync_to_async(query)(order)
-
-
-TASKS = {"in-thread": query, "in-process": query, "in-loop": async_query}
-"""
-
-
-@pytest.mark.parametrize("has_hooks", [True, False])
-def test_the_hooks_for_django_replace_broken_connections(
-    has_hooks: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """09/PY-38b: the recipe of docs/workers.md. Without it, the task after a lost connection fails."""
-    [recipe] = [block.text for block in blocks((ROOT / "docs/workers.md").read_text()) if "close_old" in block.text]
-    settings = "DATABASES = {'default': {'ENGINE': 'django.db.backends.sqlite3', 'NAME': 'shop.db'}}"
-    write(
-        tmp_path, {"settings.py": settings, "jobs.py": recipe + DJANGO_TASKS + ("" if has_hooks else "del TASK_HOOKS")}
-    )
-    monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "settings")
-    with lh_work(tmp_path, "jobs.py", "--concurrency=1", "--in-processes=in-process"), Client() as client:
-        for task in ("in-thread", "in-process", "in-loop"):
-            assert result(task, "break") == 42
-            after = client.run_task(task, "read")
-            assert after.wait(SECONDS) == ("COMPLETED" if has_hooks else "ERROR")
-            assert has_hooks or "closed database" in after.explain()
 
 
 def test_commands_start_a_task_before_its_first_job(tmp_path: Path) -> None:

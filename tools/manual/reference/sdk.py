@@ -14,6 +14,7 @@ MODULES = {
     "littlehorse.worker": "workers, and the context of a task",
     "littlehorse.testing": "a server for tests",
     "littlehorse.testing.plugin": "the fixtures for pytest",
+    "littlehorse.outbox": "starts and events in a database transaction",
     "littlehorse.pydantic_ai": "durable agents",
     "littlehorse.workflow": "the builder",
     "littlehorse.config": "settings and connections",

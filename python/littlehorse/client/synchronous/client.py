@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping
 from datetime import date, datetime, timedelta
-from functools import partial
 from types import TracebackType
 from typing import Any, Literal, ParamSpec, Self, TypeVar, TypeVarTuple, Unpack, overload
 from zoneinfo import ZoneInfo
@@ -18,7 +17,7 @@ from littlehorse.client.events import SentEvent
 from littlehorse.client.forms import OPEN, UserTaskStatus
 from littlehorse.client.job_call import NOT_GIVEN, JobCall, PlainFunction, Task
 from littlehorse.client.job_registry import JobRegistry
-from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text, user_task_id_of
+from littlehorse.client.keys import Key, id_of_key, key_text, user_task_id_of
 from littlehorse.client.other_versions import is_same_schedule, record_type
 from littlehorse.client.schedule_status import change_request
 from littlehorse.client.start_options import KeyOptions, StartOptions
@@ -28,12 +27,11 @@ from littlehorse.client.synchronous.prepared import JobStart, NamedStart, Prepar
 from littlehorse.client.synchronous.run import Run
 from littlehorse.client.synchronous.run_of_key import RunOfKey
 from littlehorse.client.synchronous.schedule import Schedule, schedule_id, store_schedule
-from littlehorse.client.synchronous.sending import adapt_to_waiters
+from littlehorse.client.synchronous.sending import send_to_key
 from littlehorse.client.synchronous.starts import JobStarter, WorkflowStarter
 from littlehorse.client.synchronous.user_task import Forms, UserTask
 from littlehorse.client.values import (
     timestamp,
-    to_request_value,
     to_request_values,
     to_scheduled_values,
 )
@@ -42,14 +40,10 @@ from littlehorse.client.workflow_call import AnyWorkflow, require_clear_options,
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest
 from littlehorse.connection.admin.schedules import CatchUp, Overlap, set_dates
-from littlehorse.connection.event_ids import event_metadata
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.deploying.job_workflow import register_if_missing
 from littlehorse.durable.limit import Limit
 from littlehorse.model import (
-    CorrelatedEventId,
-    ExternalEventDefId,
-    PutCorrelatedEventRequest,
     ScheduledWfRunId,
     ScheduleWfRequest,
     SearchScheduledWfRunRequest,
@@ -498,18 +492,7 @@ class Client:
             event_id: Identifies this one event among those of its key, such as the id of a transaction. It makes
                 repeated calls safe. Without it, each call sends a further event.
         """
-        definition, rpcs = ExternalEventDefId(name=name), self._connection.rpcs
-        request = PutCorrelatedEventRequest(
-            key=key_text(key), external_event_def_id=definition, content=to_request_value(content, name)
-        )
-        id = CorrelatedEventId(key=request.key, external_event_def_id=definition)
-        if record := record_type(content):
-            adapt_to_waiters(self._connection, id, request.content, record)
-        put = partial(rpcs.PutCorrelatedEvent, metadata=event_metadata(id_of_event(event_id)))
-        try:
-            return SentEvent.to_key(self._connection.call(put, request), is_new=True)
-        except Conflict as conflict:  # PutCorrelatedEvent returns this status for a duplicate only (05/E-46, E-87)
-            return SentEvent.after_conflict(conflict, self._connection.read(rpcs.GetCorrelatedEvent, id))
+        return send_to_key(self._connection, name, key, content, record_type(content), event_id)
 
     def put_limit(self, limit: Limit) -> None:
         """Stores a limit, or replaces the one with its name. It applies immediately, including to waiting work.

@@ -12,12 +12,12 @@ from typing import Any
 from littlehorse.client.connection import Connection
 from littlehorse.client.errors import ClientError, Conflict, NotAllowed, NotFound, ignoring_status
 from littlehorse.client.events import SentEvent, repeated_event
-from littlehorse.client.keys import Key, id_of_key
+from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text
 from littlehorse.client.other_versions import Receiver, record_type
 from littlehorse.client.values import to_request_value
 from littlehorse.client.waiting import ENDS, deadline, poll_delay
 from littlehorse.connection.admin.admin_pb2 import WfRunHistory
-from littlehorse.connection.event_ids import BY_KEY
+from littlehorse.connection.event_ids import BY_KEY, event_metadata
 from littlehorse.connection.reads import ABSENT_CODES, UNIMPLEMENTED
 from littlehorse.logs import Log
 from littlehorse.model import (
@@ -26,6 +26,7 @@ from littlehorse.model import (
     ExternalEvent,
     ExternalEventDefId,
     ExternalEventId,
+    PutCorrelatedEventRequest,
     PutExternalEventRequest,
     VariableValue,
     WfRunId,
@@ -144,6 +145,24 @@ def warn_if_lost(sent: SentEvent, id: WfRunId, name: str) -> SentEvent:
     if sent.is_lost:
         _log.warning("Run %s has ended, so it will never take the event %s", run_name(id), name)
     return sent
+
+
+def send_to_key(
+    connection: Connection, name: str, key: Key, content: Any, record: Any, event_id: Key | None
+) -> SentEvent:
+    """Sends an event with a correlation key. `record` is the `record_type` of its content."""
+    definition, rpcs = ExternalEventDefId(name=name), connection.rpcs
+    request = PutCorrelatedEventRequest(
+        key=key_text(key), external_event_def_id=definition, content=to_request_value(content, name)
+    )
+    id = CorrelatedEventId(key=request.key, external_event_def_id=definition)
+    if record:
+        adapt_to_waiters(connection, id, request.content, record)
+    put = partial(rpcs.PutCorrelatedEvent, metadata=event_metadata(id_of_event(event_id)))
+    try:
+        return SentEvent.to_key(connection.call(put, request), is_new=True)
+    except Conflict as conflict:  # PutCorrelatedEvent returns this status for a duplicate only (05/E-46, E-87)
+        return SentEvent.after_conflict(conflict, connection.read(rpcs.GetCorrelatedEvent, id))
 
 
 def adapt_to_waiters(connection: Connection, key: CorrelatedEventId, value: VariableValue, record: Any) -> None:

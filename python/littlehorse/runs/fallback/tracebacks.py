@@ -40,6 +40,14 @@ def whole_reason_of(message: str) -> str:
     return in_one_line("\n".join(lines)).removeprefix(_SERVERS_PREFIX)
 
 
+def exception_class_path(message: str) -> str:
+    """Returns the dotted path of the last exception of a traceback; that of RuntimeError for any other text."""
+    name = whole_reason_of(message).partition(":")[0]
+    if not name.replace(".", "_").isidentifier():
+        return "builtins.RuntimeError"
+    return name if "." in name else f"builtins.{name}"
+
+
 def in_one_line(text: str) -> str:
     """Joins the lines of an error text."""
     return " ".join(each for each in map(str.strip, text.splitlines()) if each and not each.startswith(_LINK))

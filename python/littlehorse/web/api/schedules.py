@@ -16,9 +16,9 @@ from littlehorse.connection.admin.schedules import (
     CATCH_UPS,
     DATE_OPTIONS,
     OUTCOMES,
-    set_dates,
     OVERLAPS,
     find_schedule_id,
+    set_dates,
     set_policies,
     start_now,
 )

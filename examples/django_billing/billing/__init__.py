@@ -1,0 +1,1 @@
+"""An app that signs customers up, and bills them each month."""

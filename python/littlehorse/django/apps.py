@@ -1,0 +1,23 @@
+"""Defines the app, which gives its settings to all clients and workers of the process."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from django.apps import AppConfig
+
+from littlehorse.connection.client_settings import set_program_defaults
+from littlehorse.django.conf import project_settings
+
+
+class LittleHorseConfig(AppConfig):
+    """The app "littlehorse.django"."""
+
+    name = "littlehorse.django"
+    label = "littlehorse"
+    verbose_name = "LittleHorse"
+
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        # Not in `ready`, which comes after the import of models that may create a client.
+        set_program_defaults(project_settings().connection, "the setting LITTLEHORSE")

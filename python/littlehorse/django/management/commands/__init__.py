@@ -1,0 +1,1 @@
+"""`manage.py lh` and `manage.py lh_outbox`."""

@@ -1,0 +1,200 @@
+"""Tests a Django project with a server and its workers, inside the transaction of a test (09/E-2531).
+
+    class SignUpTests(TestCase):
+        def test_a_trial_ends(self):
+            self.client.post("/sign-up/", {"email": "ada@example.com"})
+            self.lh_server.skip(days=14)
+
+The outbox is sent when the test calls `skip`, so that tasks do not run beside its own code. They use the database
+connections of the test, one task at a time, and therefore see the rows that it has not committed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import atexit
+import contextlib
+import functools
+import threading
+from collections.abc import AsyncIterator, Collection, Iterator
+from datetime import datetime, tzinfo
+from typing import Any
+from unittest import mock
+
+import django.test
+from asgiref.sync import ThreadSensitiveContext, sync_to_async
+from django.db import connections
+from django.utils import timezone
+
+from littlehorse.client import Client
+from littlehorse.config import LHConfig
+from littlehorse.django import transactions
+from littlehorse.django.discovery import discover
+from littlehorse.django.workers import project_hooks, project_lifespan
+from littlehorse.durable import Limit, TaskDefinition, WorkflowDefinition
+from littlehorse.durable.discovery import task_below
+from littlehorse.testing import Server
+from littlehorse.worker import TaskInfo
+from littlehorse.worker.task_definition import task_methods
+from littlehorse.workflow import Workflow, create_workflow_spec
+
+__all__ = ["TestCase", "TransactionTestCase", "WorkersMixin", "project_workers"]
+
+
+@contextlib.contextmanager
+def project_workers(server: Server, *replacements: TaskDefinition[..., Any]) -> Iterator[Server]:
+    """Deploys the project, and runs its workers during the block. `timezone.now()` follows the server's clock.
+
+    Args:
+        server: The server that clients use, such as the fixture `lh_server`.
+        replacements: Tasks that replace those of the project with the same names.
+    """
+    program = discover()
+    replaced = {task.name for task in replacements}
+    definitions = [value for value in program.values.values() if _is_deployed(value, replaced)]
+    database = _DatabaseOfTest()
+    hooks: list[Any] = [database.for_function, database.for_coroutine, *project_hooks()]
+    with contextlib.ExitStack() as stack:
+        stack.enter_context(database.shared())
+        stack.enter_context(mock.patch.object(transactions, "is_sent_by_test", True))
+        stack.enter_context(mock.patch.object(timezone, "datetime", _datetime_of(server)))
+        stack.enter_context(server.calling_before_skips(database.send_outbox))
+        listed = {name: function for name, function in program.listed.items() if name not in replaced}
+        workers = server.workers(*definitions, *replacements, listed, hooks=hooks, lifespan=project_lifespan)
+        stack.enter_context(workers)
+        _register_builders_and_limits(program.values.values())
+        yield server
+
+
+def _is_deployed(value: object, replaced: set[str]) -> bool:
+    task = task_below(value) or value
+    if isinstance(task, TaskDefinition):
+        return task.name not in replaced
+    return isinstance(value, WorkflowDefinition) or bool(task_methods(value))
+
+
+def _register_builders_and_limits(values: Collection[object]) -> None:
+    with LHConfig() as config, Client(config) as client:
+        for workflow in values:
+            if isinstance(workflow, Workflow):
+                create_workflow_spec(workflow, config)
+        for limit in values:
+            if isinstance(limit, Limit) and (limit.task or limit.workflow):
+                client.put_limit(limit)
+
+
+class WorkersMixin:
+    """Gives each test of a Django test case an empty server as `self.lh_server`, with the project's workers."""
+
+    lh_server: Server
+
+    def _callSetUp(self) -> None:
+        """Starts the workers before `setUp`, whether or not that calls its base class."""
+        test: Any = self
+        self.lh_server = _server_of_process()
+        test.enterContext(self.lh_server.redirect_clients())
+        self.lh_server.forget_everything()
+        test.enterContext(project_workers(self.lh_server))
+        super()._callSetUp()  # type: ignore[misc]
+
+
+class TestCase(WorkersMixin, django.test.TestCase):
+    """Django's TestCase with `WorkersMixin`."""
+
+
+class TransactionTestCase(WorkersMixin, django.test.TransactionTestCase):
+    """Django's TransactionTestCase with `WorkersMixin`."""
+
+
+@functools.cache
+def _server_of_process() -> Server:
+    stack = contextlib.ExitStack()
+    atexit.register(stack.close)
+    return stack.enter_context(Server())
+
+
+class _DatabaseOfTest:
+    """Lends the connections of the thread that has created it to one task at a time."""
+
+    def __init__(self) -> None:
+        self._connections = {alias: connections[alias] for alias in connections}
+        self._lock = threading.Lock()
+
+    @contextlib.contextmanager
+    def shared(self) -> Iterator[None]:
+        """Allows other threads to use the connections during the block."""
+        with contextlib.ExitStack() as stack:
+            for connection in self._connections.values():
+                connection.inc_thread_sharing()
+                stack.callback(connection.dec_thread_sharing)
+            yield
+
+    def send_outbox(self) -> None:
+        """Sends the rows that the test has written."""
+        with self._lock:
+            self._use_connections()
+            self._send_outbox()
+
+    @contextlib.contextmanager
+    def for_function(self, task: TaskInfo) -> Iterator[None]:
+        """The hook for a function in a thread."""
+        if _is_in_event_loop():
+            yield
+            return
+        with self._lock:
+            self._use_connections()
+            try:
+                yield
+            finally:
+                self._send_outbox()
+
+    @contextlib.asynccontextmanager
+    async def for_coroutine(self, task: TaskInfo) -> AsyncIterator[None]:
+        """The hook for an `async` function, whose queries run in another thread."""
+        while not self._lock.acquire(blocking=False):  # noqa: ASYNC110 - a waiting thread could not be cancelled
+            await asyncio.sleep(0.001)
+        try:
+            async with ThreadSensitiveContext():
+                await sync_to_async(self._use_connections)()
+                try:
+                    yield
+                finally:
+                    await sync_to_async(self._send_outbox)()
+        finally:
+            self._lock.release()
+
+    def _use_connections(self) -> None:
+        for alias, connection in self._connections.items():
+            connections[alias] = connection
+
+    def _send_outbox(self) -> None:
+        for alias in transactions.outbox_databases():
+            if self._connections[alias].needs_rollback:  # the task has failed in a query, and reports that itself
+                continue
+            transactions.rows_in(alias).filter(refusals=0).update(due_ms=0)
+            while transactions.delivery().send_due(transactions.DjangoTable(alias)):
+                pass
+
+
+def _is_in_event_loop() -> bool:
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        return False
+    return True
+
+
+def _datetime_of(server: Server) -> type[datetime]:
+    """Returns the class for `django.utils.timezone`, so that all references to its `now` follow the server's clock."""
+
+    class SameInstances(type):
+        def __instancecheck__(cls, instance: object) -> bool:
+            return isinstance(instance, datetime)
+
+    class ServerDatetime(datetime, metaclass=SameInstances):
+        @classmethod
+        def now(cls, tz: tzinfo | None = None) -> Any:
+            moment = server.now().astimezone(tz)
+            return moment if tz is not None else moment.replace(tzinfo=None)
+
+    return ServerDatetime

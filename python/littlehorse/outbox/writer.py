@@ -1,0 +1,248 @@
+"""Converts the calls of an application to messages. It checks what a client checks, but needs no server."""
+
+from __future__ import annotations
+
+import base64
+import json
+import uuid
+from collections.abc import Callable, Mapping, Sequence
+from datetime import timedelta
+from typing import Any, Literal, ParamSpec, TypedDict, Unpack, overload
+
+from littlehorse.client.errors import InvalidRequest
+from littlehorse.client.job_call import JobCall, PlainFunction, Task
+from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text
+from littlehorse.client.other_versions import event_schema, has_records, own_inputs, record_type
+from littlehorse.client.start_options import IfEnded, check_options
+from littlehorse.client.values import to_request_value, to_request_values
+from littlehorse.client.workflow_call import AnyWorkflow, inputs_of_call, require_clear_options, workflow_name
+from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
+from littlehorse.durable.deploying.job_workflow import Job
+from littlehorse.durable.options import Duration, seconds_of
+from littlehorse.model import TaskDef, TaskDefId, VariableDef
+from littlehorse.outbox.message import Kind, Message
+from littlehorse.worker.task_definition import require_name, task_inputs
+
+P = ParamSpec("P")
+
+VALUE_BYTES_MAX = 3 * 1024 * 1024
+"""That of the server. The caller learns of a larger value while it can still roll back."""
+
+written_tasks: dict[str, Task] = {}
+"""The tasks of which this process has written jobs. Its sender can register them before any worker has."""
+
+_task_defs: dict[str, tuple[Callable[..., Any], TaskDef]] = {}
+"""The inputs of the function that was last used for each task. Resolving annotations takes as long as a call."""
+
+
+class KeyOptions(TypedDict, total=False):
+    """What a start does if its key is in use. No caller could get a refusal, so "refuse" is missing."""
+
+    if_open: Literal["return", "replace"]
+    if_ended: IfEnded
+    request_id: Key | None
+
+
+class OutboxWriter:
+    """Starts runs and sends events as part of a database transaction. If that is rolled back, nothing happens.
+
+    The methods are those of a client, but a start returns the key of its run, for `client.run(key)`. A start without a
+    key gets a random one. They raise TypeError, ValueError or InvalidRequest for arguments that cannot be sent.
+
+    Args:
+        add: Inserts a message in the transaction.
+    """
+
+    def __init__(self, add: Callable[[Message], None]) -> None:
+        self._add = add
+
+    def start(self, workflow: WorkflowDefinition[..., Any], /, *args: Any, key: Key | None = None, **named: Any) -> str:
+        """Starts a run after the commit, unless its key has one. `workflow` has further options, and checks types."""
+        starter = self.workflow(workflow, key=key)
+        if not isinstance(workflow, str):
+            require_clear_options(workflow, args, has_inputs=False)
+        return starter(*args, **named)
+
+    @overload
+    def workflow(
+        self,
+        workflow: WorkflowDefinition[P, Any],
+        *,
+        key: Key | None = None,
+        delay: Duration = 0,
+        **of_key: Unpack[KeyOptions],
+    ) -> Callable[P, str]: ...
+
+    @overload
+    def workflow(
+        self, workflow: str, *, key: Key | None = None, delay: Duration = 0, **of_key: Unpack[KeyOptions]
+    ) -> Callable[..., str]: ...
+
+    def workflow(
+        self, workflow: AnyWorkflow, *, key: Key | None = None, delay: Duration = 0, **of_key: Unpack[KeyOptions]
+    ) -> Callable[..., str]:
+        """Returns a callable that takes the inputs and starts the run after the commit. The delay counts from its call.
+
+        The options are those of `Client.workflow`.
+        """
+        name = workflow_name(workflow)
+        if key is None and not isinstance(workflow, str):
+            key = workflow.overrides.get("key")
+
+        def start(*args: Any, **named: Any) -> str:
+            message = _start_message("workflow", name, key, delay, of_key)
+            if isinstance(workflow, str):
+                _require_named_inputs(name, args)
+                message.values = to_request_values(named)
+                message.is_untyped = True
+            else:
+                message.values = inputs_of_call(workflow, args, named)
+                message.schema = json.dumps(own_inputs(workflow)) if has_records(workflow) else ""
+            return self._write(message)
+
+        return start
+
+    def run_task(self, task: Task, /, *inputs: Any, key: Key | None = None, **named: Any) -> str:
+        """Starts a job after the commit, unless its key has one. `task` has further options, and checks types."""
+        options = {} if key is None else {"key": key}
+        return self._start_job(JobCall(task, inputs, named, options, shares_keywords=True), {})
+
+    @overload
+    def task(
+        self,
+        task: TaskDefinition[P, Any],
+        *,
+        key: Key | None = None,
+        retries: int | None = None,
+        timeout: Duration | None = None,
+        delay: Duration = 0,
+        expires: Duration | None = None,
+        **of_key: Unpack[KeyOptions],
+    ) -> Callable[P, str]: ...
+
+    @overload
+    def task(
+        self,
+        task: str | PlainFunction,
+        *,
+        key: Key | None = None,
+        retries: int | None = None,
+        timeout: Duration | None = None,
+        delay: Duration = 0,
+        expires: Duration | None = None,
+        **of_key: Unpack[KeyOptions],
+    ) -> Callable[..., str]: ...
+
+    def task(
+        self,
+        task: Task,
+        *,
+        key: Key | None = None,
+        retries: int | None = None,
+        timeout: Duration | None = None,
+        delay: Duration = 0,
+        expires: Duration | None = None,
+        **of_key: Unpack[KeyOptions],
+    ) -> Callable[..., str]:
+        """Returns a callable that takes the inputs and starts the job after the commit. The delay counts from its call.
+
+        The options are those of `Client.task`.
+        """
+        options = {"key": key, "retries": retries, "timeout": timeout, "delay": delay, "expires": expires}
+
+        def start(*inputs: Any, **named: Any) -> str:
+            return self._start_job(JobCall(task, inputs, named, options, shares_keywords=False), of_key)
+
+        return start
+
+    def send_event(self, name: str, key: Key, content: Any = None, *, event_id: Key | None = None) -> None:
+        """After the commit, sends an event to any run that waits for this correlation key, as `Client.send_event`."""
+        self._write(_event_message("event", name, key_text(key), content, event_id))
+
+    def run(self, key: Key) -> OutboxRun:
+        """Returns the run that was started with this key, or will be."""
+        id_of_key(key)
+        return OutboxRun(self._write, key_text(key))
+
+    def _start_job(self, call: JobCall, of_key: KeyOptions) -> str:
+        options = call.options
+        message = _start_message("job", call.name, options.get("key"), options.get("delay", 0), of_key)
+        function = call.function
+        message.is_untyped = function is None
+        if function is None:
+            _require_named_inputs(call.name, call.positional)
+            task_def = TaskDef(input_vars=[VariableDef(name=name) for name in call.named])
+        else:
+            task_def = _task_def_of(function, call.name)
+            written_tasks[call.name] = call.task
+        _set_job(message, call.to_job(task_def))
+        return self._write(message)
+
+    def _write(self, message: Message) -> str:
+        require_name(message.name, message.kind.removeprefix("run-"))
+        for name, value in message.values.items():
+            if value.ByteSize() > VALUE_BYTES_MAX:
+                raise InvalidRequest(
+                    f"{name} has {value.ByteSize():,} bytes, more than 3 MiB: pass a reference instead"
+                )
+        self._add(message)
+        return message.key
+
+
+class OutboxRun:
+    """The run of a key, as `OutboxWriter.run` returns it."""
+
+    def __init__(self, write: Callable[[Message], object], key: str) -> None:
+        self._write = write
+        self._key = key
+
+    def send_event(self, name: str, content: Any = None, *, key: Key | None = None) -> None:
+        """After the commit, sends an event to the latest run of the key. Events with the same `key` count as one."""
+        self._write(_event_message("run-event", name, self._key, content, key))
+
+
+def _start_message(
+    kind: Kind, name: str, key: Key | None, delay: float | timedelta, of_key: Mapping[str, Any]
+) -> Message:
+    """Returns a start without its inputs."""
+    check_options({**of_key, "delay": delay}, key)
+    if of_key.get("if_open") == "refuse":
+        raise ValueError('if_open is "refuse", but the caller is gone by the time of the start: use a client for it')
+    message = Message(kind, name, uuid.uuid4().hex if key is None else key_text(key), {})
+    id_of_key(message.key)
+    message.delay_seconds = seconds_of(delay, "delay")
+    message.options_of_key = {option: of_key[option] for option in ("if_open", "if_ended") if option in of_key}
+    if (request_id := of_key.get("request_id")) is not None:
+        message.id = id_of_key(request_id)
+    return message
+
+
+def _event_message(kind: Kind, name: str, key: str, content: Any, event_id: Key | None) -> Message:
+    id_of_key(key)
+    message = Message(kind, name, key, {name: to_request_value(content, name)})
+    message.id = id_of_event(event_id) or message.id
+    if record := record_type(content):
+        message.schema = json.dumps(event_schema(name, record))
+    return message
+
+
+def _require_named_inputs(name: str, positional: Sequence[Any]) -> None:
+    if positional:
+        raise TypeError(f"{name} is given by its name, so its inputs need names, too")
+
+
+def _task_def_of(function: Callable[..., Any], name: str) -> TaskDef:
+    known = _task_defs.get(name)
+    if known is None or known[0] != function:
+        inputs = [definition for _, definition in task_inputs(function)]
+        known = _task_defs[name] = function, TaskDef(id=TaskDefId(name=name), input_vars=inputs)
+    return known[1]
+
+
+def _set_job(message: Message, job: Job) -> None:
+    message.values = dict(job.inputs)
+    message.retries = job.retries
+    message.timeout_seconds = job.timeout_seconds
+    message.expiry_seconds = job.expiry_seconds
+    if job.backoff is not None:
+        message.backoff = base64.b64encode(job.backoff.to_message().SerializeToString()).decode()

@@ -1,0 +1,58 @@
+"""Lets the running workers of a test follow `mock.patch` of their tasks (09/E-2503)."""
+
+from __future__ import annotations
+
+import sys
+import sysconfig
+from collections import defaultdict
+from collections.abc import Callable, Mapping
+from functools import partial
+from types import FunctionType
+from typing import Any
+
+from littlehorse.durable import TaskDefinition
+from littlehorse.durable.declarations import declared
+from littlehorse.durable.discovery import location, task_below
+from littlehorse.durable.replacements import with_replacement
+
+_Name = tuple[dict[str, Any], str, object]
+"""The variables of a module, a name in them, and its value when the workers were created."""
+
+
+def following_patches(tasks: Mapping[str, TaskDefinition[..., Any]]) -> dict[str, Callable[..., Any]]:
+    """Returns the functions for workers. Each calls whatever has replaced its task in any module at that time."""
+    names = _names_of_tasks()
+    functions = {}
+    for name, task in tasks.items():
+        if task.task_functions() and (own_names := names.get(_identity(task))):
+            functions[name] = with_replacement(task, partial(_replacement, own_names)).implementation
+    return functions
+
+
+def _identity(task: TaskDefinition[..., Any]) -> tuple[str, str]:
+    return task.name, location(task)
+
+
+def _names_of_tasks() -> dict[tuple[str, str], list[_Name]]:
+    """Finds each task where it is defined, and where the program has imported it by name."""
+    libraries = sysconfig.get_path("stdlib"), sysconfig.get_path("purelib")
+    names = defaultdict[tuple[str, str], list[_Name]](list)
+    modules_of_tasks = {task.__module__ for task in declared()}
+    for module_name, module in list(sys.modules.items()):
+        variables = vars(module) if type(module) is type(sys) else {}
+        is_library = str(variables.get("__file__") or libraries[0]).startswith(libraries)
+        if module_name.startswith("littlehorse.") or (is_library and module_name not in modules_of_tasks):
+            continue
+        for name, value in list(variables.items()):
+            task = task_below(value) if type(value) is FunctionType else value
+            if type(task) is TaskDefinition:
+                names[_identity(task)].append((variables, name, value))
+    return names
+
+
+def _replacement(names: list[_Name]) -> Callable[..., Any] | None:
+    for variables, name, original in names:
+        value = variables.get(name, original)
+        if value is not original and callable(value):
+            return value  # type: ignore[no-any-return]
+    return None

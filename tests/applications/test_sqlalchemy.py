@@ -1,0 +1,292 @@
+"""The outbox with SQLAlchemy's sessions, and what it sends for each kind of row."""
+
+import asyncio
+import json
+import socket
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import timedelta
+from decimal import Decimal
+from pathlib import Path
+from typing import Any
+
+import pytest
+import sqlalchemy as sa
+from pydantic import BaseModel
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+from sqlalchemy.orm import Session
+
+from littlehorse.client import Client, InvalidRequest
+from littlehorse.config import LHConfig
+from littlehorse.durable import CONTEXT, Backoff, deploy, receive, task, workflow
+from littlehorse.outbox import delivery
+from littlehorse.outbox.sqlalchemy import Outbox
+from littlehorse.testing import Server, until
+from littlehorse.worker import WorkerContext
+from tests.support.ports import free_port
+
+SECONDS = 30
+
+
+class Order(BaseModel):
+    price: Decimal
+
+
+@workflow
+async def onboard(order: Order) -> Decimal:
+    return order.price
+
+
+@workflow
+async def collect(count: int) -> list[str]:
+    return [await receive("noted", str) for _ in range(count)]
+
+
+@workflow
+async def await_payment(reference: str) -> Decimal:
+    return (await receive("paid", Order, key=reference)).price
+
+
+@task
+def render(pages: list[int], dpi: int = 72, context: WorkerContext = CONTEXT) -> str:
+    assert dpi > 0 or context.attempt_number == 1
+    return f"{pages} at {dpi}"
+
+
+ORDER = Order(price=Decimal("9.90"))
+
+
+@dataclass
+class Database:
+    """A database in a file, with the table of an outbox."""
+
+    engine: sa.Engine
+    outbox: Outbox
+
+    def rows(self) -> list[Any]:
+        with self.engine.connect() as connection:
+            return list(connection.execute(self.outbox.table.select().order_by("id")))
+
+    def change_rows(self, **values: object) -> None:
+        with self.engine.begin() as connection:
+            connection.execute(self.outbox.table.update().values(**values))
+
+    def without_server(self, port: int = 0) -> Outbox:
+        """Returns the outbox of a process for which the server is down."""
+        config = LHConfig()
+        config._settings = type(config._settings)(
+            {"LHC_API_HOST": "127.0.0.1", "LHC_API_PORT": str(port or free_port())}
+        )
+        return Outbox(sa.MetaData(), config=config)
+
+    def relay(self) -> None:
+        """Does what a worker does, until only refused rows are left."""
+
+        async def run() -> None:
+            async with Outbox(sa.MetaData()).relay(self.engine):
+                await asyncio.to_thread(until, lambda: all(row.refusals and row.due_ms for row in self.rows()))
+
+        self.change_rows(due_ms=0)
+        asyncio.run(run())
+
+
+@pytest.fixture
+def database(tmp_path: Path, lh_server: Server) -> Iterator[Database]:
+    """With a single connection, so that a second one for the outbox would never be free."""
+    engine = sa.create_engine(f"sqlite:///{tmp_path}/shop.db", pool_size=1, max_overflow=0)
+    metadata = sa.MetaData()
+    outbox = Outbox(metadata)
+    metadata.create_all(engine)
+    yield Database(engine, outbox)
+    engine.dispose()
+
+
+@pytest.fixture
+def client(lh_server: Server) -> Iterator[Client]:
+    with Client() as connected:
+        yield connected
+
+
+def test_only_committed_starts_are_sent(database: Database, client: Client) -> None:
+    """09/E-2521."""
+    deploy(onboard)
+    with Session(database.engine) as session:
+        outbox = database.outbox.of(session)
+        outbox.start(onboard, ORDER, key="undone")
+        session.flush()
+        session.rollback()
+        outbox.start(onboard, ORDER, key="kept")
+        savepoint = session.begin_nested()
+        outbox.start(onboard, ORDER, key="savepoint")
+        session.flush()
+        savepoint.rollback()
+        assert list(client.runs(onboard)) == []
+        session.commit()
+        outbox.start(onboard, ORDER, key="never-committed")
+    assert [run.id for run in client.runs(onboard)] == ["kept"]
+    assert database.rows() == []
+
+
+def test_an_asynchronous_session_and_its_relay(database: Database, client: Client) -> None:
+    """09/E-2521, E-2522."""
+
+    async def run() -> None:
+        engine = create_async_engine(database.engine.url.set(drivername="sqlite+aiosqlite"))
+        for key, outbox in (("at-once", database.outbox), ("relayed", database.without_server())):
+            async with AsyncSession(engine) as session, session.begin():
+                outbox.of(session).start(onboard, ORDER, key=key)
+        assert [row.title for row in database.rows()] == ["workflow 'onboard' for the key 'relayed'"]
+        database.change_rows(due_ms=0)
+        async with database.outbox.relay(engine):
+            await asyncio.to_thread(until, lambda: not database.rows())
+        await engine.dispose()
+
+    deploy(onboard)
+    asyncio.run(run())
+    assert sorted(run.id for run in client.runs(onboard)) == ["at-once", "relayed"]
+
+
+def test_every_kind_has_one_effect_however_often_it_is_sent(
+    database: Database, client: Client, lh_server: Server
+) -> None:
+    """09/E-2522: as when a process dies between sending a row and deleting it."""
+    with Session(database.engine) as session, session.begin():
+        outbox = database.without_server().of(session)
+        random_key = outbox.start(onboard, ORDER)
+        outbox.workflow(collect, key="replaced")(9)
+        outbox.workflow(collect, key="replaced", if_open="replace")(3)
+        for note in "aab":
+            outbox.run("replaced").send_event("noted", note)
+        outbox.workflow("await-payment", key="2026/1")(reference="r/1")
+        outbox.send_event("paid", "r/1", ORDER)
+        outbox.task(render, key="again", if_ended="start")([1])
+        outbox.task(render.with_options(retries=1, backoff=Backoff(60)), key="retried")([2], dpi=0)
+    rows = [row._asdict() for row in database.rows()]
+    with lh_server.workers(onboard, collect, await_payment, render):
+        for _ in range(2):
+            database.relay()
+            lh_server.skip()
+            assert database.rows() == []
+            with database.engine.begin() as connection:
+                connection.execute(database.outbox.table.insert(), rows)
+        assert client.run("retried").status() == "RUNNING"
+        lh_server.skip(seconds=61)
+        results = [client.run(key).result(timeout=SECONDS) for key in (random_key, "replaced", "2026/1", "retried")]
+    assert results == ["9.90", ["a", "a", "b"], "9.90", "[2] at 0"]
+    assert [len(list(client.runs(name))) for name in ("onboard", "collect", "task-render")] == [1, 2, 2]
+
+
+def test_the_rows_of_a_key_keep_their_order_across_an_outage(
+    database: Database, client: Client, lh_server: Server
+) -> None:
+    """09/E-2521: the second commit also sends the rows that the first has left."""
+    with lh_server.workers(collect), Session(database.engine) as session:
+        down = database.without_server().of(session)
+        down.start(collect, 2, key="notes")
+        down.run("notes").send_event("noted", "first")
+        session.commit()
+        database.outbox.of(session).run("notes").send_event("noted", "second")
+        session.commit()
+        assert client.run("notes").result(timeout=SECONDS) == ["first", "second"]
+
+
+def test_refused_rows_are_kept_and_block_no_others(
+    database: Database, client: Client, caplog: pytest.LogCaptureFixture
+) -> None:
+    """09/E-2523."""
+    deploy(collect)
+    with Session(database.engine) as session, session.begin():
+        outbox = database.without_server().of(session)
+        outbox.start(collect, 1, key="damaged")
+        session.flush()
+        session.execute(database.outbox.table.update().values(message="{"))
+        outbox.start(onboard, ORDER, key="undeployed")
+        outbox.workflow("collect", key="mistyped")(count="many")
+        outbox.start(collect, 1, key="good")
+        outbox.run_task(render, [], key="good")
+    database.relay()
+    errors = [row.error.partition(":")[0] for row in database.rows()]
+    assert errors == ["ValueError", "NotFound", "InvalidRequest", "Conflict"]
+    reported = {
+        record.args[0] for record in caplog.records if record.name == "littlehorse.outbox" and "is kept" in record.msg
+    }
+    assert reported == {row.id for row in database.rows()}
+    assert [run.id for run in client.runs(collect)] == ["good"]
+    deploy(onboard)
+    database.relay()
+    assert [row.refusals for row in database.rows()][1:] == [2, 2]
+    assert [run.id for run in client.runs(onboard)] == ["undeployed"]
+
+
+def test_a_silent_server_delays_one_commit(database: Database, monkeypatch: pytest.MonkeyPatch) -> None:
+    """09/E-2521: later commits do not even read their rows."""
+    monkeypatch.setattr(delivery, "AFTER_COMMIT_SECONDS", 0.1)
+    monkeypatch.setattr(delivery, "PAUSE_SECONDS", 600)
+    statements: list[str] = []
+    sa.event.listen(database.engine, "before_cursor_execute", lambda *call: statements.append(call[2].split()[0]))
+    with socket.create_server(("127.0.0.1", 0)) as silent, Session(database.engine) as session:
+        outbox = database.without_server(silent.getsockname()[1]).of(session)
+        for _ in range(3):
+            outbox.start(collect, 1)
+            session.commit()
+    assert statements == ["INSERT", "SELECT", "INSERT", "INSERT"]
+
+
+def test_a_delay_counts_from_the_call(database: Database, client: Client, lh_server: Server) -> None:
+    """09/E-2520: rows as this release stores them, which were written 50 minutes ago."""
+    created_ms = delivery.now_ms() - 50 * 60_000
+    stored = {"id": "a", "created_ms": created_ms, "schema": "", "is_untyped": True, "options_of_key": {}}
+    stored |= {"delay_seconds": 3600, "retries": None, "timeout_seconds": None, "expiry_seconds": None, "backoff": ""}
+    messages = [
+        stored | {"kind": "workflow", "name": "collect", "key": "run", "values": {"count": "OAA="}},
+        stored | {"kind": "job", "name": "render", "key": "job", "values": {"pages": "GgNbN10="}},
+    ]
+    rows = [{"stream": str(n), "title": "", "message": json.dumps(row), "due_ms": 0} for n, row in enumerate(messages)]
+    with database.engine.begin() as connection:
+        connection.execute(database.outbox.table.insert(), rows)
+    with lh_server.workers(collect, render):
+        database.relay()
+        assert database.rows() == []
+        lh_server.skip(timedelta(minutes=8))
+        assert "COMPLETED" not in [client.run(key).status() for key in ("run", "job")]
+        lh_server.skip(timedelta(minutes=3))
+        assert [client.run(key).result(timeout=SECONDS) for key in ("run", "job")] == [[], "[7] at 72"]
+
+
+def test_a_field_that_the_deployed_version_would_drop_is_refused(database: Database) -> None:
+    """09/E-1396, although the process that sends the row does not have its classes."""
+
+    class Order(BaseModel):
+        price: Decimal
+        coupon: str = ""
+
+    async def newer(order: Order) -> None: ...
+
+    deploy(onboard)
+    with Session(database.engine) as session, session.begin():
+        database.outbox.of(session).start(workflow(name="onboard")(newer), Order(price=Decimal(1), coupon="TEA"))
+    assert "has no field coupon" in database.rows()[0].error
+
+
+@pytest.mark.parametrize(
+    ("write", "kind", "text"),
+    [
+        (lambda outbox: outbox.start(onboard), TypeError, "missing a required argument"),
+        (lambda outbox: outbox.start(collect, "one"), InvalidRequest, "count cannot be sent"),
+        (lambda outbox: outbox.start(render, []), TypeError, "is not a workflow"),
+        (lambda outbox: outbox.start(collect, 1, key=""), ValueError, "key is empty"),
+        (lambda outbox: outbox.run_task(render), TypeError, "needs its input pages"),
+        (lambda outbox: outbox.run_task(render, [], delay=5), TypeError, r"options to .*task\(task"),
+        (lambda outbox: outbox.run_task("elsewhere", 1), TypeError, "inputs need names"),
+        (lambda outbox: outbox.task(render, retries=-1)([]), ValueError, "retries is -1"),
+        (lambda outbox: outbox.workflow(collect, key=1, if_open="refuse")(1), ValueError, "use a client"),
+        (lambda outbox: outbox.workflow(collect, delay=-1)(1), ValueError, "delay is -1"),
+        (lambda outbox: outbox.send_event("paid", 1, "x" * 4_000_000), InvalidRequest, "more than 3 MiB"),
+        (lambda outbox: outbox.run(1).send_event("was paid"), ValueError, "cannot be the name"),
+    ],
+)
+def test_mistakes_are_raised_before_the_commit(write: Any, kind: type[Exception], text: str) -> None:
+    with Session() as session:
+        with pytest.raises(kind, match=text):
+            write(Outbox(sa.MetaData()).of(session))
+        assert not session.new

@@ -1,0 +1,113 @@
+"""Tests replace tasks with `unittest.mock`, and run workers without an event loop (09/E-2503)."""
+
+import asyncio
+import contextlib
+from collections.abc import Iterator
+from typing import Any
+from unittest import mock
+
+import pytest
+
+from littlehorse.client import Client
+from littlehorse.durable import CONTEXT, task, workflow
+from littlehorse.testing import Server
+from littlehorse.worker import WorkerContext
+
+
+class Declined(Exception):
+    pass
+
+
+@task(retries=1)
+def charge(cents: int, context: WorkerContext = CONTEXT) -> str:
+    return "real"
+
+
+@task
+async def notify(text: str) -> None:
+    raise AssertionError("the real task has run")
+
+
+pay = charge
+
+
+@workflow
+async def order(cents: int) -> str:
+    receipt = await pay(cents)
+    await notify(receipt)
+    return receipt
+
+
+def result(server: Server, cents: int = 5) -> str:
+    with Client() as client:
+        run = client.start(order, cents)
+        server.skip(minutes=1)
+        return run.result(timeout=30)
+
+
+@pytest.fixture
+def notified() -> Iterator[mock.AsyncMock]:
+    with mock.patch(f"{__name__}.notify") as replaced:
+        yield replaced
+
+
+@pytest.mark.parametrize("options", [{}, {"autospec": True}, {"new_callable": mock.AsyncMock}])
+def test_a_direct_call_awaits_the_mock(options: dict[str, Any], notified: mock.AsyncMock) -> None:
+    with mock.patch(f"{__name__}.pay", return_value="fake", **options):
+        assert asyncio.run(order(5)) == "fake"
+    notified.assert_awaited_once_with("fake")
+
+
+@pytest.mark.parametrize("name", ["charge", "pay"])
+def test_running_workers_follow_a_patch_of_any_name(name: str, lh_server: Server) -> None:
+    """The mock is a step with the task's retries."""
+    with lh_server.workers(order), mock.patch(f"{__name__}.notify") as notified:
+        with mock.patch(f"{__name__}.{name}", side_effect=[Declined, "fake"]) as replaced:
+            assert result(lh_server) == "fake"
+        assert result(lh_server) == "real"
+    assert replaced.await_args_list == [mock.call(5)] * 2
+    assert notified.await_args_list == [mock.call("fake"), mock.call("real")]
+
+
+def test_other_replacements(lh_server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def without_context(cents: int) -> str:
+        return f"{cents} cents"
+
+    @task
+    def other_task(cents: int, context: WorkerContext = CONTEXT) -> str:
+        return context.task_def_name
+
+    with lh_server.workers(order):
+        monkeypatch.setitem(globals(), "notify", mock.Mock())
+        for replacement, expected in ((without_context, "5 cents"), (other_task, "charge"), (lambda _: "x", "x")):
+            monkeypatch.setitem(globals(), "pay", replacement)
+            assert result(lh_server) == expected
+
+
+def test_a_task_that_is_awaited_without_a_call() -> None:
+    async def forget_the_call() -> None:
+        await charge
+
+    with pytest.raises(TypeError, match=r"write `await charge\(...\)`"):
+        asyncio.run(forget_the_call())
+
+
+@pytest.mark.parametrize("fails_at_start", [True, False])
+def test_the_test_gets_the_errors_of_workers_in_a_thread(fails_at_start: bool, lh_server: Server) -> None:
+    @contextlib.contextmanager
+    def lifespan(workers: object) -> Iterator[None]:
+        if not fails_at_start:
+            yield
+        raise Declined
+
+    with pytest.raises(Declined), lh_server.workers(charge, lifespan=lifespan):
+        assert not fails_at_start
+
+
+def test_with_is_refused_in_an_event_loop(lh_server: Server) -> None:
+    async def block_the_loop() -> None:
+        with lh_server.workers(charge):
+            pass
+
+    with pytest.raises(RuntimeError, match="write `async with"):
+        asyncio.run(block_the_loop())
