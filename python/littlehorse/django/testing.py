@@ -17,14 +17,12 @@ import contextlib
 import functools
 import threading
 from collections.abc import AsyncIterator, Collection, Iterator
-from datetime import datetime, tzinfo
 from typing import Any
 from unittest import mock
 
 import django.test
 from asgiref.sync import ThreadSensitiveContext, sync_to_async
 from django.db import connections
-from django.utils import timezone
 
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
@@ -43,7 +41,7 @@ __all__ = ["TestCase", "TransactionTestCase", "WorkersMixin", "project_workers"]
 
 @contextlib.contextmanager
 def project_workers(server: Server, *replacements: TaskDefinition[..., Any]) -> Iterator[Server]:
-    """Deploys the project, and runs its workers during the block. `timezone.now()` follows the server's clock.
+    """Deploys the project, and runs its workers during the block.
 
     Args:
         server: The server that clients use, such as the fixture `lh_server`.
@@ -57,7 +55,6 @@ def project_workers(server: Server, *replacements: TaskDefinition[..., Any]) -> 
     with contextlib.ExitStack() as stack:
         stack.enter_context(database.shared())
         stack.enter_context(mock.patch.object(transactions, "is_sent_by_test", True))
-        stack.enter_context(mock.patch.object(timezone, "datetime", _datetime_of(server)))
         stack.enter_context(server.calling_before_skips(database.send_outbox))
         listed = {name: function for name, function in program.listed.items() if name not in replaced}
         workers = server.workers(*definitions, *replacements, listed, hooks=hooks, lifespan=project_lifespan)
@@ -182,19 +179,3 @@ def _is_in_event_loop() -> bool:
     except RuntimeError:
         return False
     return True
-
-
-def _datetime_of(server: Server) -> type[datetime]:
-    """Returns the class for `django.utils.timezone`, so that all references to its `now` follow the server's clock."""
-
-    class SameInstances(type):
-        def __instancecheck__(cls, instance: object) -> bool:
-            return isinstance(instance, datetime)
-
-    class ServerDatetime(datetime, metaclass=SameInstances):
-        @classmethod
-        def now(cls, tz: tzinfo | None = None) -> Any:
-            moment = server.now().astimezone(tz)
-            return moment if tz is not None else moment.replace(tzinfo=None)
-
-    return ServerDatetime

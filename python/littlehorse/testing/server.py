@@ -8,6 +8,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from datetime import datetime, timedelta
@@ -71,6 +72,9 @@ class Server:
         self._folder = tempfile.TemporaryDirectory(prefix="lh-testing-", dir=_data_parent())
         self._process: subprocess.Popen[str] | None = None
         self._before_skips: list[Callable[[], None]] = []
+        self._is_skipping = False
+        self._clock_reading: tuple[datetime, float] | None = None
+        """A time of the server, and that of the monotonic clock at the same moment."""
         self.address = ""
         """The address of the server, as HOST:PORT."""
 
@@ -159,7 +163,7 @@ class Server:
         for value in definitions:
             if isinstance(value, Mapping):
                 functions |= value
-        return ReadyWorkers(functions, lifespan=lifespan, hooks=hooks)
+        return ReadyWorkers(functions, self._estimated_now, lifespan=lifespan, hooks=hooks)
 
     @contextmanager
     def calling_before_skips(self, function: Callable[[], None]) -> Iterator[None]:
@@ -170,12 +174,28 @@ class Server:
         finally:
             self._before_skips.remove(function)
 
-    def _prepare_skip(self) -> None:
+    @contextmanager
+    def _skipping(self) -> Iterator[None]:
         from littlehorse.testing import clock
 
         clock.require_no_loop()
         for function in self._before_skips:
             function()
+        self._is_skipping = True
+        try:
+            yield
+        finally:
+            self._clock_reading = None
+            self._is_skipping = False
+
+    def _estimated_now(self) -> datetime:
+        """Returns the server's time. It needs a call only during a skip, and once after it."""
+        if self._is_skipping:
+            return self.now()
+        if self._clock_reading is None:
+            self._clock_reading = self.now(), time.monotonic()
+        moment, read_at = self._clock_reading
+        return moment + timedelta(seconds=time.monotonic() - read_at)
 
     def forget_everything(self) -> None:
         """Deletes all runs, events, schedules and definitions, leaving the server as good as new."""
@@ -212,16 +232,16 @@ class Server:
         """
         from littlehorse.testing import clock  # gRPC is slow to import
 
-        self._prepare_skip()
         by += timedelta(days=days, hours=hours, minutes=minutes, seconds=seconds)
-        return clock.skip(self.address, by, patience)
+        with self._skipping():
+            return clock.skip(self.address, by, patience)
 
     def skip_to(self, moment: datetime, *, patience: float | None = None) -> datetime:
         """Advances the clock to this moment, like `skip`. The moment must have a time zone."""
         from littlehorse.testing import clock
 
-        self._prepare_skip()
-        return clock.skip_to(self.address, moment, patience)
+        with self._skipping():
+            return clock.skip_to(self.address, moment, patience)
 
     async def async_skip(
         self,

@@ -4,25 +4,41 @@ from __future__ import annotations
 
 import asyncio
 import threading
+from collections.abc import Callable
 from concurrent.futures import Future
+from contextlib import ExitStack
+from datetime import datetime
 from types import TracebackType
-from typing import Self
+from typing import Any, Self
 
-from littlehorse.testing import clock
+from littlehorse.testing import clock, django_clock
 from littlehorse.worker import Workers
+from littlehorse.worker.step_workers import TaskFunctions
 
 
 class ReadyWorkers(Workers):
     """Workers for `async with` or `with`. The block begins when the server knows them, so `skip` waits for them."""
 
+    def __init__(self, functions: TaskFunctions, server_time: Callable[[], datetime], **options: Any) -> None:
+        super().__init__(functions, **options)
+        self._server_time = server_time
+        self._clock_patch = ExitStack()
+
     async def __aenter__(self) -> Self:
         await super().__aenter__()
         try:
+            self._clock_patch.enter_context(django_clock.following(self._server_time))
             await self.ready()
         except BaseException as error:
             await self.__aexit__(type(error), error, error.__traceback__)
             raise
         return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        with self._clock_patch:
+            await super().__aexit__(kind, error, traceback)
 
     def __enter__(self) -> Self:
         clock.require_no_loop("write `async with server.workers(...)`")

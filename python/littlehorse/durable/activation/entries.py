@@ -17,7 +17,6 @@ from typing import Any
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE
 from littlehorse.durable.activation.live import PLACE, LiveVariables, module_named
 from littlehorse.durable.format.bundle import Bundle
-from littlehorse.durable.format.functions import FUNCTION_LINE
 from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.format.trees import codes_of
 from littlehorse.durable.machine import runtime
@@ -226,7 +225,7 @@ class Entries(Table):
         """Executes a definition. What it needs at that time is loaded when it is missed."""
         located, namespace = self.bundle.lines["units"][entry], vars(self._modules[unit["namespace"]])
         compiled = codes_of(unit["tree"], located["file"], located["lines"], unit["is_lazy"])
-        codes = [self._renamed(each, namespace) for each in compiled]
+        codes = [self._renamed(each, namespace, compiled.numbers) for each in compiled.statements]
         own: dict[str, Any] = {}
         self._exec(codes[0], namespace, own)
         value = own.popitem()[1]
@@ -254,22 +253,21 @@ class Entries(Table):
                 for entry in missing:
                     self.entry(entry)
 
-    def _renamed(self, code: CodeType, namespace: dict[str, Any], outer: CodeType | None = None) -> CodeType:
+    def _renamed(
+        self, code: CodeType, namespace: dict[str, Any], numbers: dict[int, int], outer: CodeType | None = None
+    ) -> CodeType:
         """Returns code in which steps are named after their functions, and lists the functions."""
+        number = numbers.get(id(code))
         named = outer if code.co_name == "_step_" and outer is not None else code
         name = outer.co_name if outer is not None and code.co_name.startswith("_comprehension") else named.co_name
         code = code.replace(co_name=name)
         constants = tuple(
-            self._renamed(it, namespace, code) if isinstance(it, CodeType) else it for it in code.co_consts
+            self._renamed(it, namespace, numbers, code) if isinstance(it, CodeType) else it for it in code.co_consts
         )
         qualname = named.co_qualname.replace("._step_.<locals>", "")
         code = code.replace(co_consts=constants, co_qualname=qualname)
-        if (
-            code.co_firstlineno >= FUNCTION_LINE
-            and code.co_name not in ("__annotate__", "<module>")
-            and not code.co_name.startswith("<generic")
-        ):
-            self._add_function(code.co_firstlineno - FUNCTION_LINE, code, namespace)
+        if number is not None:
+            self._add_function(number, code, namespace)
         return code
 
     def _add_function(self, number: int, code: CodeType, namespace: dict[str, Any]) -> None:

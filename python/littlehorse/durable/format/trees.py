@@ -15,7 +15,9 @@ import marshal
 from collections.abc import Callable, Iterator, Mapping
 from functools import lru_cache
 from types import CodeType
-from typing import Union, cast
+from typing import NamedTuple, Union, cast
+
+from littlehorse.durable.format.line_tables import with_real_lines
 
 _Field = Union["TreeData", list["_Field"], str, int, bool, None]
 TreeData = dict[str, _Field]
@@ -119,19 +121,26 @@ def _constant_data(value: object) -> _Field:
     return [type(value).__name__, repr(value)]
 
 
-def tree_of(data: TreeData, lines: Iterator[int]) -> ast.AST:
-    """Reverses `tree_data`. Raises LookupError for syntax that this Python lacks."""
+def tree_of(data: TreeData, lines: Iterator[int], real_lines: dict[int, int] | None = None) -> ast.AST:
+    """Reverses `tree_data`. Raises LookupError for syntax that this Python lacks.
+
+    `real_lines` gets the line in the source for each first line that stands for the number of a function.
+    """
     cls: type[ast.AST] = vars(ast)[str(data[_CLASS])]
     fields, has_line = _LAYOUTS[cls]
     node = ast.AST.__new__(cls)
     held = vars(node)
     if has_line:
-        line = data.get(_FIRST_LINE, next(lines))
+        line = real_line = next(lines)
+        if _FIRST_LINE in data:
+            line = cast(int, data[_FIRST_LINE])
+            if real_lines is not None:
+                real_lines[line] = real_line
         held.update(lineno=line, end_lineno=line, col_offset=-1, end_col_offset=-1)
     known_keys = 2 if _FIRST_LINE in data else 1
     for name in fields:
         if name in data:
-            held[name] = _field_of(data[name], lines)
+            held[name] = _field_of(data[name], lines, real_lines)
             known_keys += 1
         elif name in _LISTS:
             held[name] = []
@@ -147,26 +156,36 @@ def tree_of(data: TreeData, lines: Iterator[int]) -> ast.AST:
     return node
 
 
-def _field_of(data: _Field, lines: Iterator[int]) -> object:
+def _field_of(data: _Field, lines: Iterator[int], real_lines: dict[int, int] | None) -> object:
     if type(data) is dict:
-        return tree_of(data, lines)
+        return tree_of(data, lines, real_lines)
     if type(data) is list:
-        return [_field_of(item, lines) for item in data]
+        return [_field_of(item, lines, real_lines) for item in data]
     return data
 
 
-def codes_of(tree: TreeData, file: str, lines: list[int], is_lazy: bool) -> list[CodeType]:
+class CompiledTree(NamedTuple):
+    """The code of each statement of a tree, and the numbers of the functions in it by the ids of their code."""
+
+    statements: list[CodeType]
+    numbers: dict[int, int]
+
+
+def codes_of(tree: TreeData, file: str, lines: list[int], is_lazy: bool) -> CompiledTree:
     """Compiles each statement of a stored tree; an expression is assigned to `_`. `is_lazy` is about annotations."""
     return _compiled(marshal.dumps((tree, file, lines, is_lazy), 2))  # later formats depend on reference counts
 
 
 @lru_cache(maxsize=256)  # workflows share their helpers and `library/`, and versions most of their code
-def _compiled(arguments: bytes) -> list[CodeType]:
+def _compiled(arguments: bytes) -> CompiledTree:
     data, file, lines, is_lazy = marshal.loads(arguments)
-    tree = tree_of(data, iter(lines))
+    real_lines: dict[int, int] = {}
+    tree = tree_of(data, iter(lines), real_lines)
     if isinstance(tree, ast.expr):
         target = ast.copy_location(ast.Name("_", ast.Store()), tree)
         tree = ast.copy_location(ast.Assign([target], tree), tree)
     statements = tree.body if isinstance(tree, ast.Module) else [cast(ast.stmt, tree)]
     flags = __future__.annotations.compiler_flag if is_lazy else 0
-    return [compile(ast.Module([statement], []), file, "exec", flags, True) for statement in statements]
+    codes = (compile(ast.Module([statement], []), file, "exec", flags, True) for statement in statements)
+    numbers: dict[int, int] = {}
+    return CompiledTree([with_real_lines(code, real_lines, numbers) for code in codes], numbers)
