@@ -58,7 +58,7 @@ DECORATED = """
     async def step() -> str: return "hello"
 
     @workflow
-    async def order() -> str: return await step()
+    async def order() -> str: return f"{await step()} {await in_process()}"
 
     @(lambda function: lambda: function())
     @task
@@ -83,7 +83,7 @@ def test_tasks_below_decorators(tmp_path: Path) -> None:
     with lh_work(tmp_path, "shop.py", "--deploy", "--in-processes=in-process") as work, Client() as client:
         subprocess.run([sys.executable, "-W", "error::RuntimeWarning", "-c", START], cwd=tmp_path, check=True)
         runs = [client.run_task(name) for name in ("in-process", "greet", "greet-in-thread")] + [client.start("order")]
-        assert [run.result(timeout=SECONDS) for run in runs] == [["open"], "HELLO", "HELLO", "HELLO"]
+        assert [run.result(timeout=SECONDS) for run in runs] == [["open"], "HELLO", "HELLO", "HELLO ['open']"]
         assert client.run("reconciled").result(timeout=SECONDS) == "7 ['open']"
     notes = [line for line in work.log.read_text().splitlines() if line.startswith("lh: ")]
     assert [note.split(",")[0].split(". ")[0] for note in notes] == [

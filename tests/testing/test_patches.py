@@ -8,10 +8,11 @@ from unittest import mock
 
 import pytest
 
-from littlehorse.client import Client
-from littlehorse.durable import CONTEXT, task, workflow
+from littlehorse.client import AsyncClient, Client
+from littlehorse.durable import CONTEXT, deploy, task, workflow
 from littlehorse.testing import Server
-from littlehorse.worker import WorkerContext
+from littlehorse.worker import WorkerContext, Workers
+from tests.testing.patched import importer
 
 
 class Declined(Exception):
@@ -67,6 +68,33 @@ def test_running_workers_follow_a_patch_of_any_name(name: str, lh_server: Server
         assert result(lh_server) == "real"
     assert replaced.await_args_list == [mock.call(5)] * 2
     assert notified.await_args_list == [mock.call("fake"), mock.call("real")]
+
+
+def test_a_patch_from_before_the_deployment(lh_server: Server, notified: mock.AsyncMock) -> None:
+    """The workflow has imported its task under another name. A job is started by the name that is patched."""
+    with (
+        mock.patch.object(importer, "take_money", side_effect=[Declined, "fake"]) as replaced,
+        lh_server.workers(importer.checkout, notify),
+        Client() as client,
+    ):
+        run, job = client.start(importer.checkout), client.run_task(notify, "job")
+        lh_server.skip(minutes=1)
+        assert (run.result(timeout=30), job.result(timeout=30)) == ("fake", None)
+    assert replaced.await_count == 2
+    notified.assert_awaited_once_with("job")
+
+
+def test_plain_workers_execute_a_mock_of_the_deployment(lh_server: Server) -> None:
+    async def run() -> str:
+        async with Workers([importer.checkout]), AsyncClient() as client:
+            return await (await client.start(importer.checkout)).result(timeout=30)
+
+    compiled = importer.checkout.compile().request
+    with mock.patch.object(importer, "take_money", return_value="fake"):
+        assert importer.checkout.compile().request == compiled
+        deploy(importer.checkout)
+        assert asyncio.run(run()) == "fake"
+    assert asyncio.run(run()) == "real"
 
 
 def test_other_replacements(lh_server: Server, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -13,7 +13,7 @@ from littlehorse.cli.errors import CliError
 from littlehorse.cli.user_code import import_source
 from littlehorse.durable import discovery
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
-from littlehorse.durable.discovery import DecoratedTask, Definition
+from littlehorse.durable.discovery import Definition
 
 if TYPE_CHECKING:
     from littlehorse.durable.deploying.deployment import Deployment
@@ -36,7 +36,7 @@ def add_decorated_tasks(deployment: Deployment, values: Iterable[object], listed
         task = discovery.task_below(value)
         if task is None or task.name in listed or any(value is function for function in listed.values()):
             continue
-        known = deployment.tasks.setdefault(task.name, DecoratedTask(value, task))  # type: ignore[arg-type]
+        known = deployment.tasks.setdefault(task.name, discovery.with_decorators(value))
         if discovery.location(known) != discovery.location(task):
             raise CliError(_both_named(known, task))
 

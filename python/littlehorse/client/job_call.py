@@ -13,8 +13,9 @@ from littlehorse.client.values import to_request_value
 from littlehorse.client.workflow_call import checked_input, require_valid
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.durable.deploying.job_workflow import TIMEOUT_SECONDS_DEFAULT, Job
-from littlehorse.durable.discovery import task_below
+from littlehorse.durable.discovery import is_mock, task_below
 from littlehorse.durable.options import TaskOptions, whole_seconds
+from littlehorse.durable.replacements import task_behind
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TaskDef, VariableDef, VariableType, VariableValue
 from littlehorse.values.converter.type_hints import value_writer
@@ -67,8 +68,10 @@ def _parameters_of(function: Callable[..., Any], task_def_name: str) -> list[Par
     return known[1]
 
 
-def _without_decorators(task: Task) -> Task:
-    """Returns the task below other decorators, unless the program has listed their result as a plain function."""
+def _declared_task(task: Task) -> Task:
+    """Returns the task behind a mock, or below other decorators unless their result is listed as a plain function."""
+    if is_mock(task):  # its test server's workers execute the mock
+        return task_behind(task) or task
     if isinstance(task, str | TaskDefinition) or (below := task_below(task)) is None:
         return task
     known = known_task(default_name(task))
@@ -89,7 +92,7 @@ class JobCall:
     """Name of the TaskDef."""
 
     def __post_init__(self) -> None:
-        self.task = _without_decorators(self.task)
+        self.task = _declared_task(self.task)
         self.name = self.task if isinstance(self.task, str) else task_def_name(self.task, tasks_of_module(self.task))
 
     @property

@@ -1,11 +1,13 @@
-"""Holds what `discovery.py` needs from the decorators: their results, and a way to call a task as a plain function."""
+"""Records the results of the decorators, and lets them work with `inspect`, other decorators and mocks."""
 
 from __future__ import annotations
 
 import itertools
 from collections.abc import Callable
 from contextvars import ContextVar
-from typing import Any
+from functools import cached_property
+from inspect import Signature
+from typing import TYPE_CHECKING, Any, NoReturn
 from weakref import WeakValueDictionary
 
 _declared: WeakValueDictionary[int, Any] = WeakValueDictionary()
@@ -23,6 +25,22 @@ def declare(definition: object) -> None:
 def declared() -> list[Any]:
     """Returns the tasks and workflows in the order of their definition."""
     return [definition for reference in _declared.valuerefs() if (definition := reference()) is not None]
+
+
+class InstanceSignature(cached_property[Signature]):
+    """A `__signature__` that is None on the class, so that `inspect` and `help` still show its constructor."""
+
+    def __get__(self, instance: Any, owner: type[Any] | None = None) -> Any:
+        return None if instance is None else super().__get__(instance, owner)
+
+
+class NeedsCall:
+    """Makes `mock.patch` choose an AsyncMock for a definition, without changing what decorators take it for."""
+
+    if not TYPE_CHECKING:
+
+        def __await__(self) -> NoReturn:
+            raise TypeError(f"{self.__name__} must be called before it is awaited: write `await {self.__name__}(...)`")
 
 
 class CallOfTask:

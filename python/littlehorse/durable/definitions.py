@@ -30,7 +30,7 @@ from typing import (
 )
 
 from littlehorse.definitions.workflow_release import checked_release
-from littlehorse.durable.declarations import CallOfTask, declare
+from littlehorse.durable.declarations import CallOfTask, InstanceSignature, NeedsCall, declare
 from littlehorse.durable.direct import (
     UNFINISHED_HANDLER,
     Continued,
@@ -92,14 +92,7 @@ R = TypeVar("R", covariant=True)
 T = TypeVar("T")
 
 
-class _InstanceSignature(cached_property[Signature]):
-    """A `__signature__` that is None on the class, so that `inspect` and `help` still show its constructor."""
-
-    def __get__(self, instance: Any, owner: type[Any] | None = None) -> Any:
-        return None if instance is None else super().__get__(instance, owner)
-
-
-class _Definition:
+class _Definition(NeedsCall):
     """A decorated function with its name on the server."""
 
     __name__: str
@@ -131,17 +124,11 @@ class _Definition:
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.name}>"
 
-    if not TYPE_CHECKING:
-
-        def __await__(self) -> NoReturn:
-            """Also makes `mock.patch` choose an AsyncMock, without changing what decorators take a definition for."""
-            raise TypeError(f"{self.__name__} must be called before it is awaited: write `await {self.__name__}(...)`")
-
     def __reduce__(self) -> str:
         """Supports pickling by name, like a function."""
         return self.__qualname__
 
-    @_InstanceSignature
+    @InstanceSignature
     def __signature__(self) -> Signature:
         """The resolved signature with its masks. It is computed late, since annotations may name later classes."""
         signature = resolved_signature(self.function)

@@ -6,6 +6,7 @@ import inspect
 import sys
 from collections.abc import Callable, Iterable, Iterator
 from functools import wraps
+from types import FunctionType
 from typing import Any
 
 from littlehorse.durable.declarations import called_as_function, declared
@@ -38,7 +39,17 @@ def _is_declared_by_decorator(definition: Definition) -> bool:
 def value_of_name(definition: Definition) -> object:
     """Returns what the name of a definition stands for in its module: itself, or the result of a decorator above it."""
     namespace = getattr(sys.modules.get(definition.__module__), "__dict__", {})
-    return namespace.get(getattr(definition, "__qualname__", ""))
+    value = namespace.get(getattr(definition, "__qualname__", ""))
+    return definition if is_mock(value) else value
+
+
+def is_mock(value: object) -> bool:
+    """Returns whether `unittest.mock` has made a value, with or without `autospec`."""
+    mocks = sys.modules.get("unittest.mock")
+    if mocks is None:
+        return False
+    inner = vars(value).get("mock") if type(value) is FunctionType else value
+    return issubclass(type(inner), mocks.NonCallableMock)
 
 
 def location(definition: Definition) -> str:
@@ -76,7 +87,12 @@ class DecoratedTask(TaskDefinition[..., Any]):
 def with_decorators(value: Any) -> Any:
     """Returns a DecoratedTask for the result of decorators above `@task`, and any other value as it is."""
     task = task_below(value)
-    return value if task is None else DecoratedTask(value, task)
+    if task is None:
+        return value
+    known = vars(task).get("_decorated")  # deployments tell tasks apart by their functions
+    if known is None or known.wrapper is not value:
+        known = vars(task)["_decorated"] = DecoratedTask(value, task)
+    return known
 
 
 def _through(wrapper: Callable[..., Any], task: TaskDefinition[..., Any]) -> Callable[..., Any]:

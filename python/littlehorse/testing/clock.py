@@ -11,8 +11,11 @@ from google.protobuf.empty_pb2 import Empty
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.connection.proxies import channel_options
+from littlehorse.durable.debugging import is_debugged
 
 _SERVICE = "/littlehorse.testing.Clock/"
+_DEBUGGER_PATIENCE_SECONDS = 3600
+"""A task may stay at a breakpoint for this long before the clock moves on."""
 
 
 def now(address: str) -> datetime:
@@ -46,6 +49,8 @@ def require_no_loop(advice: str = "write `await server.async_skip(...)`") -> Non
 
 
 def _call(address: str, method: str, request: Duration | Timestamp | Empty, patience: float | None) -> datetime:
+    if patience is None and is_debugged():
+        patience = _DEBUGGER_PATIENCE_SECONDS
     metadata = () if patience is None else (("patience-ms", str(round(patience * 1000))),)
     with grpc.insecure_channel(address, channel_options(address)) as channel:
         call = channel.unary_unary(

@@ -12,8 +12,8 @@ from typing import Any
 
 from littlehorse.durable import TaskDefinition
 from littlehorse.durable.declarations import declared
-from littlehorse.durable.discovery import location, task_below
-from littlehorse.durable.replacements import with_replacement
+from littlehorse.durable.discovery import is_mock, location, task_below
+from littlehorse.durable.replacements import task_behind, with_replacement
 
 _Name = tuple[dict[str, Any], str, object]
 """The variables of a module, a name in them, and its value when the workers were created."""
@@ -44,6 +44,8 @@ def _names_of_tasks() -> dict[tuple[str, str], list[_Name]]:
         if module_name.startswith("littlehorse.") or (is_library and module_name not in modules_of_tasks):
             continue
         for name, value in list(variables.items()):
+            if is_mock(value) and (replaced := task_behind(value)) is not None:
+                names[_identity(replaced)].append((variables, name, replaced))
             task = task_below(value) if type(value) is FunctionType else value
             if type(task) is TaskDefinition:
                 names[_identity(task)].append((variables, name, value))
@@ -53,6 +55,6 @@ def _names_of_tasks() -> dict[tuple[str, str], list[_Name]]:
 def _replacement(names: list[_Name]) -> Callable[..., Any] | None:
     for variables, name, original in names:
         value = variables.get(name, original)
-        if value is not original and callable(value):
+        if value is not original and callable(value) and task_below(value) is not original:
             return value  # type: ignore[no-any-return]
     return None

@@ -10,7 +10,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from datetime import datetime, timedelta
 from pathlib import Path
 from types import TracebackType
@@ -48,6 +48,11 @@ def _server_python() -> str:
     if shutil.which(other) is None:
         raise RuntimeError(f"LH_TESTING_PYTHON is {other!r}, which is not a program. Give the path of a Python.")
     return other
+
+
+def _hidden_from_debugger() -> AbstractContextManager[object]:
+    """Keeps pydevd out of child processes. It would slow the server down, or let it wait for an editor."""
+    return getattr(sys.modules.get("pydevd"), "skip_subprocess_arg_patch", nullcontext)()
 
 
 def client_variables() -> dict[str, str]:
@@ -90,7 +95,7 @@ class Server:
             "--shards",
             "1",
         ]
-        with self._log.open("w") as log:
+        with self._log.open("w") as log, _hidden_from_debugger():
             # Settings in the environment are meant for other servers.
             environment = {name: value for name, value in os.environ.items() if not name.startswith("LHS_")}
             pipe = subprocess.PIPE  # standard input stays open as long as this program runs
@@ -148,12 +153,18 @@ class Server:
         connects to the server of the environment, which the fixture `lh_server` sets; see `redirect_clients`.
         """
         from littlehorse.config import LHConfig  # gRPC is slow to import
+        from littlehorse.durable.debugging import is_debugged, is_measured, without_shortcuts_if
         from littlehorse.durable.deploying.deployment import Deployment
         from littlehorse.durable.discovery import with_decorators
+        from littlehorse.durable.replacements import task_behind
         from littlehorse.testing.patches import following_patches
         from littlehorse.testing.workers import ReadyWorkers
 
-        deployment = Deployment(with_decorators(value) for value in definitions if not isinstance(value, Mapping))
+        listed = [
+            task_behind(value) or with_decorators(value) for value in definitions if not isinstance(value, Mapping)
+        ]
+        with without_shortcuts_if(is_debugged() or is_measured()):
+            deployment = Deployment(listed)
         with LHConfig() as config:
             if config.bootstrap_server != self.address:
                 raise RuntimeError(f"The environment names another server than {self.address}: set {self.settings}")
@@ -163,7 +174,10 @@ class Server:
         for value in definitions:
             if isinstance(value, Mapping):
                 functions |= value
-        return ReadyWorkers(functions, self._estimated_now, lifespan=lifespan, hooks=hooks)
+        heartbeat_timeout = 0 if is_debugged() else None  # a breakpoint stops all threads
+        return ReadyWorkers(
+            functions, self._estimated_now, lifespan=lifespan, hooks=hooks, heartbeat_timeout=heartbeat_timeout
+        )
 
     @contextmanager
     def calling_before_skips(self, function: Callable[[], None]) -> Iterator[None]:
@@ -226,7 +240,7 @@ class Server:
             minutes: Minutes to add.
             seconds: Seconds to add.
             patience: Maximum real time in seconds that a worker may take for a task before the clock continues without
-                it; 5 by default. Tests of workers that hang use a smaller value.
+                it; 5 by default, and an hour under a debugger. Tests of workers that hang use a smaller value.
 
         Raises ValueError for a time in the past, and RuntimeError inside an event loop: use `async_skip` there.
         """

@@ -16,6 +16,7 @@ from typing import Any
 
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE
 from littlehorse.durable.activation.live import PLACE, LiveVariables, module_named
+from littlehorse.durable.debugging import is_debugged
 from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.format.trees import codes_of
@@ -224,7 +225,7 @@ class Entries(Table):
     def _executed(self, entry: str, unit: dict[str, Any]) -> Any:
         """Executes a definition. What it needs at that time is loaded when it is missed."""
         located, namespace = self.bundle.lines["units"][entry], vars(self._modules[unit["namespace"]])
-        compiled = codes_of(unit["tree"], located["file"], located["lines"], unit["is_lazy"])
+        compiled = codes_of(unit["tree"], located["file"], located["lines"], unit["is_lazy"], is_debugged())
         codes = [self._renamed(each, namespace, compiled.numbers) for each in compiled.statements]
         own: dict[str, Any] = {}
         self._exec(codes[0], namespace, own)

@@ -54,6 +54,7 @@ from littlehorse.durable.compiler.spec.variables import (
     stated_annotations,
 )
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN
+from littlehorse.durable.debugging import omits_shortcuts
 from littlehorse.durable.definitions import (
     DEFINITION_CLASSES,
     AnyTask,
@@ -221,7 +222,8 @@ def _add_shortcuts(
     expansion: Expansion | None,
 ) -> ShortcutsResult:
     """Adds the shortcuts unless the workflow cannot have any. Raises NeedsWorker."""
-    if not (workflow.is_wrapped or masks.spares_result or _starts_in_worker(workflow.definition)):
+    needs_worker = workflow.is_wrapped or masks.spares_result or _starts_in_worker(workflow.definition)
+    if not needs_worker and not omits_shortcuts.get():
         variables = analysis.variables
         return add_shortcuts(workflow, analysis.survey, expansion, lowered, graph, variables, analysis.annotations)
     if expansion is not None:

@@ -32,6 +32,7 @@ from littlehorse.durable.deploying.stored_code import put_with_code
 from littlehorse.durable.deploying.task_schemas import FOR_ALL_WORKERS, put_with_schemas
 from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.limit import Limit
+from littlehorse.durable.replacements import as_mocked
 from littlehorse.exceptions import TaskSchemaMismatchException
 from littlehorse.model import (
     ExternalEventDefId,
@@ -268,7 +269,7 @@ class Deployment:
         """Returns all functions that workers execute, by the names of their TaskDefs."""
         for workflow in self._workflows.values():
             self._record_raised(workflow)
-        tasks = {name: it for task in self.tasks.values() for name, it in task.task_functions().items()}
+        tasks = {name: it for task in self.tasks.values() for name, it in as_mocked(task).task_functions().items()}
         compiled = [name for name, it in self._workflows.items() if PYTHON_RULES in it.compiled.request.thread_specs]
         served = [] if BUILT_IN_TASK in tasks else compiled
         built_in = BUILT_IN_STEPS if served else {}  # for the open runs of earlier releases

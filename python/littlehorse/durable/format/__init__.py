@@ -9,6 +9,7 @@ version. `tests/released` has open runs and bundles of earlier releases, which f
 | `bundle.py` | the frozen code of a version, and its digests |
 | `own_code.py` | what a worker has besides, of the version that it has compiled itself |
 | `units.py`, `trees.py` | its definitions and constants, and their syntax trees |
+| `line_tables.py`, `breakpoints.py` | the lines that compiled trees show to tracebacks and debuggers |
 | `functions.py` | its functions, and the sites at which they wait |
 | `nodes.py` | the kinds of operations, and their nodes in the WfSpec |
 | `shortcuts.py` | the points to which the server can take a run by itself |

@@ -17,6 +17,7 @@ from functools import lru_cache
 from types import CodeType
 from typing import NamedTuple, Union, cast
 
+from littlehorse.durable.format.breakpoints import stop_once_per_line
 from littlehorse.durable.format.line_tables import with_real_lines
 
 _Field = Union["TreeData", list["_Field"], str, int, bool, None]
@@ -171,16 +172,19 @@ class CompiledTree(NamedTuple):
     numbers: dict[int, int]
 
 
-def codes_of(tree: TreeData, file: str, lines: list[int], is_lazy: bool) -> CompiledTree:
+def codes_of(tree: TreeData, file: str, lines: list[int], is_lazy: bool, is_debugged: bool = False) -> CompiledTree:
     """Compiles each statement of a stored tree; an expression is assigned to `_`. `is_lazy` is about annotations."""
-    return _compiled(marshal.dumps((tree, file, lines, is_lazy), 2))  # later formats depend on reference counts
+    arguments = tree, file, lines, is_lazy, is_debugged
+    return _compiled(marshal.dumps(arguments, 2))  # later formats depend on reference counts
 
 
 @lru_cache(maxsize=256)  # workflows share their helpers and `library/`, and versions most of their code
 def _compiled(arguments: bytes) -> CompiledTree:
-    data, file, lines, is_lazy = marshal.loads(arguments)
+    data, file, lines, is_lazy, is_debugged = marshal.loads(arguments)
     real_lines: dict[int, int] = {}
     tree = tree_of(data, iter(lines), real_lines)
+    if is_debugged:
+        stop_once_per_line(tree)
     if isinstance(tree, ast.expr):
         target = ast.copy_location(ast.Name("_", ast.Store()), tree)
         tree = ast.copy_location(ast.Assign([target], tree), tree)

@@ -149,7 +149,6 @@ fn settings(data_dir: PathBuf) -> EngineSettings {
         call_memory_bytes: 64 << 20,
         max_connections: 1_000,
         time_zone: "UTC".to_owned(),
-        machine_version: lh_core::ports::ClusterMachineVersion::default(),
         version: pb::LittleHorseVersion::default(),
         threads: 2,
         has_movable_clock: false,

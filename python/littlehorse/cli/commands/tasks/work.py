@@ -114,8 +114,13 @@ def _is_own_program() -> bool:
 
 def _work_once(connection: Connection, arguments: argparse.Namespace, reloader: Reloader | None) -> bool:
     """Runs the present code; returns whether a changed file has ended it."""
+    from littlehorse.durable.debugging import is_debugged, without_shortcuts_if
+
     try:
-        with without_exit(arguments.source) if arguments.reload else contextlib.nullcontext():
+        with (
+            without_exit(arguments.source) if arguments.reload else contextlib.nullcontext(),
+            without_shortcuts_if(arguments.deploy and is_debugged()),
+        ):
             module = _import_and_deploy(connection, arguments)
             functions = _functions(module, arguments.source)
         if not functions and arguments.deploy and reloader is not None:

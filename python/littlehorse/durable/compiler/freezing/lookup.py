@@ -28,8 +28,10 @@ from littlehorse.durable.compiler.syntax.resolution import UNKNOWN
 from littlehorse.durable.compiler.syntax.scopes import ScopedTransformer
 from littlehorse.durable.compiler.syntax.trees import path_of
 from littlehorse.durable.definitions import DEFINITION_CLASSES, TaskMethod
+from littlehorse.durable.discovery import with_decorators
 from littlehorse.durable.format.units import Entry
 from littlehorse.durable.library.substitutes import substitute
+from littlehorse.durable.replacements import task_behind
 
 Import = ast.Import | ast.ImportFrom
 
@@ -108,7 +110,13 @@ class Lookup(ScopedTransformer):
                 value = getattr(value, name, UNKNOWN)
             elif value is not UNKNOWN:
                 value = inspect.getattr_static(value, name, UNKNOWN)
-        return value
+        return self._task_or_value(value)
+
+    def _task_or_value(self, value: object) -> object:
+        """Returns the task that a mock replaces, or that a decorator from a package wraps; else the value itself."""
+        if self._table.project.has_function(value):
+            return value
+        return task_behind(value) or with_decorators(value)
 
     def _lookup(self, name: str) -> Binding | None:
         """Returns what a name stands for; None if it is bound inside."""
@@ -119,7 +127,7 @@ class Lookup(ScopedTransformer):
             return None
         for namespace in (self._unit.closure, self._unit.variables, vars(builtins)):
             if name in namespace:
-                return Binding(name, namespace[name], Global(namespace, name))
+                return Binding(name, self._task_or_value(namespace[name]), Global(namespace, name))
         return Binding(name, UNKNOWN, Global(self._unit.variables, name))
 
     def _follow_path(self, node: ast.expr) -> Binding | None:
@@ -139,7 +147,7 @@ class Lookup(ScopedTransformer):
             return Binding(name, getattr(owner, attribute), None, replaces_path=True)
         # `isinstance` alone would load a lazy object.
         if issubclass(type(owner), (ModuleType, type)) and hasattr(owner, attribute):
-            value = getattr(owner, attribute)
+            value = self._task_or_value(getattr(owner, attribute))
             is_substituted = substitute(value) is not value
             if not isinstance(owner, ModuleType):
                 return Binding(name, value, None, is_substituted or isinstance(value, DEFINITION_CLASSES))
@@ -200,7 +208,10 @@ class Lookup(ScopedTransformer):
         originals = {imported_name(alias): alias.name for alias in statement.names}
         if isinstance(statement, ast.Import):
             return [Binding(name, names[name], None) for name in originals]
-        return [Binding(name, names[name], Global(source, original)) for name, original in originals.items()]
+        return [
+            Binding(name, self._task_or_value(names[name]), Global(source, original))
+            for name, original in originals.items()
+        ]
 
 
 def _modules_of(statement: Import) -> list[str]:

@@ -50,6 +50,7 @@ class WithWorkers(testing.TestCase):
         self.assertEqual("".join(notes()), "aabbccddee")
 
     def test_a_task_writes_to_the_outbox_at_the_time_of_the_server(self):
+        """09/E-2504."""
         began = timezone.now()
         outbox.task(orders.record_later, delay=timedelta(days=1))("late")
         self.lh_server.skip(days=2)
