@@ -8,7 +8,7 @@ import inspect
 import linecache
 import sys
 from collections.abc import Awaitable, Callable, Iterator
-from functools import wraps
+from functools import partial, update_wrapper
 from importlib.util import resolve_name
 from types import ModuleType
 from typing import Any
@@ -76,40 +76,62 @@ def as_mocked(task: AnyTask) -> AnyTask:
 
 def with_replacement(task: AnyTask, find: Callable[[], Callable[..., Any] | None]) -> AnyTask:
     """Returns the task with its name, types and options. It executes what `find` returns, unless that is None."""
-
-    def call_either(args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
-        replacement = find()
-        if replacement is None:
-            return task.function(*args, **kwargs)
-        arguments = task.__signature__.bind(*args, **kwargs).arguments
-        if issubclass(type(replacement), TaskDefinition):
-            replacement = vars(replacement)["function"]
-        # A mock gets what callers pass, which is not the WorkerContext.
-        wanted = task.signature.parameters if is_mock(replacement) else inspect.signature(replacement).parameters
-        for name in arguments.keys() - task.signature.parameters.keys() - wanted.keys():
-            del arguments[name]
-        bound = inspect.BoundArguments(task.__signature__, arguments)
-        return replacement(*bound.args, **bound.kwargs)
-
-    def as_result(value: Any) -> Any:
-        """A mock without a `return_value` returns another mock."""
-        return None if is_mock(value) else value
-
-    @wraps(task.function)
-    def call(*args: Any, **kwargs: Any) -> Any:
-        result = call_either(args, kwargs)
-        is_own = find() is None  # the worker awaits the result of the task's own decorators
-        return as_result(asyncio.run(_awaited(result)) if inspect.isawaitable(result) and not is_own else result)
-
-    @wraps(task.function)
-    async def call_and_await(*args: Any, **kwargs: Any) -> Any:
-        result = call_either(args, kwargs)
-        return as_result(await result if inspect.isawaitable(result) else result)
-
     variant = task._with({})
     vars(variant).pop("implementation", None)
-    variant.function = call_and_await if is_coroutine_function(task.function) else call
+    variant.function = (_AsyncSwitch if is_coroutine_function(task.function) else _Switch)(task, find)
     return variant
+
+
+class _UnlessReplaced:
+    """The `__call__` of a switch. Without a replacement, it is the task's function, and adds no frame to tracebacks."""
+
+    def __init__(self, method: Callable[..., Any]) -> None:
+        self._method = method
+
+    def __get__(self, switch: _Switch | None, owner: type | None = None) -> Callable[..., Any]:
+        if switch is None:
+            return self._method
+        replacement = switch.find()
+        return switch.task.function if replacement is None else partial(self._method, switch, replacement)
+
+
+class _Switch:
+    """Stands for the function of a task without `async`."""
+
+    def __init__(self, task: AnyTask, find: Callable[[], Callable[..., Any] | None]) -> None:
+        update_wrapper(self, task.function, updated=())
+        self.task = task
+        self.find = find
+
+    @_UnlessReplaced
+    def __call__(self, replacement: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        result = _call_replacement(self.task, replacement, args, kwargs)
+        return _unless_mock(asyncio.run(_awaited(result)) if inspect.isawaitable(result) else result)
+
+
+class _AsyncSwitch(_Switch):
+    """Stands for an `async` function."""
+
+    @_UnlessReplaced
+    async def __call__(self, replacement: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        result = _call_replacement(self.task, replacement, args, kwargs)
+        return _unless_mock(await result if inspect.isawaitable(result) else result)
+
+
+def _call_replacement(task: AnyTask, replacement: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+    """Passes the WorkerContext only to a function that has its parameter. A mock gets what callers pass."""
+    if issubclass(type(replacement), TaskDefinition):
+        replacement = replacement.function
+    wanted = {*task.signature.parameters, *(() if is_mock(replacement) else inspect.signature(replacement).parameters)}
+    bound = task.__signature__.bind(*args, **kwargs)
+    for name in bound.arguments.keys() - wanted:
+        del bound.arguments[name]
+    return replacement(*bound.args, **bound.kwargs)
+
+
+def _unless_mock(result: object) -> object:
+    """Returns None for the result of a mock that has no `return_value`, which is another mock."""
+    return None if is_mock(result) else result
 
 
 async def _awaited(awaitable: Awaitable[Any]) -> Any:
