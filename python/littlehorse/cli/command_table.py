@@ -114,28 +114,37 @@ def build_parser(only: str | None = None) -> Parser:
             first_words.choices[noun.name].describe(noun.summary)
         elif only is None or noun.name == first_word:
             _add_verbs(parser, first_words.add_parser(noun.name), noun, chosen)
-        else:
-            first_words.add_parser(noun.name, add_help=False)  # for suggestions
+    if first_word not in first_words.choices:
+        _add_words_for_suggestions(first_words)
     return parser
 
 
+def _add_words_for_suggestions(first_words: Any) -> None:
+    """Adds the first words that are still missing. A valid command line does without, because each takes time."""
+    declared = [command.name for command in COMMANDS]
+    nouns = [first.name for group in grammar.GROUPS.values() for first in group if isinstance(first, Noun)]
+    for word in [*declared, "context", "dev", "completion", *nouns]:
+        if word not in first_words.choices:
+            first_words.add_parser(word, add_help=False)
+
+
 def _declare(first_words: Any, needed: set[str] | None) -> None:
-    """Adds the commands under their declared names, and the arguments of those that are needed."""
+    """Adds the needed commands, or all of them, under their declared names."""
     form, output = _shared_flags()
     # These two have parsers of their own.
     first_words.add_parser("server", add_help=False)
     first_words.add_parser("doctor", add_help=False)
     for command in COMMANDS:
-        own = first_words.add_parser(command.name, parents=[output] if command.function else [])
         if needed is None or command.name in needed:
+            own = first_words.add_parser(command.name, parents=[output] if command.function else [])
             command.declare_on(own, output)
     # These need no server, so they have fewer flags.
-    contexts, dev = first_words.add_parser("context"), first_words.add_parser("dev")
     if needed is None or "context" in needed:
-        Command("context", "contexts").declare_on(contexts, form)
+        Command("context", "contexts").declare_on(first_words.add_parser("context"), form)
     if needed is None or "dev" in needed:
-        Command("dev", "tasks.dev", function="dev").declare_on(dev, form)
-    import_module("littlehorse.cli.commands.completion").add_arguments(first_words.add_parser("completion"))
+        Command("dev", "tasks.dev", function="dev").declare_on(first_words.add_parser("dev"), form)
+    if needed is None or "completion" in needed:
+        import_module("littlehorse.cli.commands.completion").add_arguments(first_words.add_parser("completion"))
 
 
 def _add_verbs(root: Parser, parser: Parser, noun: Noun, chosen: list[Verb]) -> None:

@@ -8,12 +8,14 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Sequence
+from contextlib import nullcontext
 
 from littlehorse.cli import grammar
 from littlehorse.cli.command_table import build_parser
 from littlehorse.cli.commands import completion, server
 from littlehorse.cli.data_files import doctor
 from littlehorse.runs.display.spelling import spelled
+from littlehorse.startup import Importing, lasting_imports
 
 # Flags with a value that all commands for a server share.
 SHARED_FLAGS = ("--context", "--config-file", "--configFile", "--output", "-o")
@@ -22,7 +24,9 @@ SHARED_FLAGS = ("--context", "--config-file", "--configFile", "--output", "-o")
 def main(arguments: Sequence[str] | None = None) -> int:
     """Runs one command; returns the exit code: 0 done, 1 failed, 2 wrong command line."""
     try:
-        return _run(_command_first(sys.argv[1:] if arguments is None else list(arguments)))
+        if arguments is None:
+            return _run(_command_first(sys.argv[1:]), lasting_imports)
+        return _run(_command_first(list(arguments)), nullcontext)
     except BrokenPipeError:
         # The reader of standard output has closed it, as in `lh runs list | head`. That is not an error.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
@@ -34,13 +38,13 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return 1
 
 
-def _run(given: list[str]) -> int:
+def _run(given: list[str], importing: Importing) -> int:
     if given[:1] == ["help"]:
         given = [*given[1:], "--help"]
     if given[:1] == ["server"]:
-        return server.main(given[1:])
+        return server.main(given[1:], importing)
     if given[:1] == ["doctor"]:
-        return doctor.main(given[1:])
+        return doctor.main(given[1:], importing)
     if given[:1] == [completion.NAMES_COMMAND]:
         from littlehorse.cli.completion_names import print_names
 
@@ -48,11 +52,13 @@ def _run(given: list[str]) -> int:
     if not given:
         build_parser("").print_help()
         return 2
-    parsed = build_parser(" ".join(given[:2])).parse_args(given)
+    with importing():
+        parsed = build_parser(" ".join(given[:2])).parse_args(given)
     if parsed.command == "completion":
         print(completion.script(parsed.shell, build_parser()), flush=True)
         return 0
-    from littlehorse.cli.execution import execute
+    with importing():
+        from littlehorse.cli.execution import execute
 
     with spelled(is_current=_is_current_spelling(given)):
         return execute(parsed)

@@ -2,7 +2,9 @@
 
 import sys
 
-from littlehorse.server.app import main
+from littlehorse.startup import lasting_imports
 
 if __name__ == "__main__":
+    with lasting_imports():
+        from littlehorse.server.app import main
     sys.exit(main(sys.argv[1:], "python -m littlehorse.server"))

@@ -14,6 +14,7 @@ import socket
 import sys
 from pathlib import Path
 
+from littlehorse.startup import lasting_imports
 from littlehorse.web_settings.process import HEARTBEAT, HEARTBEAT_SECONDS, WebSettings
 
 _PR_SET_PDEATHSIG = 1
@@ -42,7 +43,8 @@ def main() -> None:
     logging.basicConfig(level=logging.INFO, handlers=[handler])
     settings: WebSettings = pickle.load(sys.stdin.buffer)
 
-    from littlehorse.web.application import start_listener
+    with lasting_imports():
+        from littlehorse.web.application import start_listener
 
     listener = start_listener(settings, socket.socket(fileno=int(sys.argv[1])))
 

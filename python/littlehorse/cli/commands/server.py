@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Sequence
+from contextlib import nullcontext
+
+from littlehorse.startup import Importing
 
 USAGE = """usage: lh server start [options]
 
@@ -13,11 +16,12 @@ example:
   lh server start --data-dir lh-data"""
 
 
-def main(arguments: Sequence[str]) -> int:
+def main(arguments: Sequence[str], importing: Importing = nullcontext) -> int:
     """Runs a server in this process; returns its exit code."""
     if list(arguments[:1]) != ["start"]:
         print(USAGE, file=sys.stdout if arguments in (["--help"], ["-h"]) else sys.stderr)
         return 0 if arguments in (["--help"], ["-h"]) else 2
-    from littlehorse.server.app import main as run_server
+    with importing():
+        from littlehorse.server.app import main as run_server
 
     return run_server(arguments[1:], "lh server start")

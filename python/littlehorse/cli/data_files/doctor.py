@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import nullcontext
+
+from littlehorse.startup import Importing
 
 
-def main(arguments: Sequence[str]) -> int:
+def main(arguments: Sequence[str], importing: Importing = nullcontext) -> int:
     """Checks a data directory; returns 0 if it is sound, 1 if not."""
     # Imported here, because a machine with the command line only may lack the extension.
-    from littlehorse.server.storage.doctor_command import main as examine
+    with importing():
+        from littlehorse.server.storage.doctor_command import main as examine
 
     return examine(arguments, "lh doctor")
