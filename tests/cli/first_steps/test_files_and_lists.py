@@ -53,7 +53,7 @@ def start_parcels(lh: Lh, **grams: int) -> None:
     for id, each in grams.items():
         lh(f"runs start parcel --id {id} --var item=tea --var grams={each} --var tags=[]")
     with lh_work(Path.cwd(), "parcels.py", "--only", "parcel-python-step"):
-        eventually(lambda: "ERROR" in lh("get wf-run b").out, "the end")
+        eventually(lambda: json.loads(lh("get wf-run b -o json").out)["status"] == "ERROR", "the end")
 
 
 def variables(lh: Lh, run: str) -> dict[str, str]:

@@ -21,7 +21,7 @@ _FLAG = re.compile(r"(?<![\w='\"-])--[a-z][\w-]*")
 # Their parsers belong to the server.
 _OWN_PARSERS = ("server", "doctor")
 # This text is part of stored workflows. Another text would give each of them a new version.
-_STORED = ("lh run-task", "durable/job_workflow.py")
+_STORED = ("lh run-task", "durable/deploying/job_workflow.py")
 
 
 @functools.cache

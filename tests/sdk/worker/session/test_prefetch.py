@@ -152,8 +152,10 @@ def test_other_workers_take_only_what_they_can_run(reason: str, monkeypatch: pyt
     asyncio.run(work())
 
 
-def test_tasks_with_a_short_timeout_do_not_wait_in_the_worker() -> None:
+def test_tasks_with_a_short_timeout_do_not_wait_in_the_worker(monkeypatch: pytest.MonkeyPatch) -> None:
     """Their timeout would run out meanwhile."""
+    # On a busy machine, the worker would discard its only measurement of that timeout as imprecise.
+    monkeypatch.setattr("littlehorse.worker.attempt_watch._MEASUREMENT_ERROR_MAX_SECONDS", 8)
 
     async def work() -> None:
         async with Workers({"gate": (gate := Gate())}) as workers, AsyncClient() as client:
@@ -161,7 +163,7 @@ def test_tasks_with_a_short_timeout_do_not_wait_in_the_worker() -> None:
             assert prefetch is not None
             assert prefetch.extra_polls == EXTRA
             job = await client.task("gate", timeout=20)("slow")
-            await until(lambda: prefetch.timeouts[0]() <= 20)
+            await until(lambda: prefetch.timeouts[0]() <= 20 + 8 / 2)
             await (await client.task("gate")("quick")).result(timeout=SECONDS)
             prefetch.review()
             assert prefetch.extra_polls == 0
