@@ -1,6 +1,5 @@
 """Configures all tests, in both virtual environments: imports only pytest and the standard library."""
 
-import gc
 import os
 import sys
 import tempfile
@@ -47,18 +46,6 @@ def pytest_configure(config: pytest.Config) -> None:
     folder = tempfile.TemporaryDirectory(prefix="lh-configuration-")
     config.add_cleanup(folder.cleanup)
     os.environ["XDG_CONFIG_HOME"] = folder.name
-
-
-@pytest.hookimpl(wrapper=True)
-def pytest_collection() -> Generator[None, object, object]:
-    """Keeps the garbage collector away from the modules and thousands of tests, which live until the end."""
-    gc.disable()
-    try:
-        return (yield)
-    finally:
-        gc.collect()
-        gc.freeze()
-        gc.enable()
 
 
 @pytest.hookimpl(wrapper=True)

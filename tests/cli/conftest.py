@@ -5,8 +5,6 @@ from __future__ import annotations
 import logging
 import shlex
 import socket
-import subprocess
-import sys
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -19,6 +17,7 @@ import pytest
 
 from littlehorse.cli.main import main
 from littlehorse.model import LittleHorseServicer, add_LittleHorseServicer_to_server
+from tests.support.driver import ServerProcess
 
 
 @dataclass
@@ -130,13 +129,9 @@ def lh(capsys: pytest.CaptureFixture[str]) -> Callable[[str], Result]:
 @pytest.fixture(scope="module")
 def address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """Address of a real server."""
-    data_dir = tmp_path_factory.mktemp("server") / "data"
-    flags = ["--data-dir", str(data_dir), "--listen", "127.0.0.1:0", "--shards", "3", "--memory-limit", "64MiB"]
-    command = [sys.executable, "-m", "littlehorse.cli.main", "server", "start", *flags]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
-        assert process.stdout is not None
-        yield process.stdout.readline().removeprefix("ready ").strip()
-        process.terminate()
+    server = ServerProcess(tmp_path_factory.mktemp("server") / "data", "--shards", "3", "--memory-limit", "64MiB")
+    yield server.start()
+    server.terminate()
 
 
 @pytest.fixture

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import atexit
 import os
 import shutil
 from collections.abc import Iterator
@@ -16,15 +18,56 @@ PATH = next(filter(None, map(shutil.which, ("chromium-headless-shell", "chromium
 ARGUMENTS = ["--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
 
 
+class _SharedBrowser:
+    """Playwright's driver and its browser. Their start takes as long as a test, so they stay until the process ends."""
+
+    def __init__(self, driver: Any) -> None:
+        self._playwright = driver.sync_playwright().start()
+        self.loop = asyncio.get_running_loop()
+        try:
+            # Chromium's own sandbox does not start for root, as in most containers.
+            arguments = [*ARGUMENTS, "--no-sandbox"] if os.geteuid() == 0 else ARGUMENTS
+            self.browser = self._playwright.chromium.launch(executable_path=PATH, args=arguments)
+        except BaseException:
+            self._playwright.stop()
+            raise
+        atexit.register(self._stop)
+
+    @property
+    def is_usable(self) -> bool:
+        """False after a crash of the browser, and after the timeout of a test has interrupted the loop."""
+        return self.loop.is_running() and self.browser.is_connected()
+
+    def _stop(self) -> None:
+        if self.is_usable:
+            asyncio._set_running_loop(self.loop)
+            self.browser.close()
+            self._playwright.stop()
+
+
+_shared: _SharedBrowser | None = None
+
+
 @contextmanager
 def chromium() -> Iterator[Any]:
-    """A running browser; skips the test if there is none."""
+    """A running browser; skips the test if there is none. The windows that the block has opened are closed at its end.
+
+    Playwright's event loop counts as running in this thread, so the block cannot run another.
+    """
+    global _shared
     driver = pytest.importorskip("playwright.sync_api", reason="needs the package playwright", exc_type=ImportError)
     if not PATH:
         pytest.skip("needs Chromium: apt-get install chromium-headless-shell")
-    # Chromium's own sandbox does not start for root, as in most containers.
-    arguments = [*ARGUMENTS, "--no-sandbox"] if os.geteuid() == 0 else ARGUMENTS
-    with driver.sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=PATH, args=arguments)
-        yield browser
-        browser.close()
+    outer_loop = asyncio._get_running_loop()
+    if _shared is None or not _shared.is_usable:
+        _shared = _SharedBrowser(driver)
+    shared = _shared
+    asyncio._set_running_loop(shared.loop)
+    outer_windows = list(shared.browser.contexts)
+    try:
+        yield shared.browser
+    finally:
+        for window in shared.browser.contexts:
+            if window not in outer_windows and shared.is_usable:
+                window.close()
+        asyncio._set_running_loop(outer_loop)

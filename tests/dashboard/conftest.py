@@ -80,7 +80,7 @@ def unused_address() -> Iterator[str]:
         yield f"127.0.0.1:{bound.getsockname()[1]}"
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ServerProcess]:
     """A real server with an empty data directory and a free port."""
     process = ServerProcess(tmp_path_factory.mktemp("server") / "data", "--shards", "1", "--memory-limit", "64MiB")
@@ -98,7 +98,7 @@ def client_of(address: str, loop_thread: EventLoopThread) -> Client:
         return Client(address, loop_thread, "shop")
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def shop(server: ServerProcess) -> Iterator[Client]:
     """The shop with its workers; shop.py creates its runs."""
     loop_thread = EventLoopThread()
@@ -126,7 +126,7 @@ class CurrentResponses(ResponseCache):
         return super().get(key, make)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def dashboard(server: ServerProcess, shop: Client) -> Iterator[Dashboard]:
     """The dashboard of the shop, on a free port. Its responses are never old."""
     client = ServerClient(ServerTarget(server.address))

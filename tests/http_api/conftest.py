@@ -1,5 +1,6 @@
 """Provides one server with workflows for all tests that need no other, and its API."""
 
+import ssl
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -17,6 +18,9 @@ from tests.http_api.workflows import anything, checkout, deploy_all, holiday, in
 from tests.security.conftest import no_client_settings as no_client_settings
 from tests.support.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess
 
+# httpx would load all root certificates for each client.
+_NO_TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+
 
 def config_of(server: ServerProcess, **settings: str) -> LHConfig:
     """Returns the settings of a client."""
@@ -28,7 +32,7 @@ def config_of(server: ServerProcess, **settings: str) -> LHConfig:
 
 def client_of(url: str) -> httpx.Client:
     """Returns a client for the API of the web process at this address."""
-    return httpx.Client(base_url=f"{url}v1", timeout=2 * DEADLINE_SECONDS, trust_env=False)
+    return httpx.Client(base_url=f"{url}v1", timeout=2 * DEADLINE_SECONDS, trust_env=False, verify=_NO_TLS)
 
 
 @contextmanager
@@ -53,7 +57,7 @@ def problem(response: httpx.Response, status: int) -> str:
     return content["detail"]
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ServerProcess]:
     """A server without authentication that has the workflows of `workflows.py`, and their workers."""
     server = ServerProcess(tmp_path_factory.mktemp("http-api") / "data", "--shards", "2", "--dashboard", "off")

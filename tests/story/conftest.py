@@ -9,7 +9,7 @@ import pytest
 from tests.support.driver import Client, EventLoopThread, ServerProcess
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ServerProcess]:
     """`lh server start` on a fresh data directory and a free port; ended by SIGTERM."""
     process = ServerProcess(tmp_path_factory.mktemp("server") / "data", "--shards", "1", "--memory-limit", "64MiB")
@@ -18,7 +18,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ServerProcess]:
     assert process.terminate() == 0, process.log()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def loop_thread() -> Iterator[EventLoopThread]:
     """The event loop of the workers."""
     thread = EventLoopThread()

@@ -1,6 +1,7 @@
 """Runs servers, clients and workers for tests.
 
-Runs under the published client and under our own SDK: imports only `littlehorse`, `grpc` and the standard library.
+Runs under the published client and under our own SDK: imports only `littlehorse`, `grpc`, this folder and
+the standard library.
 """
 
 import asyncio
@@ -40,25 +41,32 @@ from littlehorse.model import (
 from littlehorse.utils import to_variable_value
 from littlehorse.worker import LHTaskWorker
 from littlehorse.workflow import Workflow, WorkflowThread
+from tests.support.fork_server import ForkedProcess, start_process
 
 ROOT = Path(__file__).resolve().parents[2]
 # The build under test; `LH_BINARY` names the `lh` of another one.
 LH = os.environ.get("LH_BINARY", str(ROOT / ".venv/bin/lh"))
 DEADLINE_SECONDS = 30.0
+# Short enough for a test to notice a state that lasts a second.
+GROWN_PAUSE_SECONDS_MAX = 0.1
 # A server on any free port (`:0`) also takes free ports for these. With a fixed port it would take the default ones.
 ANY_PORTS = {"LHS_HEALTH": "127.0.0.1:0", "LHS_DASHBOARD": "127.0.0.1:0"}
 T = TypeVar("T")
 
 
 def eventually(look: Callable[[], T | None], what: str, seconds: float = DEADLINE_SECONDS, pause: float = 0.01) -> T:
-    """Calls `look` until it returns a true value and returns that; fails with `what` when the deadline has passed."""
-    deadline = time.monotonic() + seconds
+    """Calls `look` until it returns a true value and returns that; fails with `what` when the deadline has passed.
+
+    In a long wait, the pause grows to a tenth of the time so far, because each look costs processor time.
+    """
+    began = time.monotonic()
     while True:
         found = look()
         if found:
             return found
-        assert time.monotonic() < deadline, f"within {seconds} s: {what}"
-        threading.Event().wait(pause)
+        waited = time.monotonic() - began
+        assert waited < seconds, f"within {seconds} s: {what}"
+        threading.Event().wait(max(pause, min(waited / 10, GROWN_PAUSE_SECONDS_MAX)))
 
 
 class HangingServer(Exception):
@@ -78,7 +86,7 @@ class ServerProcess:
         self.arguments = arguments
         self.environment: dict[str, str] = {}
         self.address = ""
-        self._process: subprocess.Popen[str] | None = None
+        self._process: subprocess.Popen[str] | ForkedProcess | None = None
         self._drain = threading.Thread()
         self._log_path = data_dir.with_name(data_dir.name + ".log")
 
@@ -94,9 +102,7 @@ class ServerProcess:
         """
         with self._log_path.open("a") as log:
             environment = os.environ | (ANY_PORTS if self.address else {}) | self.environment
-            self._process = subprocess.Popen(
-                self.command(), stdout=subprocess.PIPE, stderr=log, text=True, env=environment
-            )
+            self._process = start_process(self.command(), environment, log)
         output = self._process.stdout
         assert output is not None
         timed_out = threading.Event()
@@ -126,7 +132,7 @@ class ServerProcess:
         raise AssertionError(f"the server ended with {code} before it was ready:\n{self.log()}")
 
     @property
-    def process(self) -> "subprocess.Popen[str]":
+    def process(self) -> "subprocess.Popen[str] | ForkedProcess":
         """The running process."""
         assert self._process is not None, "not started"
         return self._process

@@ -42,6 +42,7 @@ def test_a_project_finds_the_fixture(conftest: str, installed: Path, tmp_path: P
     (project / "test_it.py").write_text(USER)
     path = os.pathsep.join([str(installed), str(repository / "python")])
     command = [sys.executable, "-m", "pytest", "-q", "--rootdir", str(project), str(project)]
+    command += ["-p", "no:schemathesis", "-p", "no:hypothesispytest"]  # they take seconds to load
     environment = os.environ | {"PYTHONPATH": path}
     done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -16,7 +16,7 @@ def no_client_settings(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.delenv(name)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ServerProcess]:
     """`lh server start` on a fresh data directory and a free port, up to its `ready` line; ended by SIGTERM."""
     process = ServerProcess(tmp_path_factory.mktemp("server") / "data")
@@ -25,7 +25,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ServerProcess]:
     assert process.terminate() == 0, process.log()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def loop_thread() -> Iterator[EventLoopThread]:
     """The one event loop that all workers of the session run on."""
     thread = EventLoopThread()

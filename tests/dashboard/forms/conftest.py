@@ -26,7 +26,7 @@ def serve(shop: driver.Client, workflows: list[Any]) -> None:
             shop.serve(name, function)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def client(shop: driver.Client) -> Iterator[Client]:
     """A client of the server."""
     serve(shop, ALL)

@@ -24,7 +24,7 @@ def use_port(patch: pytest.MonkeyPatch, port: int) -> None:
         patch.setenv(name, value)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def s3_port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
     """The port of an S3 server whose bucket accepts objects."""
     with seaweedfs(tmp_path_factory.mktemp("seaweedfs")) as port:
