@@ -1,7 +1,7 @@
 # All tasks of this repository; `make` alone lists them. Stamp files in .venv/ make repeated calls fast.
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
-.PHONY: help build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python test-rust test-python test-wire test-rust-slow test-python-slow test-wheel test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds repair-seeds edit-seeds kill-walk kill-soak limit-soak worker-soak cluster-soak cluster-flood growth-soak nemesis-soak backups docs status clean
+.PHONY: help build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python downloads test-rust test-python test-wire test-durable test-sdk test-cli test-web test-server test-rust-slow test-python-slow test-wire-slow test-wheel test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds repair-seeds edit-seeds kill-walk kill-soak limit-soak worker-soak cluster-soak cluster-flood growth-soak nemesis-soak backups docs status clean
 
 # Python stores its compiled code even if the environment disables that. Otherwise each test server compiles all of it.
 unexport PYTHONDONTWRITEBYTECODE
@@ -34,12 +34,20 @@ WHEEL = $(PY) -m pip wheel --disable-pip-version-check --no-deps
 # maturin checks which libraries the extension needs, and tags the wheel with the oldest systems that have them.
 PORTABLE = MATURIN_PEP517_ARGS="--compatibility pypi $$MATURIN_PEP517_ARGS"
 # The Python tests of `make check`.
-QUICK_TESTS := tests/admin tests/dashboard/test_built_page.py tests/durable/compiler tests/sdk/values tests/sdk/workflow \
-	tests/shard tests/story tests/wire/calls tests/wire/runs
+QUICK_TESTS := tests/admin tests/dashboard/test_built_page.py tests/durable/compiler tests/durable/language \
+	tests/sdk/values tests/sdk/workflow tests/shard tests/story tests/wire/calls tests/wire/runs
+# The Python tests of `make test`, by part. The server gets every folder that is not named here, so none is left out.
+DURABLE_TESTS := tests/durable tests/examples tests/extensions tests/pydantic_ai tests/released tests/source
+SDK_TESTS := tests/applications tests/client tests/sdk tests/testing
+CLI_TESTS := tests/cli tests/docs tests/mcp_server tests/story
+WEB_TESTS := tests/dashboard tests/http_api tests/web
+OTHER_TIERS := tests/packaging tests/tidy
+SERVER_TESTS := tests $(addprefix --ignore ,$(DURABLE_TESTS) $(SDK_TESTS) $(CLI_TESTS) $(WEB_TESTS) $(OTHER_TIERS))
+PYTHON_TESTS := tests $(addprefix --ignore ,$(OTHER_TIERS))
 # Parts of the names of the Rust tests that only `make test-all` runs. Python tests have the mark `slow` instead.
 SLOW_RUST := planted_ no_seed_with_moving limits_hold_for_random changed_limits_count_random a_visible_run_stays
-# Number of concurrent Python tests: two more than processors, because tests wait most of the time.
-TOGETHER ?= -n $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2) --dist worksteal
+# Number of concurrent Python tests: four more than processors, because tests wait most of the time.
+TOGETHER ?= -n $(shell expr $$(getconf _NPROCESSORS_ONLN) + 4) --dist worksteal
 # Duration of `make load`, and other options of its driver.
 LOAD_ARGS ?= --seconds 30
 # Options of `make bench` and `make load-web`: see bench/README.md and loadtest/README.md.
@@ -84,7 +92,7 @@ test: ## test every part (machine, server, SDK, the published clients), and show
 test-all: verify test test-rest ## all checks and tests
 
 test-rest: ## what `make test` leaves out: soaks, the kill walk, long browser tests, upgrades, packages, other versions
-	@MAKE="$(MAKE)" tools/parts.sh ready 'test-python-slow&' test-rust-slow check-peers docs test-packaging test-versions
+	@MAKE="$(MAKE)" tools/parts.sh ready 'test-python-slow&' test-rust-slow test-wire-slow check-peers docs test-packaging test-versions
 
 verify: build ## check style, types, lints and layout; never writes
 	$(VENV)/bin/ruff check .
@@ -109,6 +117,30 @@ fix: build ## format code and fix simple problems automatically
 	$(VENV)/bin/ruff format .
 	cargo fmt --all
 	$(PY) tests/tidy/rules.py --write
+
+##@ Test one part of `make test`
+test-durable: ready ## Python workflows, agents and the data of earlier releases
+	$(PY) -m pytest $(DURABLE_TESTS) -m "not slow" $(TOGETHER)
+
+test-sdk: ready ## clients, workers, the workflow builder and the test fixtures
+	$(PY) -m pytest $(SDK_TESTS) -m "not slow" $(TOGETHER)
+
+test-cli: ready ## `lh`, the assistant tools and the commands in the manual
+	$(PY) -m pytest $(CLI_TESTS) -m "not slow" $(TOGETHER)
+
+test-web: ready ## the dashboard, also in Chromium, the HTTP API and logins
+	$(PY) -m pytest $(WEB_TESTS) -m "not slow" $(TOGETHER)
+
+test-server: ready ## the server, clusters, faults, security, and all other Python tests
+	$(PY) -m pytest $(SERVER_TESTS) -m "not slow" $(TOGETHER)
+
+test-rust: build ## the machine, the engine and the simulator
+	@echo "== Rust tests"
+	cargo test --locked --workspace --quiet -- $(SLOW_RUST:%=--skip %)
+
+test-wire: build $(WIRE)/stamp ## the published Python client against this server
+	@echo "== The published client against this server"
+	$(WIRE)/bin/python -m pytest tests/wire -m "not once and not slow" $(TOGETHER)
 
 ##@ Measure
 # `make build` builds another revision in a worktree of its own.
@@ -200,7 +232,10 @@ clean: ## remove all built files
 # --- parts of the tiers of tests -------------------------------------------------------------------------------------
 # Everything that the tests need. Published clients are downloaded while the extension compiles.
 ready:
-	@$(MAKE) --no-print-directory -j 5 build $(WIRE)/stamp $(STAMPS)/browser $(STAMPS)/java $(STAMPS)/web $(STAMPS)/provider
+	@$(MAKE) --no-print-directory -j 5 build $(STAMPS)/browser downloads
+
+# The part of that which needs no build.
+downloads: $(WIRE)/stamp $(STAMPS)/java $(STAMPS)/web $(STAMPS)/provider
 
 check-rust: build
 	cargo test --locked --workspace --quiet --lib --test machine -- --skip control::
@@ -212,27 +247,24 @@ check-peers:
 check-python: ready
 	$(PY) -m pytest $(QUICK_TESTS) -q -m "not slow" -n 2
 
-test-rust: build
-	@echo "== Rust tests"
-	cargo test --locked --workspace --quiet -- $(SLOW_RUST:%=--skip %)
-
 test-rust-slow: build
 	@echo "== Slow Rust tests"
 	cargo test --locked --workspace --quiet --tests -- $(SLOW_RUST)
+	ALL_SEEDS=1 cargo test --locked --workspace --quiet --test machine -- $(SLOW_RUST:%=--skip %)
 
-test-python: ready
+test-python: $(STAMPS)/collected
 	@echo "== Python tests, our own SDK"
-	$(PY) -m pytest tests -m "not slow" --ignore tests/packaging --ignore tests/tidy $(TOGETHER)
+	$(PY) -m pytest $(PYTHON_TESTS) -m "not slow" $(TOGETHER)
 
 # Fewer at a time: unlike the others, these tests keep the processors busy.
 test-python-slow: TOGETHER = -n $(shell expr $$(getconf _NPROCESSORS_ONLN) + 1) --dist worksteal
 test-python-slow: ready
 	@echo "== Slow Python tests"
-	$(PY) -m pytest tests -m slow --ignore tests/packaging --ignore tests/tidy $(TOGETHER)
+	$(PY) -m pytest $(PYTHON_TESTS) -m slow $(TOGETHER)
 
-test-wire: build $(WIRE)/stamp
-	@echo "== The published client against this server"
-	$(WIRE)/bin/python -m pytest tests/wire -m "not once" $(TOGETHER)
+test-wire-slow: build $(WIRE)/stamp
+	@echo "== Slow tests of the published client"
+	$(WIRE)/bin/python -m pytest tests/wire -m "slow and not once"
 
 test-wheel: build
 	@echo "== The README's first commands with an installed wheel"
@@ -306,6 +338,12 @@ $(WIRE)/stamp: requirements/wire.txt | $(STAMPS)/prerequisites
 $(STAMPS)/browser: requirements/browser.txt $(STAMPS)/requirements | $(STAMPS)/$(EXTENSION)
 	@if { command -v chromium-headless-shell || command -v chromium || command -v chromium-browser; } >/dev/null; then \
 		$(PY) -m pip install --quiet --disable-pip-version-check -r requirements/browser.txt && touch $@; fi
+
+# In a new clone, one process compiles the tests and their imports, instead of each test process at the same time.
+# The run of the tests reports a module that cannot be imported.
+$(STAMPS)/collected: | ready
+	-@$(PY) -m pytest $(PYTHON_TESTS) --collect-only >/dev/null
+	@touch $@
 
 # Needs Maven and a network. Without them its test is skipped, and the next build tries again.
 $(STAMPS)/java: tests/java/pom.xml | $(STAMPS)/prerequisites

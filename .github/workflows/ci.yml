@@ -1,4 +1,4 @@
-# Runs .ci/run for each change, and tries the packages on the systems that it does not cover.
+# Runs the parts of .ci/run in parallel for each change, and tries the packages on the systems that it does not cover.
 name: CI
 
 on:
@@ -19,6 +19,15 @@ concurrency:
 
 jobs:
   test:
+    strategy:
+      fail-fast: false
+      matrix:
+        targets:
+          - verify test-rust test-wheel
+          - test-durable
+          - test-sdk test-cli
+          - test-web
+          - test-server test-wire
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     steps:
@@ -26,13 +35,11 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-python@v6
+      - uses: ./.github/actions/prepare
         with:
-          python-version: "3.11"
-      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
-      # .ci/run installs programs from conda-forge with it.
-      - uses: mamba-org/setup-micromamba@v2
-      - run: .ci/run
+          # Only this job compiles the dependencies of the Rust tests too.
+          saves-crates: ${{ github.ref == 'refs/heads/main' && contains(matrix.targets, 'test-rust') }}
+      - run: .ci/run ${{ matrix.targets }}
 
   sdk:
     strategy:
@@ -67,5 +74,8 @@ jobs:
         with:
           python-version: "3.11"
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - uses: Swatinem/rust-cache@v2
+        with:
+          save-if: ${{ github.ref == 'refs/heads/main' }}
       - run: make run
       - run: cargo test --locked --package lh_core --lib engine::memory

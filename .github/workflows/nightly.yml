@@ -22,10 +22,5 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-python@v6
-        with:
-          python-version: "3.11"
-      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
-      # .ci/run installs programs from conda-forge with it.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: ./.github/actions/prepare
       - run: .ci/run rest

@@ -6,6 +6,7 @@ unless it finds all of its sources in the unpacked sdist.
 
 from __future__ import annotations
 
+import fcntl
 import os
 import shutil
 import subprocess
@@ -86,9 +87,13 @@ def copy_compiled(compiled: Path, destination: Path) -> None:
         kept = (".rlib", ".rmeta", ".so", ".dylib", ".d")
         return [name for name in names if Path(folder).name == "deps" and not name.endswith(kept)]
 
-    for part in (".fingerprint", "build", "deps"):
-        if (compiled / part).is_dir():
-            shutil.copytree(compiled / part, destination / part, ignore=left_out)
+    if not compiled.is_dir():
+        return
+    with (compiled / ".cargo-lock").open("a") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # cargo may be compiling the Rust tests
+        for part in (".fingerprint", "build", "deps"):
+            if (compiled / part).is_dir():
+                shutil.copytree(compiled / part, destination / part, ignore=left_out)
 
 
 @pytest.fixture(scope="session")

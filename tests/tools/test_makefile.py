@@ -1,7 +1,13 @@
 """`make` documents itself: every public target has one line."""
 
+import itertools
+import re
+import shlex
 import subprocess
+from collections import Counter
 from pathlib import Path
+
+import yaml
 
 TARGETS = {
     "build",
@@ -50,3 +56,38 @@ def test_an_optimised_build_is_not_replaced_by_a_slower_one(repository: Path, tm
     assert f"touch {tmp_path}/quick {tmp_path}/release" in planned(repository, tmp_path, "release")
     (tmp_path / "release").touch()
     assert "maturin" not in planned(repository, tmp_path, "release")
+
+
+def commands_of_tests(repository: Path, *targets: str) -> list[list[str]]:
+    """Returns the words of the commands with which targets run tests."""
+    command = ["make", "--dry-run", "--old-file=ready", "--old-file=build", *targets]
+    lines = subprocess.run(command, cwd=repository, capture_output=True, text=True, check=True).stdout.splitlines()
+    return [shlex.split(line) for line in lines if re.search(r"-m pytest .*-m |^cargo test", line)]
+
+
+def selected_tests(repository: Path, commands: list[list[str]]) -> Counter[tuple[str, ...]]:
+    """Counts how often each test file is run, by each Python and with each choice of marks."""
+    selected: Counter[tuple[str, ...]] = Counter()
+    for words in commands:
+        if words[0] == "cargo":
+            selected[tuple(words)] += 1
+            continue
+        pairs = list(itertools.pairwise(words))
+        ignored = [repository / word for flag, word in pairs if flag == "--ignore"]
+        folders = [repository / word for flag, word in pairs if flag != "--ignore" and word.startswith("tests")]
+        marks = [word for flag, word in pairs if flag == "-m"][-1]
+        for file in (file for folder in folders for file in folder.rglob("test_*.py")):
+            if not any(file.is_relative_to(folder) for folder in ignored):
+                selected[words[0], marks, str(file)] += 1
+    return selected
+
+
+def test_the_jobs_on_github_run_each_test_once(repository: Path) -> None:
+    """Together, their targets are those of `.ci/run`."""
+    workflow = yaml.safe_load((repository / ".github/workflows/ci.yml").read_text())
+    targets = " ".join(workflow["jobs"]["test"]["strategy"]["matrix"]["targets"]).split()
+    assert {"verify", "test-wheel"} <= set(targets)
+    in_jobs = selected_tests(repository, commands_of_tests(repository, *targets))
+    in_make_test = selected_tests(repository, commands_of_tests(repository, "test-rust", "test-python", "test-wire"))
+    assert len(in_make_test) > 300
+    assert in_jobs == in_make_test
