@@ -124,7 +124,7 @@ class ForkServer:
         with self._lock:
             if self._process is None:
                 # -P: modules of this folder must not hide others.
-                command = [Path(self._program).with_name("python"), "-P", __file__]
+                command = [str(Path(self._program).with_name("python")), "-P", __file__]
                 self._process = subprocess.Popen(
                     command, stdin=self._other_end.fileno(), stdout=subprocess.PIPE, env=self._environment
                 )
