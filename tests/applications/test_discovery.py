@@ -115,3 +115,10 @@ def test_a_source_may_replace_a_task(apps: Path) -> None:
     write(apps, {"shop.py": CLEANUP.format(name="cleanup") + "\n    import carts"})
     with lh_work(apps, "shop.py") as work:
         assert "shop.cleanup replaces carts.cleanup" in work.log.read_text()
+
+
+def test_a_module_with_two_names_is_no_namesake(tmp_path: Path) -> None:
+    """09/E-2502."""
+    jobs = "import carts\nfrom shop.carts import cleanup"
+    write(tmp_path, {"shop/__init__.py": "", "shop/carts.py": CLEANUP.format(name="cleanup"), "shop/jobs.py": jobs})
+    subprocess.run([LH, "deploy", "shop/jobs.py"], cwd=tmp_path, check=True, timeout=SECONDS)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import sysconfig
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from pathlib import Path
@@ -37,7 +38,7 @@ def add_decorated_tasks(deployment: Deployment, values: Iterable[object], listed
         if task is None or task.name in listed or any(value is function for function in listed.values()):
             continue
         known = deployment.tasks.setdefault(task.name, discovery.with_decorators(value))
-        if discovery.location(known) != discovery.location(task):
+        if not _is_same(known, task):
             raise CliError(_both_named(known, task))
 
 
@@ -45,7 +46,7 @@ def require_no_namesakes(module: ModuleType, deployment: Deployment, listed: Col
     """Raises CliError if a job or a run of one function would execute another one with the same name (09/E-2502)."""
     for other in _definitions_of_import.get(module, ()):
         served = _served_under_name(deployment, other)
-        if served is None or discovery.location(served) == discovery.location(other):
+        if served is None or _is_same(served, other):
             continue
         is_chosen = served.__module__ == module.__name__ or served.name in listed
         is_declaration = any(getattr(definition, "is_external", False) for definition in (served, other))
@@ -64,7 +65,7 @@ def omissions(module: ModuleType, deployment: Deployment, listed: Mapping[str, A
         served = _served_under_name(deployment, definition)
         if served is None:
             left_out.append(definition)
-        elif discovery.location(served) != discovery.location(definition):
+        elif not _is_same(served, definition):
             yield f"{discovery.location(served)} replaces {discovery.location(definition)}, which has the same name"
         elif discovery.task_below(value) is served:
             yield (
@@ -89,9 +90,17 @@ def _served_under_name(deployment: Deployment, definition: Definition) -> Defini
     return task
 
 
+def _is_same(first: Definition, second: Definition) -> bool:
+    """Compares files, because a program may import one both by its bare name and as a part of its package."""
+    return first.__qualname__ == second.__qualname__ and _file_of(first) == _file_of(second)
+
+
+def _file_of(definition: Definition) -> Path:
+    return Path(getattr(sys.modules.get(definition.__module__), "__file__", None) or definition.__module__).resolve()
+
+
 def _is_installed(definition: Definition) -> bool:
-    code = getattr(definition.function, "__code__", None)
-    return code is None or Path(code.co_filename).is_relative_to(sysconfig.get_path("purelib"))
+    return _file_of(definition).is_relative_to(Path(sysconfig.get_path("purelib")).resolve())
 
 
 def _both_named(first: Definition, second: Definition) -> str:

@@ -122,11 +122,6 @@ class Delivery:
             raise outage
         return True
 
-    def close(self) -> None:
-        """Closes its connections. A later call opens new ones."""
-        self._after_commit.connection.close()
-        self._in_worker.connection.close()
-
 
 def _send_rows(sender: Sender, table: Table, rows: Sequence[Row], offload: Offload) -> Exception | None:
     """Deletes the rows that the server has accepted, and marks those that it has refused. Returns an outage."""

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import argparse
 import os
+import site
 import sys
+import sysconfig
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Any
 
 from django.core.management.base import BaseCommand, CommandError
@@ -58,7 +61,11 @@ def _export_settings() -> None:
     # With a host and a port, `lh` does not use the context that its user has chosen for other work.
     for name, value in ({API_HOST: "localhost", API_PORT: "2023"} | program_defaults()).items():
         os.environ.setdefault(name, value)
-    os.environ["PYTHONPATH"] = os.pathsep.join(os.path.abspath(folder) for folder in sys.path)
+    # Python's own folders would break any other Python that a task starts.
+    libraries = [sysconfig.get_path("stdlib"), *site.getsitepackages(), site.getusersitepackages()]
+    folders = [Path(folder).absolute() for folder in sys.path if os.path.isdir(folder or ".")]
+    own_folders = [folder for folder in folders if not any(map(folder.is_relative_to, libraries))]
+    os.environ["PYTHONPATH"] = os.pathsep.join(map(str, own_folders))
 
 
 def _for_project(words: list[str]) -> list[str]:
