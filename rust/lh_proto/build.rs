@@ -11,8 +11,8 @@ use protox::prost_reflect::prost_types::{
 /// its workflow (`python/littlehorse/worker/step_workers.py`), and reads give a NodeRun an `lhadmin.StepContext`,
 /// and a WfRun an `lhadmin.RunOutcome`. `lhadmin.EarlyActivation` describes the fields 1060, and
 /// `worker_fit.proto` the fields 1095. `retry_extensions.proto` describes the fields 1145 and 1146.
-/// The field 1163 is an `lhadmin.ScheduledTime`.
-const ADDED_FIELDS: [(&str, &str, i32, Type); 19] = [
+/// The field 1163 is an `lhadmin.ScheduledTime`, and the field 1260 an `lhadmin.RunTitle`.
+const ADDED_FIELDS: [(&str, &str, i32, Type); 20] = [
     ("ScheduledTask", "traceparent", 1000, Type::String),
     ("ScheduledTask", "tracestate", 1001, Type::String),
     ("ScheduledTask", "expected_schemas", 1095, Type::String),
@@ -32,6 +32,7 @@ const ADDED_FIELDS: [(&str, &str, i32, Type); 19] = [
     ("TaskRun", "next_attempt_ms", 1145, Type::Int64),
     ("NodeRun", "step_context", 1000, Type::Bytes),
     ("WfRun", "outcome", 1000, Type::Bytes),
+    ("WfRun", "title", 1260, Type::Bytes),
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -13,6 +13,7 @@ use crate::{
         Run, TreeRecord,
         encoding::{archived_parts, record},
         events::names,
+        history::title,
         milliseconds, task_run_ref,
     },
     state::CorruptRecord,
@@ -136,6 +137,9 @@ pub fn of_run(run: &Run) -> BTreeMap<Vec<u8>, Vec<u8>> {
     let status = (run.wf_run.status).to_string();
     let components = [spec_id.name.as_str(), status.as_str()];
     entries.insert(key::index(&run.tenant, IndexKind::WfRun, &components, start_ms, &id_text), value.clone());
+    for term in run.history.title.iter().flat_map(title::terms) {
+        entries.insert(key::index(&run.tenant, IndexKind::Title, &[&term], start_ms, &id_text), value.clone());
+    }
     if let Some(parent) = &id.parent_wf_run_id {
         let parent = key::path(parent).join("_");
         entries.insert(key::index(&run.tenant, IndexKind::Child, &[&parent], start_ms, &id_text), value);
@@ -316,10 +320,8 @@ fn of_variable(run: &Run, variable: &pb::Variable, entries: &mut BTreeMap<Vec<u8
                 items.iter().filter_map(json_text).for_each(|text| add(&id.name, text));
             }
             for index in &definition.json_indexes {
-                let path = index.field_path.strip_prefix('$').unwrap_or(&index.field_path);
-                let keys: Vec<&str> = path.split('.').filter(|key| !key.is_empty()).collect();
                 let name = format!("{}_{}", id.name, index.field_path);
-                visit_leaves(&json, &keys, &mut |leaf| {
+                visit_field(&json, &index.field_path, &mut |leaf| {
                     if let Some(text) = json_text(leaf) {
                         add(&name, text);
                     }
@@ -360,6 +362,13 @@ fn json_text(json: &serde_json::Value) -> Option<String> {
         },
         _ => None,
     }
+}
+
+/// Visits the values of a searchable field, whose path has the form `$.customer.email`.
+pub(crate) fn visit_field(json: &serde_json::Value, path: &str, visit: &mut impl FnMut(&serde_json::Value)) {
+    let path = path.strip_prefix('$').unwrap_or(path);
+    let keys: Vec<&str> = path.split('.').filter(|key| !key.is_empty()).collect();
+    visit_leaves(json, &keys, visit);
 }
 
 /// Visits the values under a path of keys. Lists add nothing to the path: every element is visited.

@@ -502,6 +502,8 @@ pub enum IndexKind {
     UserTaskRun = 30,
     /// ScheduledWfRuns: WfSpec name; time = created.
     ScheduledWfRun = 60,
+    /// WfRuns: one value of the title, with ASCII letters in lower case; time = start.
+    Title = 70,
 }
 
 /// Returns the prefix of the index entries with these text components.
@@ -523,16 +525,17 @@ fn index_before(tenant: &str, kind: IndexKind, components: &[&str], rest: usize)
 }
 
 impl IndexKind {
+    /// All kinds.
     #[rustfmt::skip]
-    const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::WfRun, Self::TaskRun, Self::Variable, Self::Child, Self::ExternalEventNode, Self::ExternalEvent,
-        Self::WorkflowEvent, Self::CorrelatedEvent, Self::UserTaskRun, Self::ScheduledWfRun,
+        Self::WorkflowEvent, Self::CorrelatedEvent, Self::UserTaskRun, Self::ScheduledWfRun, Self::Title,
     ];
 
     /// Returns the number of text components before the time in its keys.
     fn components(self) -> usize {
         match self {
-            Self::Child | Self::WorkflowEvent | Self::ScheduledWfRun => 1,
+            Self::Child | Self::WorkflowEvent | Self::ScheduledWfRun | Self::Title => 1,
             Self::WfRun | Self::TaskRun | Self::ExternalEventNode | Self::ExternalEvent | Self::CorrelatedEvent => 2,
             Self::Variable | Self::UserTaskRun => 3,
         }

@@ -27,22 +27,10 @@ fn meta_kind(kind: u8) -> PyResult<MetaKind> {
 }
 
 fn index_kind(kind: u8) -> PyResult<IndexKind> {
-    use IndexKind::*;
-    [
-        WfRun,
-        TaskRun,
-        Variable,
-        Child,
-        ExternalEventNode,
-        ExternalEvent,
-        WorkflowEvent,
-        UserTaskRun,
-        CorrelatedEvent,
-        ScheduledWfRun,
-    ]
-    .into_iter()
-    .find(|known| *known as u8 == kind)
-    .ok_or_else(|| PyValueError::new_err(format!("there is no index of kind {kind}")))
+    IndexKind::ALL
+        .into_iter()
+        .find(|known| *known as u8 == kind)
+        .ok_or_else(|| PyValueError::new_err(format!("there is no index of kind {kind}")))
 }
 
 /// Returns all RPCs of the contract: name and "hot", "cold" or "unimplemented".

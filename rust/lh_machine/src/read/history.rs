@@ -4,7 +4,7 @@ use prost::Message;
 
 use super::{
     FetchedRecords, ReadInterrupt, rescue_plan,
-    view::{corrupt, latest_value, not_found},
+    view::{decode_run, latest_value, not_found},
 };
 use crate::{
     State, admin,
@@ -12,7 +12,7 @@ use crate::{
     extensions::WORKFLOW_FRAMES,
     internal::{CorrectedTask, FailureCause, RunHistory, ThreadState, VariableChange},
     key, pb,
-    run::{Run, activation::unfinished_events, encoding::record, history::taken_over_by, timestamp},
+    run::{Run, activation::unfinished_events, history::taken_over_by, timestamp},
     trace,
     value::{self, mask},
 };
@@ -57,10 +57,12 @@ fn stored_history(
         None => Err(ReadInterrupt::Fetch(vec![run_key])),
         Some(None) => of_key(None, Vec::new()),
         Some(Some(value)) => {
-            let record = record::decode(&value).map_err(corrupt)?;
+            let record = decode_run(&value)?;
             let entrypoint = record.threads.iter().find(|thread| thread.number == 0);
-            let history = public_history(&record.history.unwrap_or_default(), record.variables.iter(), entrypoint);
-            of_key(record.wf_run.map(|wf_run| (history, wf_run.status())), key_runs::ids(&record.children))
+            let empty = RunHistory::default();
+            let history =
+                public_history(record.history.as_ref().unwrap_or(&empty), record.variables.iter(), entrypoint);
+            of_key(record.wf_run.as_ref().map(|wf_run| (history, wf_run.status())), key_runs::ids(&record.children))
         }
     }
 }

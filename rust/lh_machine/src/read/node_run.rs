@@ -13,16 +13,21 @@ use crate::{
     pb::{
         self, LhStatus,
         node_run::NodeType,
+        variable_value::Value,
         wait_for_threads_run::{WaitForThread, WaitingThreadStatus},
     },
-    run::is_terminal,
+    run::{NodeRunRef, history, is_terminal},
     value::mask,
 };
 
+/// The beginning of the output of a branch that has ended with an exception (03/E-1142).
+const RAISED_PREFIX: &str = "{\"$exception\"";
+/// Maximum size of such an output that a NodeRun shows, in bytes. Our workers shorten the text of the exception.
+const RAISED_BYTES_MAX: usize = 64 << 10;
+
 pub(super) fn public_node_run(view: &ReadView<'_>, record: internal::NodeRecord) -> pb::NodeRun {
-    let mut node_run = record.node_run.unwrap_or_default();
-    let call_path = record.step.map(|step| step.call_path).unwrap_or_default();
-    node_run.step_context = admin::StepContext { call_path, origin: origin(view, &node_run) }.encode_to_vec();
+    let step_context = step_context(view, &record).encode_to_vec();
+    let mut node_run = pb::NodeRun { step_context, ..record.node_run.unwrap_or_default() };
     let is_over = is_terminal(node_run.status());
     let errors = node_run.failures.iter_mut().map(|failure| &mut failure.message).chain(&mut node_run.error_message);
     errors.for_each(|error| view.mask_error(error));
@@ -40,6 +45,32 @@ pub(super) fn public_node_run(view: &ReadView<'_>, record: internal::NodeRecord)
         _ => {}
     }
     node_run
+}
+
+/// Returns what the NodeRun of a Python workflow has besides the fields of the contract (03/E-1140).
+fn step_context(view: &ReadView<'_>, record: &internal::NodeRecord) -> admin::StepContext {
+    let Some(node_run) = &record.node_run else { return admin::StepContext::default() };
+    let at = node_run.id.as_ref().map(|id| NodeRunRef::new(id.thread_run_number, id.position)).unwrap_or_default();
+    let step = record.step.as_deref();
+    admin::StepContext {
+        call_path: step.map(|step| step.call_path.clone()).unwrap_or_default(),
+        origin: origin(view, node_run),
+        branch: step.map_or(0, |step| step.branch),
+        operation: record.operation.as_ref().map_or(0, |operation| operation.number),
+        arrival: if view.has_activations() { history::arrival(at, record) } else { 0 },
+        call_trace: record.activation.as_ref().and_then(|activation| activation.call_trace.clone()),
+        raised: raised(view, node_run, at.thread),
+    }
+}
+
+/// Returns the output of a thread that has completed at this NodeRun with an exception in place of a result.
+fn raised(view: &ReadView<'_>, node_run: &pb::NodeRun, thread: i32) -> Option<pb::VariableValue> {
+    let is_exit = thread > 0 && matches!(node_run.node_type, Some(NodeType::Exit(_)));
+    let thread = is_exit.then(|| view.thread(thread)).flatten()?;
+    let Some(Value::JsonObj(output)) = &thread.output.as_ref()?.value else { return None };
+    let mut shown = (output.len() <= RAISED_BYTES_MAX && output.starts_with(RAISED_PREFIX)).then(|| thread.clone())?;
+    view.mask_thread(&mut shown);
+    shown.output
 }
 
 /// Returns where the failure began with which a run of a resumable WfSpec has ended at this NodeRun (03/E-1140).

@@ -1,6 +1,11 @@
 //! Provides the state of a run to reads: from memory if it is cached, else from its fetched record.
 
-use std::{borrow::Cow, cell::OnceCell, collections::BTreeMap};
+use std::{
+    borrow::Cow,
+    cell::{OnceCell, RefCell},
+    collections::BTreeMap,
+    rc::Rc,
+};
 
 use prost::Message;
 
@@ -73,6 +78,11 @@ impl<'a> ReadView<'a> {
         })
     }
 
+    /// Returns whether activations decide what the run does.
+    pub(super) fn has_activations(&self) -> bool {
+        self.history.is_some_and(|history| history.activations.is_some())
+    }
+
     /// Returns the ThreadRun with this number: active, archived or queued.
     pub(super) fn thread(&self, number: i32) -> Option<&pb::ThreadRun> {
         let threads = self.threads.get_or_init(|| {
@@ -93,6 +103,7 @@ impl<'a> ReadView<'a> {
         let mut wf_run = self.wf_run.clone();
         wf_run.thread_runs.iter_mut().for_each(|thread| self.mask_thread(thread));
         add_outcome(&mut wf_run, self.outcome, self.history, self.variables.iter().copied());
+        add_title(&mut wf_run, self.history);
         wf_run
     }
 
@@ -136,6 +147,10 @@ fn add_outcome<'a>(
     wf_run.outcome = outcome.encode_to_vec();
 }
 
+fn add_title(wf_run: &mut pb::WfRun, history: Option<&internal::RunHistory>) {
+    wf_run.title = history.and_then(|history| history.title.as_ref()).map(Message::encode_to_vec).unwrap_or_default();
+}
+
 /// Masks the values of masked variables that an error message quotes.
 pub(crate) fn mask_error<'a>(variables: impl Iterator<Item = &'a pb::Variable>, error: &mut String) {
     for value in variables.filter(|variable| variable.masked).filter_map(|masked| masked.value.as_ref()) {
@@ -154,6 +169,7 @@ pub(crate) fn public_wf_run(run: &Run, machine_version: MachineVersion) -> pb::W
     }
     let outcome = run.threads.get(&0).and_then(|thread| thread.outcome.as_deref());
     add_outcome(&mut wf_run, outcome, Some(&run.history), run.variables.values());
+    add_title(&mut wf_run, Some(&run.history));
     wf_run
 }
 
@@ -213,11 +229,34 @@ pub(super) fn with_any_run<T>(
         None => Err(ReadInterrupt::Fetch(vec![run_key])),
         Some(None) => Err(not_found("WfRun", &key::path(id).join("_"))),
         Some(Some(value)) => {
-            let record = record::decode(&value).map_err(corrupt)?;
+            let record = decode_run(&value)?;
             let view = ReadView::of_record(state, &record);
             see(view.ok_or_else(|| not_found("WfRun", &key::path(id).join("_")))?)
         }
     }
+}
+
+/// Size of a record from which its decoded form is kept for the next read, in bytes.
+const KEPT_RECORD_BYTES_MIN: usize = 16 << 10;
+
+thread_local! {
+    /// The large record that this thread has decoded last, with its stored form.
+    static KEPT_RECORD: RefCell<Option<(Vec<u8>, Rc<internal::RunRecord>)>> = const { RefCell::new(None) };
+}
+
+/// Decodes the record of a run. A run with many threads has a large record and many pages of steps, each of which needs
+/// that record several times. Without the kept one, listing its steps would take quadratic time on the shard's thread.
+pub(super) fn decode_run(value: &[u8]) -> Result<Rc<internal::RunRecord>, ReadInterrupt> {
+    KEPT_RECORD.with_borrow_mut(|kept| {
+        if let Some((_, record)) = kept.as_ref().filter(|(stored, _)| stored == value) {
+            return Ok(Rc::clone(record));
+        }
+        let record = Rc::new(record::decode(value).map_err(corrupt)?);
+        if value.len() >= KEPT_RECORD_BYTES_MIN {
+            *kept = Some((value.to_vec(), Rc::clone(&record)));
+        }
+        Ok(record)
+    })
 }
 
 /// Returns the contents of a record that is no run, e.g. that of a schedule; `None` = there is none. Interrupts with

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
-    Run, StoreState, TrackedMap, TreeRecord, VariableRef, activation, advance, id_digest, scope::RunScope,
+    Run, StoreState, TrackedMap, TreeRecord, VariableRef, activation, advance, history, id_digest, scope::RunScope,
     thread_limit, timestamp,
 };
 use crate::{
@@ -171,6 +171,10 @@ pub(super) fn activate_thread(
     let awaits_cancellation =
         parent.and_then(|parent| run.threads.get(&parent)).is_some_and(|it| it.awaits_cancellation);
     run.threads.insert(number, internal::ThreadState { number, awaits_cancellation, ..Default::default() });
+    if number == 0 && context.machine_version.describes_runs() {
+        history::inputs::begin(run);
+        history::title::begin(run);
+    }
     if number == 0 && run.spec.is_resumable && context.machine_version.knows_activations() {
         activation::begin(run);
     }

@@ -290,6 +290,12 @@ impl MachineVersion {
         self.0 >= 17
     }
 
+    /// Returns whether a new run keeps its original input and a title, and whether activations keep their logs and
+    /// their call traces. Before version 18, nothing of that was stored (03/E-2600, E-2601, E-2605; 07/E-2610).
+    pub fn describes_runs(self) -> bool {
+        self.0 >= 18
+    }
+
     /// Returns whether a worker can decline a task. Before version 12, it could only fail the attempt (04/E-1300).
     pub fn knows_misfits(self) -> bool {
         self.0 >= 12

@@ -78,7 +78,7 @@ impl CommandBehavior for internal::RerunWfRun {
         let mut run = Box::new(state.bind(&new_key, record, 0).map_err(|error| damaged(error.0))?);
         run.stored = StoreState::default();
         (run.reported_status, run.history.incarnation) = (None, incarnation);
-        run.history.scheduled.clone_from(&old.history.scheduled);
+        inherit_start(&mut run, old, version);
         if has_failed(old) {
             scheduled_wf_run::report_rerun(state, old, &new_id, effects);
         }
@@ -119,6 +119,15 @@ impl CommandBehavior for internal::RerunWfRun {
         let related_runs = context.related_runs;
         state.put_back(run, related_runs);
         Ok(reply)
+    }
+}
+
+/// Gives a rerun what its original knows about its start: the schedule and the input.
+fn inherit_start(run: &mut Run, old: &Run, version: MachineVersion) {
+    run.history.scheduled.clone_from(&old.history.scheduled);
+    if version.describes_runs() {
+        run.history.original_inputs.clone_from(&old.history.original_inputs);
+        history::title::begin(run);
     }
 }
 

@@ -18,11 +18,17 @@ use crate::{
         task_run_ref::is_open, timestamp,
     },
     state::Context,
-    value,
+    value::{self, mask::Secrets, truncate::truncate_middle},
 };
 
 /// Maximum length of the id of a state, in bytes.
 const STATE_ID_BYTES_MAX: usize = 64;
+
+/// Maximum size of the log of an activation, in bytes. Our workers keep that of any attempt below it.
+const LOG_BYTES_MAX: usize = 64 << 10;
+
+/// Maximum size of a call trace, in bytes, which suffices for 100,000 branches. Pages can do without a larger one.
+const CALL_TRACE_BYTES_MAX: usize = 2 << 20;
 
 /// Stores the output that a worker has reported for an activation, until its thread takes the next step.
 ///
@@ -53,6 +59,10 @@ pub fn accept(
     if !version.passes_unfinished_events() {
         result.steps.iter_mut().flat_map(|step| &mut step.unread).for_each(|unread| unread.event.clear());
     }
+    if !version.describes_runs() {
+        (result.log, result.call_trace) = (String::new(), None);
+    }
+    result.call_trace.take_if(|trace| trace.len() > CALL_TRACE_BYTES_MAX);
     let rows = result.change.as_mut().map(|change| std::mem::take(&mut change.rows));
     if let Some(record) = run.nodes.get_mut(&node_ref).and_then(|record| record.activation.as_deref_mut()) {
         record.parts.extend(rows.map(|rows| value::of(Value::Bytes(rows))));
@@ -146,8 +156,11 @@ fn finish(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
     if let Some(failure) = result.as_ref().and_then(|it| it.failure.as_ref()).filter(|_| !activation.is_outdated) {
         retries::void_earlier_failures(run, failure);
     }
-    let result = result.filter(|_| !activation.is_outdated && !retries::has_void(run, activation.outcomes as usize));
+    let mut result =
+        result.filter(|_| !activation.is_outdated && !retries::has_void(run, activation.outcomes as usize));
     let assignments = result.as_ref().map(|result| result.assignments.clone()).unwrap_or_default();
+    let log = result.as_mut().map(|result| std::mem::take(&mut result.log)).unwrap_or_default();
+    activation.call_trace = result.as_mut().and_then(|result| result.call_trace.take());
     let arrivals_before = run.history.arrivals;
     let is_committed = match result {
         None => {
@@ -157,6 +170,9 @@ fn finish(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
         Some(result) if activation.is_migration => migration::finish(run, node_ref, *activation, result, context),
         Some(result) => apply(run, node_ref, *activation, result, context),
     };
+    if !log.is_empty() {
+        store_log(run, node_ref, log);
+    }
     steps::end(run, SPARE_BRANCH, context);
     rerun::record_decision(
         run,
@@ -164,6 +180,21 @@ fn finish(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
         Decision { arrivals_before, assignments, ..Default::default() },
         is_committed,
     );
+}
+
+/// Makes what the workflow has logged the log of the activation's attempt, without the masked variables (03/E-2605).
+fn store_log(run: &mut Run, node_ref: NodeRunRef, mut log: String) {
+    let mut secrets = Secrets::default();
+    for variable in run.variables.values() {
+        variable.value.iter().for_each(|value| secrets.add(value, variable.masked));
+    }
+    secrets.mask_in(&mut log);
+    let log = truncate_middle(&log, LOG_BYTES_MAX).unwrap_or(log);
+    run.add_grown_bytes(log.len());
+    let task_run = run.nodes.get_mut(&node_ref).and_then(|record| record.task_run.as_mut());
+    if let Some(attempt) = task_run.and_then(|task_run| task_run.attempts.last_mut()) {
+        attempt.log_output = Some(value::of(Value::Str(log)));
+    }
 }
 
 /// Applies the result of an activation. Returns false if it fails the run.

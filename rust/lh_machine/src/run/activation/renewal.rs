@@ -102,6 +102,10 @@ pub fn next_generation(mut old: Box<Run>, renewal: Renewal, context: &mut Contex
     let entrypoint = (&spec, spec.wf_spec.entrypoint_thread_name.as_str());
     start::start_thread(&mut run, entrypoint, pb::ThreadType::Entrypoint, None, request.variables, context);
     masking::mask_inputs(&mut run, 0, &command.masked_inputs, context);
+    if old.history.title.is_none() {
+        // The run keeps its start time, and searches expect no title before that of machine version 18 (07/E-2612).
+        run.history.title = None;
+    }
     run.threads.entry(0).or_default().limits = old.threads.get_mut(&0).and_then(|thread| thread.limits.take());
     if let Some(failure) = old.history.cancellation.take() {
         cancellation::cancel(&mut run, *failure, context);

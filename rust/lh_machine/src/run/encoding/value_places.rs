@@ -32,6 +32,7 @@ pub enum MessageKind {
     UserTaskState,
     Reminder,
     RunHistory,
+    OriginalInputs,
     EndedChild,
     VariableChange,
     Activations,
@@ -44,8 +45,8 @@ pub enum MessageKind {
 }
 
 use MessageKind::{
-    Activations, ChildRun, EndedChild, MapIn, NodeRecord, NodeRun, PendingOutcome, PostedEvent, Reminder,
-    RunChildWfNodeRun, RunHistory, RunRecord, Savepoint, TaskAttempt, TaskRun, ThreadState, UserTaskEntry,
+    Activations, ChildRun, EndedChild, MapIn, NodeRecord, NodeRun, OriginalInputs, PendingOutcome, PostedEvent,
+    Reminder, RunChildWfNodeRun, RunHistory, RunRecord, Savepoint, TaskAttempt, TaskRun, ThreadState, UserTaskEntry,
     UserTaskEvent, UserTaskRun, UserTaskState, Value, ValueIn, VariableChange, WfRun, WorkflowEvent,
 };
 
@@ -73,6 +74,7 @@ impl MessageKind {
             (RunRecord, 21) => WorkflowEvent,
             (RunRecord, 110) => RunHistory,
             (RunHistory, 7) => EndedChild,
+            (RunHistory, 260) => OriginalInputs,
             (RunHistory, 17) => Activations,
             (Activations, 11) => Savepoint,
             (Activations, 136) => UserTaskEntry,
@@ -96,7 +98,7 @@ impl MessageKind {
             // An ActivationRecord.
             (NodeRecord, 115) => ValueIn(5),
             // A VariableBefore.
-            (NodeRecord, 111) => ValueIn(3),
+            (NodeRecord, 111) | (OriginalInputs, 2) => ValueIn(3),
             (NodeRun, 24) => RunChildWfNodeRun,
             (RunChildWfNodeRun, 2) | (UserTaskRun, 6) => MAP_ENTRY,
             (UserTaskRun, 8) => UserTaskEvent,

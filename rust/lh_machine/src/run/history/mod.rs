@@ -4,11 +4,13 @@
 //! A NodeRun has the values that were overwritten when its thread left it. Changes by clients and by child runs are in
 //! a list of the run.
 
+pub mod inputs;
 pub mod moment;
 mod open_nodes;
 pub(super) mod outcome;
 pub mod rename;
 pub(crate) mod rerun_start;
+pub mod title;
 
 use super::{NodeRunRef, Run, VariableRef, related_runs};
 use crate::{
@@ -73,6 +75,14 @@ pub(super) fn record_write(
     (before, correction): (pb::VariableValue, Option<pb::VariableValue>),
     now_ms: i64,
 ) {
+    if variable.thread == 0 {
+        inputs::record_write(run, &variable.name, &before);
+        // An input that the workflow overwrites stays in the title, unless it is searchable or has become masked.
+        let is_masked = run.variables.get(&variable).is_some_and(|written| written.masked);
+        if is_masked || correction.is_some() || run.spec.indexed_variables.contains_key(&variable.name) {
+            title::update(run, &variable.name);
+        }
+    }
     let VariableRef { thread: thread_run_number, name } = variable;
     let mut change = VariableChange { thread_run_number, name, before: Some(before), ..Default::default() };
     match writer {

@@ -63,7 +63,8 @@ pub fn observe(
     nodes: BTreeMap<NodeRunRef, NodeRecord>,
     step: NodeRunRef,
 ) -> Result<admin::WfRunMoment, String> {
-    let builder = Builder::new(run, nodes, step)?;
+    let builder =
+        if step == NodeRunRef::default() { Builder::at_start(run, nodes) } else { Builder::new(run, nodes, step)? };
     let (variables, unknown_variables) = builder.variables();
     let open = builder.threads.iter().filter(|(_, (_, has_ended))| !has_ended);
     let places = open.map(|(number, (last, _))| {
@@ -105,6 +106,11 @@ impl<'a> Builder<'a> {
             builder.threads.extend(place);
         }
         Ok(builder)
+    }
+
+    /// Creates the builder of the moment before the first NodeRun, which can be observed, but not restored.
+    fn at_start(run: &'a Run, nodes: BTreeMap<NodeRunRef, NodeRecord>) -> Self {
+        Self { run, nodes, step: NodeRunRef::default(), arrival: 1, arrival_ms: 0, threads: [(0, (0, false))].into() }
     }
 
     fn place_of(&self, thread: &pb::ThreadRun) -> Option<(i32, (i32, bool))> {

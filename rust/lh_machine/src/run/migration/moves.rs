@@ -204,6 +204,7 @@ pub(super) fn switch_version(
     if number == 0 {
         run.wf_run.old_wf_spec_versions.extend(old);
         run.wf_run.wf_spec_id = Some(destination.id.clone());
+        crate::run::history::inputs::keep_defaults(run);
         // Index entries with unchanged keys contain the version.
         run.stored.rewrites_index = true;
     }

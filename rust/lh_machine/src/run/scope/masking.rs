@@ -22,6 +22,9 @@ pub fn mask_inputs(run: &mut Run, thread: i32, names: &[String], context: &Conte
             }
         } else if let Some(variable) = run.variables.get_mut(&VariableRef::new(thread, name)) {
             variable.masked = true;
+            if thread == 0 {
+                crate::run::history::title::update(run, name);
+            }
         }
     }
 }
