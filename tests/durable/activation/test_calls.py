@@ -14,7 +14,7 @@ from littlehorse.durable.deploying.deployment import Deployment
 from tests.durable.activation.test_early import config_of
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess
 
-CALLS_PER_ORDER_MAX = 950
+CALLS_PER_ORDER_MAX = 960
 ORDERS = 30
 
 

@@ -18,12 +18,15 @@ import time
 from collections.abc import Sequence
 from inspect import Parameter
 
+import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult
 from littlehorse.definitions.spec_extensions import RAISE, RETURN_NODE
 from littlehorse.durable.activation import failures
 from littlehorse.durable.activation.borders import raise_conversion_fault, validate_inputs
+from littlehorse.durable.activation.call_trace import call_trace
 from littlehorse.durable.activation.host import RunHost
 from littlehorse.durable.activation.live import MissingVariable
+from littlehorse.durable.activation.log import WorkflowLogger
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.outcomes import Delivery
 from littlehorse.durable.activation.run_state import RESULT_BYTES_MAX, RunState
@@ -44,6 +47,7 @@ from littlehorse.model import VariableValue
 from littlehorse.model.wf_spec_pb2 import Node
 from littlehorse.values.converter.type_hints import json_value
 from littlehorse.worker.calling.activations import CannotExecute
+from littlehorse.worker.calling.task_log import thread_log
 
 COMPARED_ROWS_MAX = 200
 """Number of rows up to which the heap compares all of them after an activation, so that nothing is tracked."""
@@ -54,19 +58,29 @@ _INSPECTED_MAX = 64
 _log = logging.getLogger("littlehorse.workflow")
 
 
-def activate(state: RunState, request: ActivationRequest, validated: Sequence[Parameter] = ()) -> ActivationResult:
+def activate(
+    state: RunState,
+    request: ActivationRequest,
+    validated: Sequence[Parameter] = (),
+    logger: WorkflowLogger | None = None,
+) -> ActivationResult:
     """Executes an activation in the current thread. Unless the result has a change, the state must be discarded.
 
-    `validated` has the parameters whose validators the inputs must pass first.
+    `validated` has the parameters whose validators the inputs must pass first. Without a `logger`, the result has
+    no log.
     """
     scope.reset()
     set_recording(len(state.heap) > COMPARED_ROWS_MAX)
     activation = _Activation(state, request)
+    thread_log.taker = logger
     try:
         result = contextvars.copy_context().run(activation.run, validated)
     finally:
+        thread_log.taker = None
         set_recording(False)
         scope.reset()
+    if (log := activation.host.log) is not None:
+        result.log = log.text(settings.LOG_MAX_BYTES)
     if activation.own_error is not None:
         log_failure(activation.own_error, fields_of(None) | {"wf_run_id": request.run_id.rpartition("_")[2]}, {})
     return result
@@ -85,7 +99,7 @@ class _Activation:
         self._program = state.program
         self._loop = state.loop
         self._masks = Masks(state.program, state.notes)
-        self._host = RunHost(state.program, request, self._masks)
+        self.host = RunHost(state.program, request, self._masks)
         self._variables = Variables(state, self._masks)
         self._shortcuts = Shortcuts(state, request, self._variables, self._masks)
         self._delivery = Delivery(state, request, self._masks)
@@ -93,7 +107,7 @@ class _Activation:
         """The exception of the workflow's own code that ends the run in ERROR."""
 
     def _enter(self) -> None:
-        scope.host = self._host
+        scope.host = self.host
         scope.loop = self._loop
         now_ms = self._request.now_ms
         scope.now = (now_ms if now_ms >= self._state.notes.get("clock", 0) else self._state.time_of(now_ms)) / 1000
@@ -141,6 +155,7 @@ class _Activation:
             result = self._ended(main)
         else:
             result = self._suspended(main)
+        result.call_trace = call_trace(self._program) if scope.starts or scope.begun else b""
         if result.ByteSize() > RESULT_BYTES_MAX:
             raise Fault(
                 "The compressed variables of this run and the arguments of the calls that start here take more than "
@@ -153,7 +168,7 @@ class _Activation:
                 scope.assignments
             )  # a rerun from a step of another branch repeats this activation
         # A rescue needs a savepoint after a timeout, and after an event that the workflow could not read.
-        if self._host.has_unreadable_event or (delivery.repairs is not None and delivery.repairs.has_timed_out):
+        if self.host.has_unreadable_event or (delivery.repairs is not None and delivery.repairs.has_timed_out):
             result.has_timed_out = True
         return result
 
@@ -224,7 +239,7 @@ class _Activation:
         frames = [frame for task in self._loop.tasks.values() for frame in frames_of(task) if self._program.site(frame)]
         lines: dict[str, None] = {}
         for frame in frames[:_INSPECTED_MAX]:
-            traceback = self._host.traceback(frame.step.__code__, frame.pc or 0, None)
+            traceback = self.host.traceback(frame.step.__code__, frame.pc or 0, None)
             lines.update((f"{file}:{line}", None) for file, line, _ in tracebacks.entries_of(traceback))
         text = f"waits at {', '.join(lines)} for something that no branch can do any more"
         if main.done():

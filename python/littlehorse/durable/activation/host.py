@@ -25,6 +25,7 @@ from littlehorse.values.passing.contents import read_data
 from littlehorse.values.readers.schema_values import screened
 from littlehorse.values.schemas import schema_of
 from littlehorse.worker.calling.masked_texts import MASK
+from littlehorse.worker.calling.task_log import TaskLog
 
 
 class RunHost:
@@ -40,6 +41,8 @@ class RunHost:
         self.received: list[tuple[int, Any]] = []
         self.masked_answers: list[Any] = []
         self.has_unreadable_event = False
+        self.log: TaskLog | None = None
+        """What the workflow has logged in this activation, if anything."""
 
     @property
     def run_id(self) -> str:

@@ -171,6 +171,14 @@ class Masks:
         results = self._flows["results"]
         return RESULT in self._declared or self._hides(results.get(str(scope.return_line), results[""]), value)
 
+    def hides_text(self, lines: Iterable[str], text: str) -> bool:
+        """Returns whether a logged text is masked. `lines` has the running ones as FILE:LINE, the innermost first."""
+        return self._hides(next((self._flows["lines"][it] for it in lines if it in self._flows["lines"]), None), text)
+
+    def is_in_source(self, text: str) -> bool:
+        """Returns whether the code of the workflow has a text, which is then no secret."""
+        return self._program.mentions(text)
+
     def hides_error(self, error: BaseException) -> bool:
         """Returns whether an exception is masked: if the line that has raised it computes with a masked value."""
         if isinstance(error, BaseExceptionGroup) and any(map(self.hides_error, error.exceptions)):

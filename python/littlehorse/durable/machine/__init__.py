@@ -9,6 +9,7 @@
 | `futures.py`, `loop.py` | asyncio's futures, tasks and event loop |
 | `operations.py` | calls that the server executes |
 | `failures.py` | describes an exception as the failure that ends a run |
+| `starts.py` | notes where branches start, for the tree of calls |
 | `copies.py` | what stands for an object of a task in the attributes of its exception |
 | `clock.py` | the time and the random numbers of a run |
 | `runtime.py` | the names by which frozen code and stored rows refer to all this |

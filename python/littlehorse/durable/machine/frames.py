@@ -84,9 +84,14 @@ class Frame(Tracked):
             stack.append(inner._entered())
         if inner is None or is_closing:
             _count_open_handlers(stack, 1)
+        if self.inner is None:
+            scope.begun.add(id(self))
+        stacks = scope.stacks
+        stacks.append(stack)
         try:
             suspension = _run(stack, value, error)
         finally:
+            stacks.pop()
             for frame in stack:
                 frame.is_running = False
         if stack[-1].inner is None:
@@ -259,6 +264,7 @@ def _delegate(stack: list[Frame], action: Action) -> BaseException | None:
         return error.with_traceback(None)
     while isinstance(inner := stack[-1].inner, _Delegate) and inner.pc is not None and not inner.is_running:
         stack.append(inner._entered())
+        scope.begun.add(id(inner))
     return None
 
 

@@ -10,6 +10,7 @@ from typing import Any
 
 from littlehorse.durable.machine.frames import Coroutine, Resumable, awaitable, throw
 from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.durable.machine.starts import note_start
 from littlehorse.durable.machine.tracking import Tracked, touch
 
 PENDING, CANCELLED, FINISHED = "pending", "cancelled", "finished"
@@ -149,6 +150,8 @@ class Task(Future):
         self.must_cancel = False
         self.cancels = 0
         self.node = ""
+        if scope.loop.main is not None:
+            note_start(self.branch)
         scope.ready.append((self, ()))
 
     def get_name(self) -> str:

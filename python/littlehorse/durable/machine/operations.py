@@ -9,6 +9,7 @@ from littlehorse.durable.direct import UNFINISHED_HANDLER
 from littlehorse.durable.machine.frames import Awaiting, Resumable, throw
 from littlehorse.durable.machine.futures import CANCELLED, FINISHED, PENDING, Future
 from littlehorse.durable.machine.scope import Fault, Request, scope
+from littlehorse.durable.machine.starts import note_start
 from littlehorse.durable.machine.tracking import T, Tracked, mark_changed, touch
 from littlehorse.durable.options import task_overrides, workflow_overrides
 
@@ -168,6 +169,7 @@ class Operation(Future):
         self.branch = self.number if branch is None else branch
         if branch is None:
             scope.moved[self.branch] = self
+            note_start(self.branch)
 
     def settle(self, state: str, value: Any, error: BaseException | None) -> None:
         """Ends it, and schedules its callbacks."""

@@ -12,9 +12,11 @@ if TYPE_CHECKING:
     from types import CodeType, TracebackType
 
     from littlehorse.connection.admin.schedule_options_pb2 import ScheduledTime
+    from littlehorse.durable.machine.frames import Frame
     from littlehorse.durable.machine.futures import Task
     from littlehorse.durable.machine.loop import Loop
     from littlehorse.durable.machine.operations import Call, Operation
+    from littlehorse.durable.machine.starts import Start
 
 
 class Fault(BaseException):
@@ -117,6 +119,12 @@ class Scope(threading.local):
     pinned: dict[tuple[str, int], Any]
     """Corrected variables, by their names and the numbers of the assignments that they replace."""
 
+    stacks: list[list[Frame]]
+    """The running frames. Each call of `Frame.resume` that has not returned has a list."""
+    begun: set[int]
+    """Ids of the frames that were called, or resumed after a `yield`, and that no entry of `starts` has yet."""
+    starts: list[Start]
+
     edited: dict[int, list[Any]]
     """See `tracking.Reads`."""
     generators: set[int]
@@ -133,19 +141,24 @@ class Scope(threading.local):
         """Forgets the previous activation."""
         own = vars(self)  # each access to an attribute would look the thread up again
         previous = own.copy()  # its objects may have finalizers, which need a complete scope
+        # It is complete first, because an allocation may start the garbage collector, and so a finalizer.
+        fresh: dict[str, object] = {
+            "ready": deque(),
+            "moved": {},
+            "cancelled": [],
+            "handlers": {},
+            "assignments": {},
+            "pinned": {},
+            "stacks": [],
+            "begun": set(),
+            "starts": [],
+            "edited": {},
+            "generators": set(),
+            "entered": {},
+            "paths": {},
+        }
         own.clear()
-        own.update(
-            ready=deque(),
-            moved={},
-            cancelled=[],
-            handlers={},
-            assignments={},
-            pinned={},
-            edited={},
-            generators=set(),
-            entered={},
-            paths={},
-        )
+        own.update(fresh)
         del previous
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Callable, Sequence
 from inspect import Parameter
 from typing import TYPE_CHECKING, Any
@@ -10,6 +11,7 @@ from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult
 from littlehorse.durable import compat
 from littlehorse.durable.activation.execution import activate
+from littlehorse.durable.activation.log import WorkflowLogger
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.migration.rows import migrate, refusal
@@ -29,12 +31,14 @@ if TYPE_CHECKING:
 class Activations:
     """Implements `ActivationFunction` for one workflow, in any of its versions.
 
-    `validated` has its parameters with validators, which the stored code does not have.
+    `validated` has its parameters with validators, which the stored code does not have. `package` is the one
+    that defines it.
     """
 
-    def __init__(self, own: OwnCode, validated: Sequence[Parameter] = ()) -> None:
+    def __init__(self, own: OwnCode, validated: Sequence[Parameter] = (), package: str = "") -> None:
         self.versions = Versions(own)
         self._validated = validated
+        self._logger_for = functools.cache(functools.partial(WorkflowLogger, package))
         self._previews = Previews()
 
     def execute(self, call: ActivationCall) -> bytes:
@@ -66,7 +70,9 @@ class Activations:
     ) -> ActivationResult:
         """Executes an activation, and keeps the state that it leaves."""
         validated = self._validated if version.has_own_code and not state.id else ()
-        result = call.in_hooks(activate, state, request, validated)
+        level = call.host.log_level
+        logger = None if level is None else self._logger_for(level)
+        result = call.in_hooks(activate, state, request, validated, logger)
         if state.is_program_changed:
             self.versions.forget(version)
         elif result.HasField("change"):
@@ -89,5 +95,6 @@ def step_functions(definition: WorkflowDefinition[..., Any], own: OwnCode) -> di
     """Returns the task function of a workflow by the name of its TaskDef. It also serves runs of earlier releases."""
     function = compat.step_function(definition)
     validated = list(filter(has_own_code, definition.signature.parameters.values()))
-    set_traits(function, TaskTraits(activations=Activations(own, validated)))
+    package = str(definition.function.__module__).partition(".")[0]
+    set_traits(function, TaskTraits(activations=Activations(own, validated, package)))
     return {compat.task_of_workflow(definition.name): function}

@@ -79,6 +79,7 @@ class ActivationHost:
         self.config = config
         self.tenant = config.tenant_id or "default"
         self.code_keys = config.code_keys
+        self.log_level = config.task_log_level
         self.servers = servers
         self.hooks = hooks
         self.loop = asyncio.get_running_loop()

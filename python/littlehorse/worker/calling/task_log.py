@@ -6,10 +6,11 @@ import asyncio
 import functools
 import logging
 import sysconfig
+import threading
 from collections.abc import Iterable
 from contextvars import ContextVar
 from datetime import datetime
-from typing import Any
+from typing import Any, Protocol
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.model import VarNameAndVal
@@ -20,7 +21,22 @@ from littlehorse.worker.reports import truncate_bytes
 current_log: ContextVar[TaskLog | None] = ContextVar("littlehorse_current_log", default=None)
 """The log that gets the records of the running code."""
 
-_FORMATTER = logging.Formatter("%(levelname)s %(message)s")
+FORMATTER = logging.Formatter("%(levelname)s %(message)s")
+
+
+class RecordTaker(Protocol):
+    """Anything that collects records."""
+
+    def add_record(self, record: logging.LogRecord) -> None:
+        """Adds a record, unless it belongs to other code."""
+
+
+class _ThreadLog(threading.local):
+    taker: RecordTaker | None = None
+
+
+thread_log = _ThreadLog()
+"""Has what gets the records of an activation. A workflow stores its context variables, so `current_log` cannot."""
 
 
 class TaskLog:
@@ -73,11 +89,11 @@ class TaskLog:
     def add_record(self, record: logging.LogRecord) -> None:
         """Adds a record of the task's own code. Those of libraries often have addresses with keys in them."""
         package = record.name.partition(".")[0]
-        is_own = package == self.package or not _is_of_library(record.pathname)
+        is_own = package == self.package or not is_of_library(record.pathname)
         if record.levelno >= self.level and is_own and package != "littlehorse":
             log = self._of_current_branch()
             try:
-                log.add(_FORMATTER.format(record))
+                log.add(FORMATTER.format(record))
             except Exception as error:  # as in any handler, arguments that do not fit must not fail the task
                 log.add(f"{record.levelname} The record of line {record.lineno} is invalid: {type(error).__name__}")
 
@@ -107,7 +123,8 @@ class TaskLog:
 
 
 @functools.lru_cache(maxsize=1024)
-def _is_of_library(file: str) -> bool:
+def is_of_library(file: str) -> bool:
+    """Returns whether a file is installed."""
     return "-packages" in file or file.startswith(sysconfig.get_path("stdlib"))
 
 
@@ -122,7 +139,7 @@ def collect_records() -> None:
     @functools.wraps(call_handlers)
     def call_and_collect(self: logging.Logger, record: logging.LogRecord) -> None:
         call_handlers(self, record)
-        if (log := current_log.get()) is not None:
+        if (log := thread_log.taker or current_log.get()) is not None:
             log.add_record(record)
 
     logging.Logger.callHandlers = call_and_collect  # type: ignore[method-assign]
