@@ -3,6 +3,7 @@
 | File | Adds |
 |---|---|
 | `limit_numbers` | the numbers of limits on tasks and runs |
+| `searchable_fields` | the names of the fields of records by which runs can be searched |
 | `spec_extensions` | the names by which a WfSpec requests the behaviour of a Python workflow |
 | `workflow_release` | the release of the program that registered a version |
 | `workflow_source` | the source from which a version was compiled |

@@ -380,7 +380,8 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
             release=None if release is None else checked_release(release, "release"),
         )
         code = inspect.unwrap(function).__code__
-        if unknown := sorted((masked - {RESULT} | self.options.searchable) - {*code.co_varnames, *code.co_cellvars}):
+        searched = {name.partition(".")[0] for name in self.options.searchable}
+        if unknown := sorted((masked - {RESULT} | searched) - {*code.co_varnames, *code.co_cellvars}):
             raise ValueError(f"{function_name(function)} has no parameter or variable {', '.join(unknown)}")
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R]:
@@ -586,7 +587,7 @@ def workflow(function: Any = None, /, **options: Unpack[_WorkflowArguments]) -> 
     Args:
         name: Name of the WfSpec; by default that of the function, with hyphens for underscores.
         masked: Parameters and variables whose values only workers may read, and "return" for the result.
-        searchable: Parameters and variables that runs can be searched by.
+        searchable: Parameters and variables that runs can be searched by, or their fields: "order.customer.email".
         retention: How long a run is kept after it ends, in seconds or as a timedelta; forever by default.
         limits: Limits on its runs, such as `Limit("one-each", by="customer", running=1)`.
         release: A number that increases with each release of the program, so that an older one cannot redeploy its

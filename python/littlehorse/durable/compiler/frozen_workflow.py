@@ -99,7 +99,7 @@ def _interface(
         types=stored_types(freezer, {name: annotations[name] for name in annotations if name in variables}),
         results=sorted(assigned_results(tree)),
         masked=sorted(definition.options.masked),
-        searchable=sorted(definition.options.searchable),
+        searchable=sorted({name.partition(".")[0] for name in definition.options.searchable}),
         main=freezer.entry,
     )
     # For any other parameter, the caller passes the default, since None is one of its values.

@@ -45,6 +45,7 @@ from littlehorse.durable.compiler.spec.guessed_types import guess_types
 from littlehorse.durable.compiler.spec.interfaces import DefinitionRequest, Interfaces
 from littlehorse.durable.compiler.spec.masked_defaults import hidden_defaults, masked_defaults, without_defaults
 from littlehorse.durable.compiler.spec.places import Places
+from littlehorse.durable.compiler.spec.searchable_fields import add_index
 from littlehorse.durable.compiler.spec.signatures import require_no_unset_fields, require_signature
 from littlehorse.durable.compiler.spec.source_map import map_source
 from littlehorse.durable.compiler.spec.variables import (
@@ -129,6 +130,7 @@ def _compile(definition: AnyWorkflow, may_expand: bool) -> CompiledWorkflow:
     interface = _final_interface(workflow, analysis, shortcuts)
     _complete_spec(workflow, analysis, graph, interfaces, masks, shortcuts)
     source = _source(workflow, analysis, graph, expansion)
+    source.form_descriptions.update(interfaces.form_descriptions())
     bundle = _bundle(workflow, interface, analysis.places, lowered, graph, interfaces, masks, shortcuts)
     graph.finish(bundle.header)
     live = {unit.entry: unit.variable for unit in freezer.units if unit.variable and unit.kind == "live"}
@@ -282,6 +284,12 @@ def _declare_variables(
             declared = local_definition(name, types.get(name, UNKNOWN), is_searchable)
         declared.searchable = is_searchable
         declared.var_def.type_def.masked |= name in options.masked
+        for field in sorted(field for field in options.searchable if field.startswith(f"{name}.")):
+            annotation = parameters[name].annotation if name in parameters else types.get(name, UNKNOWN)
+            try:
+                add_index(declared, field, annotation)
+            except ValueError as error:
+                workflow.freezer.refusals.add(f"{field} cannot be searchable: {error}", workflow.location)
         graph.thread.variable_defs.append(declared)
     # Those of shortcuts come last.
     graph.thread.variable_defs.sort(key=lambda declared: declared.var_def.name not in variables)

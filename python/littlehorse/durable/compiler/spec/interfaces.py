@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import dataclasses
+import inspect
 from collections.abc import Iterable, Mapping
 from typing import Any
 
@@ -126,6 +127,16 @@ class Interfaces:
             self._refuse(f"two different forms are named {name}: rename one of the classes", place)
         self._add(request)
         return name
+
+    def form_descriptions(self) -> dict[str, str]:
+        """Returns the docstrings of the classes of the forms, by the names of the forms (06/E-2620)."""
+        found = {}
+        for name, form in self._forms.items():
+            text = vars(form).get("__doc__") or ""
+            # A dataclass without a docstring gets its signature as one.
+            if text.strip() and not text.startswith(f"{form.__name__}("):
+                found[name] = inspect.cleandoc(text)
+        return found
 
     def schemas(self, workflow: AnyWorkflow, variables: Mapping[str, Annotation], decimals: Iterable[str]) -> Schema:
         """Returns the schemas of a workflow whose events and forms were added.
