@@ -69,7 +69,7 @@ def main() -> int:
         has_completed = asyncio.run(process_orders())
         for run in ("order-1", "order-2"):
             print(f"\n== lh runs describe {run}", flush=True)
-            subprocess.run([str(LH), "describe", "wf-run", run], check=True)
+            subprocess.run([str(LH), "runs", "describe", run], check=True)
     finally:
         server.terminate()
         server.wait(timeout=TIMEOUT_SECONDS)

@@ -109,7 +109,16 @@ class Log(logging.LoggerAdapter[logging.Logger]):
         fields: Mapping[str, Any] = self.extra or {}
         name, run, attempt = fields["task_def_name"], fields["wf_run_id"], fields["attempt_number"]
         if run is not None:
-            msg = f"Task {name} of run {run}, attempt {attempt}: {msg}"
+            subject = _title_of_queue(name) or f"Task {name}"
+            msg = f"{subject[0].upper()}{subject[1:]} of run {run}, attempt {attempt}: {msg}"
         elif name is not None:
-            msg = f"Worker of {name}{self._scope}: {msg}"
+            msg = f"Worker of {_title_of_queue(name) or name}{self._scope}: {msg}"
         return msg, {**kwargs, "extra": {**fields, **(kwargs.get("extra") or {})}}
+
+
+def _title_of_queue(task_def_name: str) -> str:
+    """Returns what people know a TaskDef as, if it executes the code of a workflow; otherwise nothing."""
+    if task_def_name == "python-step":
+        return "the built-in steps"
+    workflow = task_def_name.removesuffix("-python-step")
+    return "" if workflow == task_def_name else f"workflow {workflow}"

@@ -1,7 +1,8 @@
 """Takes pictures of every page, to be viewed one by one: `python -m tests.dashboard.gallery FOLDER [PART OF A NAME]`.
 
 Each page is there wide and on a phone, in the light and in the dark theme: with the shop, long names and Arabic text;
-with an incident in a child workflow; with 500 workflows; with an empty server; and with a large cluster.
+with an incident in a child workflow; with Python workflows of common shapes; with 500 workflows; with an empty server;
+and with a large cluster.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ from littlehorse.web.dashboard.views import servers
 from littlehorse.web.in_process import serve
 from littlehorse.worker import WorkerContext
 from littlehorse.workflow import Workflow, WorkflowThread
-from tests.dashboard import report, shop
+from tests.dashboard import programs, report, shop
 from tests.dashboard.chromium import chromium
 from tests.dashboard.conftest import client_of, wait_until_loaded
 from tests.dashboard.pages.test_servers import large_cluster
@@ -53,11 +54,9 @@ SHOP_PAGES = {
     "runs-none": "runs?workflow=order&status=HALTED",
     "run-failed": "run?id=order-4713",
     "run-completed": "run?id=order-4712",
-    "run-steps": "run?id=order-4712&view=steps",
+    "run-diagram": "run?id=order-4713&view=diagram",
     "run-text": "run?id=order-4712&view=text",
-    "run-timeline": "run?id=loop&view=timeline",
-    "run-report": f"run?id={report.LAST}&view=timeline",
-    "run-report-round": f"run?id={report.LAST}&view=timeline&open=1-1-0&step=0-1",
+    "run-report": f"run?id={report.LAST}",
     "run-loop": "run?id=loop",
     "run-waits": "run?id=back-4714",
     "run-works": "run?id=letter",
@@ -95,12 +94,20 @@ INCIDENT_PAGES = {
     "runs": "runs",
     "runs-unfolded": "runs",
     "runs-failed": "runs?status=ERROR",
-    "run-source": "run?id=checkout-1",
+    "run-calls": "run?id=checkout-1",
+    "run-source": "run?id=checkout-1&view=source",
     "run-diagram": "run?id=checkout-1&view=diagram",
     "compare": "compare?one=checkout-1",
     "workflow": "workflow?name=checkout",
     "task": "tasks?name=charge",
     "repair-trial": "repair?workflow=payment&status=ERROR",
+}
+PROGRAM_PAGES = {
+    **{name: f"run?id={name}" for name in ("saga", "import", "agent", "fan-out")},
+    **{f"{name}-diagram": f"run?id={name}&view=diagram" for name in ("saga", "import", "agent", "fan-out")},
+    "import-log": "run?id=import&view=log",
+    "runs": "runs",
+    "inbox": "inbox?list=free",
 }
 # What a picture needs after its page has loaded.
 CLICKS = {"shortcuts": "Shortcuts", "runs-unfolded": "1 child failed", "repair-trial": "Try it with one"}
@@ -238,6 +245,7 @@ def fill_cluster(_client: Client) -> None:
 SCENES: dict[str, tuple[Callable[[Client], None], dict[str, str]]] = {
     "shop": (fill_shop, SHOP_PAGES),
     "incident": (fill_incident, INCIDENT_PAGES),
+    "programs": (programs.run_programs, PROGRAM_PAGES),
     "many": (fill_many, MANY_PAGES),
     "empty": (lambda _client: None, EMPTY_PAGES),
     "cluster": (fill_cluster, {"now": "now", "servers": "servers"}),
@@ -246,7 +254,7 @@ SCENES: dict[str, tuple[Callable[[Client], None], dict[str, str]]] = {
 
 def main(folder: Path, part: str) -> None:
     """Takes the pictures whose name contains `part`."""
-    logging.disable(logging.ERROR)  # the bank declines cards on purpose
+    logging.getLogger().addHandler(logging.NullHandler())  # the bank declines cards on purpose
     folder.mkdir(parents=True, exist_ok=True)
     loop_thread = EventLoopThread()
     for scene, (fill, pages) in SCENES.items():

@@ -6,7 +6,6 @@ The first call executes the run, which takes a minute or more. Later calls find 
 from __future__ import annotations
 
 import argparse
-import re
 import statistics
 import time
 from pathlib import Path
@@ -64,7 +63,7 @@ def execute(client: Client, shape: str, steps: int) -> str:
 
 
 def measure(browser: Any, server: ServerProcess, id: str, picture: Path) -> dict[str, tuple[float, float]]:
-    """Opens the timeline with empty caches. Returns the elapsed time and the processor time of dashboard and server."""
+    """Opens the page with empty caches. Returns the elapsed time and the processor time of dashboard and server."""
     dashboard = serve("127.0.0.1:0", server.address)
     assert dashboard is not None, "no port for the dashboard"
     page = browser.new_page(viewport={"width": 1280, "height": 800})
@@ -80,16 +79,16 @@ def measure(browser: Any, server: ServerProcess, id: str, picture: Path) -> dict
         return now[0] - start[0], now[1] - start[1]
 
     start = clocks()
-    page.goto(f"{dashboard.url}#/run?id={id}&view=timeline")
-    page.locator(".bar-of-step").first.wait_for()
-    times = {"the timeline opens": since(start)}
-    page.locator(".timeline [role=status]").wait_for(state="detached")
+    page.goto(f"{dashboard.url}#/run?id={id}")
+    page.get_by_role("treeitem").first.wait_for()
+    times = {"the tree opens": since(start)}
+    page.locator(".calls-note", has_text="slowest").wait_for()
     times["it has all steps"] = since(start)
     page.screenshot(path=picture)
     start = clocks()
-    with page.expect_response(re.compile("view/timeline.*from=")):
-        page.get_by_role("button", name="Zoom in").click()
-    times["a zoom"] = since(start)
+    page.locator(".call.gap").first.click()
+    page.get_by_role("treeitem").nth(100).wait_for()
+    times["100 more rows"] = since(start)
     page.close()
     dashboard.close()
     return times

@@ -15,7 +15,7 @@ from littlehorse.testing import clock
 from littlehorse.web.in_process import serve
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.conftest import ROOT
-from tests.dashboard import report, shop
+from tests.dashboard import programs, shop
 from tests.dashboard.chromium import chromium
 from tests.dashboard.conftest import client_of, wait_until_loaded
 from tests.support.driver import Client, EventLoopThread, ServerProcess
@@ -27,29 +27,31 @@ FOLDER = ROOT / "docs/pictures"
 PICTURES = {
     "now": ("now", "light", "What failed"),
     "runs": ("runs", "light", "order-4713"),
-    "run": ("run?id=order-4713", "light", "in charge_card"),
-    "timeline": (f"run?id={report.LAST}&view=timeline&step=0-1", "dark", "usually"),
+    "run": ("run?id=fan-out", "light", "in send_invoice"),
+    "calls": ("run?id=import", "dark", "has no price"),
     "repair": ("repair?workflow=order&status=ERROR&step=charge-card", "dark", "Try it with one"),
     "workflow": ("workflow?name=order", "light", "failed at"),
     "inbox": ("inbox?list=free&run=back-4711&task=0-2", "light", "Take it"),
 }
-HEIGHTS = {"timeline": 940, "workflow": 900}
+HEIGHTS = {"run": 960, "calls": 900, "workflow": 900}
 
 
 def main(folder: Path) -> None:
     """Takes all pictures; needs a minute."""
-    logging.disable(logging.ERROR)  # the bank declines cards on purpose
+    logging.getLogger().addHandler(logging.NullHandler())  # the bank declines cards on purpose
     folder.mkdir(parents=True, exist_ok=True)
     # Tracebacks in pictures have paths of the repository, not of this machine.
     os.chdir(ROOT)
     shop.charge_card.__code__ = shop.charge_card.__code__.replace(co_filename="tests/dashboard/shop.py")
+    sending = programs.send_invoice.function
+    sending.__code__ = sending.__code__.replace(co_filename="tests/dashboard/programs.py")
     loop_thread = EventLoopThread()
     with tempfile.TemporaryDirectory() as directory:
         flags = ("--shards", "1", "--memory-limit", "64MiB", "--movable-clock")
         server = ServerProcess(Path(directory) / "data", *flags)
         server.start()
         with client_of(server.address, loop_thread) as client:
-            report.run_reports(client)
+            programs.run_programs(client)
             now = sell_for_hours(client)
             shop.open_shop(client)
             take_pictures(server.address, folder, now - datetime.now(UTC))

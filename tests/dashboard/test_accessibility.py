@@ -20,11 +20,12 @@ PAGES = [
     "runs",
     "runs?workflow=order&columns=item",
     "runs?span=custom&error=bank",
+    "runs?title=tea",
     "notifications",
     "run?id=order-4713",
-    "run?id=order-4712&view=steps",
-    "run?id=order-4712&view=timeline",
-    "run?id=back-4711&view=timeline",
+    "run?id=order-4713&view=diagram",
+    "run?id=order-4713&view=log",
+    "run?id=back-4711",
     "run?id=back-4714&view=text",
     "compare?one=order-4713",
     "compare?workflow=order&one=0.0&other=0.0",
@@ -68,7 +69,10 @@ def test_axe_finds_nothing(open_page: Callable[..., Any], shop: Client, theme: s
     """No page has violations or is wider than the screen. Dark pages differ in colour only, so only that is checked."""
     axe = pytest.importorskip("axe_playwright_python.sync_playwright", reason="needs the package axe-playwright-python")
     shop.stub.PutTenant(PutTenantRequest(id=EMPTY))
-    options: dict[str, Any] = {"resultTypes": ["violations"]}
+    options: dict[str, Any] = {
+        "resultTypes": ["violations"],
+        "rules": {"label-content-name-mismatch": {"enabled": True}},
+    }
     if theme == "dark":
         options["runOnly"] = {"type": "rule", "values": ["color-contrast", "link-in-text-block"]}
     page = open_page("now", user="ada", color_scheme=theme, viewport={"width": width, "height": 900})

@@ -23,7 +23,7 @@ def test_ordinary_text_is_shown_as_it_is(open_page: Callable[..., Any], shop: Cl
     name = shop.deploy("polyglot", lambda thread: thread.declare_str("text").searchable() and None)
     run = shop.run(name, text=f"{ORDINARY}\r\nsecond line")
     page = open_page(f"run?id={run.id.id}")
-    text = page.get_by_role("definition").filter(has_text="second line")
+    text = page.get_by_role("definition").filter(has_text="second line").last
     assert text.inner_text() == f"{ORDINARY}\nsecond line"
     assert "U+" not in page.locator("main").inner_text()
 

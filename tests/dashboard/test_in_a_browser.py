@@ -136,7 +136,7 @@ def test_a_click_on_a_value_filters(open_page: Callable[..., Any]) -> None:
     """A second click removes the filter."""
     page = open_page("run?id=order-4713")
     page.get_by_role("link", name="coffee").click()
-    page.get_by_role("button", name="No longer filter by item").wait_for()
+    page.get_by_role("button", name="No longer filter by title coffee").wait_for()
     rows = page.locator("tbody tr")
     rows.first.wait_for()
     assert rows.count() == rows.filter(has_text="coffee").count() > 1
@@ -145,10 +145,10 @@ def test_a_click_on_a_value_filters(open_page: Callable[..., Any]) -> None:
 def test_a_manager_sees_where_orders_get_stuck(open_page: Callable[..., Any]) -> None:
     """In a sentence and in the diagram; both have links to the runs."""
     page = open_page("workflow?name=order")
-    page.get_by_role("button", name=re.compile(r"^charge-card, task, \d+ failed")).click()
+    page.get_by_role("button", name=re.compile(r"^charge-card, task, .*\d+ failed")).click()
     page.get_by_role("definition").get_by_role("link", name=re.compile("runs?$")).first.wait_for()
     page.locator(".stuck").get_by_role("link", name="charge-card").click()
-    page.get_by_role("button", name="No longer filter by step").wait_for()
+    page.get_by_role("button", name="No longer filter by failed at").wait_for()
     rows = page.locator("tbody tr")
     rows.first.wait_for()
     assert rows.count() == rows.filter(has_text="charge-card").count()
@@ -266,11 +266,11 @@ def test_a_waiting_run_gets_its_event(open_page: Callable[..., Any], shop: Clien
     run = shop.start("parcel-back", **{"order-id": "order-8"})
     page = open_page(f"run?id={run.id.id}")
     page.get_by_role("heading", name=re.compile("^Waits for event parcel-arrived")).wait_for()
-    page.get_by_role("button", name=re.compile("^parcel-arrived")).click()
+    page.get_by_role("treeitem", name="parcel-arrived").click()
     page.get_by_role("button", name="Send the event").click()
     page.get_by_role("button", name="Send it").click()
     page.get_by_role("heading", name=re.compile("waits for someone in group warehouse")).wait_for()
-    assert page.get_by_role("button", name=re.compile("^parcel-arrived")).get_attribute("aria-pressed") == "true"
+    assert page.get_by_role("treeitem", name="parcel-arrived").get_attribute("aria-selected") == "true"
     page.close()
     shop.stub.DeleteWfRun(DeleteWfRunRequest(id=run.id))
 

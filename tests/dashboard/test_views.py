@@ -326,11 +326,11 @@ def test_a_run_can_be_downloaded(browser: Browser, shop: Client) -> None:
 
 
 def test_hidden_values_stay_hidden(browser: Browser, shop: Client) -> None:
-    """The dashboard shows the same values as the server returns to any client."""
+    """A masked variable is no part of a title."""
     name = shop.deploy("secret", lambda thread: thread.declare_str("pin").searchable().masked() and None)
     shop.run(name, pin="0815")
     [row] = eventually(lambda: browser.view("runs", workflow=name)["rows"], "it is listed")
-    assert [value["value"]["text"] for value in row["about"]] == ["*****"]
+    assert (row["about"], "0815" in str(row)) == ([], False)
 
 
 def test_halted_runs_are_listed_now(browser: Browser, shop: Client) -> None:
@@ -369,7 +369,7 @@ def test_titles_have_the_simple_values_of_objects(browser: Browser, shop: Client
     name = shop.deploy("selling", lambda thread: thread.declare_json_obj("order").required() and None)
     orders = {
         "2026/001 · tea": {"number": "2026/001", "is_new": True, "item": "tea", "parts": [1]},
-        '{ "parts": [ 1 ] }': {"parts": [1]},
+        "7": {"parts": [7]},
     }
     for order in orders.values():
         shop.run(name, order=order)

@@ -233,7 +233,7 @@ async def test_a_run_says_that_its_workflow_has_no_worker(caplog: pytest.LogCapt
     caplog.set_level("INFO")
     async with AsyncClient() as client, Workers([title]) as workers:
         await workers.ready()
-        assert "Worker of python-step for workflow title: starting" in caplog.text
+        assert "Worker of the built-in steps for workflow title: starting" in caplog.text
         run = await client.start(unserved, "ab")
         assert "no worker polls unserved: run `lh work` on a file that has the workflow unserved" in await run.explain()
         async with Workers(BUILT_IN_STEPS) as for_all:

@@ -122,9 +122,9 @@ def test_steps_have_their_call_paths_and_loops_are_folded(client: Client, lh: Lh
     calls = [[it.text for it in step.frames] for step in thread.steps if not step.passes_on][:2]
     assert calls == [[f'await book("{it}")', "return await reserve(item)"] for it in ("first", "second")]
     text, whole = (lh(f"runs describe {run.id} {option}").out for option in ("", "--all"))
-    assert re.search(r"… 16 × reserve, line \d+ ", text)
+    assert re.search(r"─ for .*  20 × reserve  .*  line \d+$", text, re.MULTILINE), text
     assert re.search(r"^Code +\d+ activations took .*, of which .* in workers$", text, re.MULTILINE)
-    assert [(it.count("task reserve"), "─ activation" in it) for it in (text, whole)] == [(6, False), (22, True)]
+    assert [(it.count("─ reserve("), it.count("─ book ")) for it in (text, whole)] == [(22, 2), (22, 2)]
     dashboard = serve("127.0.0.1:0", server.address)
     assert dashboard is not None
     try:
@@ -142,9 +142,8 @@ def test_the_exception_of_a_handler_is_shown(client: Client, lh: Lh) -> None:
         run.send_event("parts", parts)
     assert run.result(timeout=DEADLINE_SECONDS) == 25
     text = lh(f"runs describe {run.id}").out
-    assert re.search(r"thread \d divide  failed .*\n.*raised ZeroDivisionError\(", text)
-    assert "thread 1 on parts  completed" in text
-    assert (text.count("] until, line"), text.count("cancelled")) == (1, 0)
+    assert re.search(r"─ divide  failed.*\n.*ZeroDivisionError\(", text), text
+    assert (text.count("─ on parts"), text.count("─ until"), text.count("cancelled")) == (2, 1, 0), text
 
 
 def test_a_rescue_finds_the_child_behind_a_group(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:

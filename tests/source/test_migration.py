@@ -440,3 +440,15 @@ def test_no_edit_repeats_skips_or_confuses_a_call(version: Version, client: Clie
         calls = Counter(finish(run, events=12))
         assert before & after <= set(calls) <= before | after, (old, new)
         assert max(calls.values(), default=1) == 1, (old, new)
+
+
+def test_a_migrated_run_keeps_its_input_and_its_tree(version: Version, client: Client, lh: Lh) -> None:
+    """03/E-2600: the new version has another default. The call of the helper began in the old one."""
+    body = ["days += 1", 'for city in ("Oslo", "Rome"):', "    await visit(city)"]
+    run = advance(client.start(version(*body, parameters="days: int = 2")), 1)
+    version("pass", *body, parameters="days: int = 5")
+    assert run.migrate()
+    assert finish(run) == ["Oslo", "Rome"]
+    text = lh(f"runs describe {run.id}").out
+    assert "Input     days = 2" in text
+    assert (text.count("─ for city in"), text.count("─ visit  2 steps")) == (1, 2), text

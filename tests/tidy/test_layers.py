@@ -37,7 +37,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "logs exceptions compat cgroups startup",
         "model",
     ),
-    "runs.": ("display versions", "story", "fallback"),
+    "runs.": ("display versions titles", "calls", "story", "fallback"),
     "values.": ("compiled", "readers", "schemas", "passing", "converter"),
     "web.": (
         "__main__ in_process arguments",

@@ -44,6 +44,7 @@ COMMANDS = (
     Command("wait", "runs.waiting", function="wait"),
     Command("watch", "runs.waiting", "add_watch_arguments", "watch"),
     Command("result", "runs.waiting", function="result"),
+    Command("logs", "runs.logs", function="logs"),
     Command("schedule", "schedule", function="schedule"),
     Command("change-schedule", "schedule", "add_change_arguments"),
     Command("get", "get"),

@@ -97,6 +97,7 @@ MOVED = {
     "web.api.webhooks.signatures": "web_settings.signatures",
     "web.dashboard.address": "web_settings.address",
     "web.dashboard.listener": "web.in_process",
+    "web.dashboard.timeline.loops": "runs.calls.graph_loops",
     "web.listening_socket": "web_settings.listening_socket",
     "web.settings": "web_settings.process",
     "web.supervisor": "server.web_supervisor",

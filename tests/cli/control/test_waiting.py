@@ -55,7 +55,7 @@ def test_a_run_is_waited_for(client: Client, lh: Lh) -> None:
     assert (watched.exit_code, "weigh" in watched.err, "has started" in watched.err) == (0, True, False)
     assert json.loads(lh(f"runs wait {run.id} --output json").out)["status"] == "COMPLETED"
     assert json.loads(lh(f"runs result {run.id}").out) == {"weight": "9.90"}
-    assert "WARNING weighing tea" in lh(f"runs describe {run.id}").out
+    assert "weigh  WARNING  weighing tea" in lh(f"runs describe {run.id}").out
 
 
 def test_a_run_without_a_readable_result_is_an_error(client: Client, lh: Lh) -> None:
@@ -63,7 +63,7 @@ def test_a_run_without_a_readable_result_is_an_error(client: Client, lh: Lh) -> 
     failing.send_event("item", "anvil")
     assert lh(f"runs wait {failing.id}").exit_code == 1
     described = lh(f"runs describe {failing.id}").out
-    assert ("attempts 0 to 2" in described, described.count("WARNING weighing anvil")) == (True, 1)
+    assert ("3 attempts" in described, described.count("WARNING  weighing anvil")) == (True, 3)
     for id, text in ((failing.id, "too heavy"), (client.start(hidden).id, "is masked"), ("none", "none")):
         found = lh(f"runs result {id}")
         assert (found.exit_code, found.out, text in found.err) == (1, "", True), found.err

@@ -10,6 +10,7 @@ import subprocess
 import sys
 import urllib.request
 from collections.abc import Callable, Iterator
+from concurrent.futures import Future
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -97,6 +98,7 @@ def test_changes_take_effect_and_runs_stay(lh: Lh, tmp_path: Path, monkeypatch: 
     source = tmp_path / "shop.py"
     source.write_text(SOURCE.format(word="hello", mark="!"))
     with developing(tmp_path, monkeypatch) as session:
+        assert len(session.log.read_text().splitlines()) == 1
         assert lh("runs start greet --id first --wait").exit_code == 0
         direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         with direct.open(session.await_text(r"The dashboard is at (\S+)")[0], timeout=DEADLINE_SECONDS) as page:
@@ -172,5 +174,7 @@ def test_the_address_of_the_dashboard_is_one_write(monkeypatch: pytest.MonkeyPat
     """Another thread prints at the same time. Without a buffer, its text would become part of the address."""
     writes: list[str] = []
     monkeypatch.setattr(sys, "stdout", SimpleNamespace(write=writes.append, flush=lambda: None))
-    dev._print_log(["INFO The dashboard is at http://127.0.0.1:1/\n"])
+    too_late: Future[str] = Future()
+    too_late.cancel()
+    dev._print_log(["INFO The dashboard is at http://127.0.0.1:1/\n"], too_late)
     assert writes[0] == "The dashboard is at http://127.0.0.1:1/\n"

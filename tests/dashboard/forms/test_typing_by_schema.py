@@ -42,6 +42,19 @@ def test_a_clerk_corrects_a_form_with_the_keyboard(open_page: Callable[..., Any]
     assert run.result(timeout=DEADLINE_SECONDS) == repr(expected)
 
 
+@pytest.mark.parametrize(("locale", "day"), [("en-GB", "2026-02-01"), ("en-US", "2026-01-02")])
+def test_enter_submits_a_date_in_the_order_of_the_browser(
+    open_page: Callable[..., Any], client: Client, locale: str, day: str
+) -> None:
+    """06/E-2620: the form has the docstring of its class."""
+    run = client.start(workflows.visit)
+    page = open_page("inbox?run={}&task={}".format(*open_task(run).id.split("/")), user="eva", locale=locale)
+    page.locator("article").get_by_text("Agree on the day with the customer.").wait_for()
+    page.get_by_role("textbox", name="Day").fill("01/02/2026")
+    page.keyboard.press("Enter")
+    assert run.result(timeout=DEADLINE_SECONDS) == day
+
+
 @pytest.mark.slow
 def test_json_and_fields_show_the_same_input(open_page: Callable[..., Any], client: Client) -> None:
     """03/E-1388"""

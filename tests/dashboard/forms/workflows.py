@@ -140,4 +140,16 @@ async def remind(group: str) -> str:
     return answer.remark
 
 
-ALL = [ship, amend, review, release, sign, remind]
+@dataclass
+class Visit:
+    """Agree on the day with the customer."""
+
+    day: date
+
+
+@workflow
+async def visit() -> str:
+    return (await ask(Visit, group="visitors")).day.isoformat()
+
+
+ALL = [ship, amend, review, release, sign, remind, visit]

@@ -55,4 +55,4 @@ def test_a_cause_names_the_deployment_before_it(open_page: Callable[..., Any], s
     card.get_by_text(re.compile(r"began [\d :-]+,.* after version 0\.1")).wait_for()
     page.get_by_role("img", name=re.compile(r"^[\d,]+ runs? failed since .*, most \d+ at ")).wait_for()
     page = open_page(f"workflow?name={name}")
-    page.get_by_role("link", name=re.compile(rf"^Deployed: {name} 0\.1")).wait_for()
+    page.get_by_role("link", name=re.compile(rf"Deployed: {name} 0\.1")).wait_for()

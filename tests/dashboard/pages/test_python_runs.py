@@ -234,7 +234,7 @@ def test_each_attempt_shows_its_log(page: Any, served: Dashboard) -> None:
 def test_the_failed_step_is_on_the_screen(page: Any, served: Dashboard) -> None:
     """Although it is the last step, and the traceback pushes the end of the diagram below the screen."""
     show(page, served, "run?id=late&view=diagram")
-    step = page.get_by_role("button", name="transfer, task, failed")
+    step = page.get_by_role("button", name="transfer, failed")
     eventually(lambda: (box := step.bounding_box())["y"] + box["height"] <= 900, "the step is above the edge")
     assert page.evaluate("scrollY") == 0
 
@@ -256,6 +256,6 @@ def test_a_completed_run_has_not_ended_with_an_exception(served: Dashboard) -> N
 def test_the_same_input_is_that_of_the_start(page: Any, served: Dashboard) -> None:
     """Although the workflow has changed it since. The form names the inputs that it cannot copy."""
     show(page, served, "workflow?name=stay&like=stay")
-    page.get_by_text("so they were not copied: pin, guests.").wait_for()
+    page.get_by_text("so they were not copied: pin.").wait_for()
     assert page.get_by_label("nights").input_value() == "10"
     assert "4711" not in page.content()

@@ -56,7 +56,7 @@ def test_child_runs_are_folded(open_page: Callable[..., Any], shop: Client, monk
     monkeypatch.setattr("littlehorse.web.dashboard.views.runs.ROWS", 3)
     monkeypatch.setattr("littlehorse.web.dashboard.views.runs.LOOKED_AT_MAX", 3)
     page.goto(f"{address}#/runs?until={run.end_time.ToMilliseconds()}")
-    rows.filter(has_text=run.id.id).get_by_role("button", name=re.compile(r"^3\+ children")).wait_for()
+    rows.filter(has_text=TITLE).get_by_role("button", name=re.compile(r"^3\+ children")).wait_for()
     for id in shop.stub.SearchWfRun(SearchWfRunRequest(wf_spec_name=child)).results:
         shop.stub.DeleteWfRun(DeleteWfRunRequest(id=id))
 
@@ -68,7 +68,7 @@ def test_filters_add_up(open_page: Callable[..., Any], shop: Client) -> None:
     assert row.bounding_box()["height"] < 48
     row.get_by_role("link", name="failed", exact=True).click()
     row.get_by_role("link", name="charge-card", exact=True).click()
-    page.get_by_role("button", name="No longer filter by step").wait_for()
+    page.get_by_role("button", name="No longer filter by failed at").wait_for()
     page.get_by_role("searchbox", name="Error").fill("ORDER-4713")
     page.keyboard.press("Enter")
     eventually(lambda: page.locator("tbody tr").count() == 1, "only one error has the text")

@@ -1,20 +1,16 @@
-"""The timeline of a run: loops are folded, and the cost of a page does not depend on the number of steps."""
+"""The route of the timeline, which released programs may call: loops are folded, and a response has a bounded size."""
 
 from __future__ import annotations
-
-import itertools
-import re
-from collections.abc import Callable
-from typing import Any
 
 import pytest
 
 from littlehorse.model import Edge, Node, ThreadSpec, WfRun, WfSpec
-from littlehorse.web.dashboard.timeline import lanes, recording
+from littlehorse.runs.calls import reader
+from littlehorse.runs.calls.graph_loops import loops_of
+from littlehorse.web.dashboard import run_calls
+from littlehorse.web.dashboard.timeline import lanes
 from littlehorse.web.dashboard.timeline.folding import Folding, Loop
-from littlehorse.web.dashboard.timeline.loops import loops_of
 from littlehorse.web.dashboard.timeline.recording import DONE, FAILED, Recording, ThreadTimes
-from littlehorse.web.dashboard.views import run as run_page
 from littlehorse.workflow import WorkflowThread
 from tests.dashboard.conftest import Browser
 from tests.support.driver import Client, eventually
@@ -85,41 +81,13 @@ def counting(shop: Client, rounds: int) -> str:
     return str(shop.run(shop.deploy("outer", outer)).id.id)
 
 
-def test_a_timeline_has_threads_child_runs_and_folded_loops(open_page: Callable[..., Any], shop: Client) -> None:
-    """The slowest round opens first, any other by its number; the details of each step are beside it."""
-    page = open_page(f"run?id={counting(shop, ROUNDS)}&view=timeline")
-    loop = page.get_by_role("button", name=re.compile(rf"^↻ \S*count\S* × {ROUNDS}, median .*, slowest "))
-    page.get_by_role("group", name="at-the-side").get_by_role("button").first.wait_for()
-    loop.click()
-    number = page.get_by_role("textbox", name="Round")
-    number.fill("7")
-    number.press("Enter")
-    page.get_by_role("group", name="Round 7", exact=True).get_by_role("button").click()
-    panel = page.locator(".panel")
-    panel.locator("dd").first.get_by_text("6", exact=True).wait_for()
-    page.get_by_role("group", name="entrypoint").last.get_by_role("button").first.click()
-    panel.locator("dd").first.get_by_text("0", exact=True).wait_for()
-    assert "of=" in page.url
-    page.get_by_role("button", name="Zoom in").click()
-    page.get_by_role("button", name="Whole run").click()
-    loop.wait_for()
-
-
-def test_a_long_run_is_read_in_portions(
-    open_page: Callable[..., Any], browser: Browser, shop: Client, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """The first response has some steps, the later ones all. The list of steps has only the newest."""
-    monkeypatch.setattr(recording, "PORTION_SECONDS", 0)
-    monkeypatch.setattr(recording, "_PAGE", 10)
-    monkeypatch.setattr(run_page, "STEPS_MAX", 30)
-    monkeypatch.setattr(run_page, "NEWEST_STEPS", 6)
+def test_a_long_run_is_read_in_portions(browser: Browser, shop: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The first response has some steps, the later ones all."""
+    monkeypatch.setattr(run_calls, "PORTION_SECONDS", 0)
+    monkeypatch.setattr(reader, "PAGE_SIZE", 10)
     run = counting(shop, ROUNDS)
     first = browser.view("timeline", id=run)
     assert (first["isComplete"], first["steps"]) == (False, 10)
-    page = open_page(f"run?id={run}&view=steps")
-    page.get_by_text("older steps not shown here").wait_for()
-    page.get_by_role("button", name="Timeline").click()
-    page.get_by_role("button", name=re.compile(f"× {ROUNDS},")).wait_for()
     eventually(lambda: browser.view("timeline", id=run, part="last")["isComplete"], "the last part is complete")
 
 
@@ -171,31 +139,6 @@ def test_a_zoom_unfolds_a_loop() -> None:
 
     assert items(1000, 11_000) == items(6000, 11_000) == [(0, 1000)]
     assert items(6005, 6025) == [(500, None), (501, None), (502, None)]
-
-
-def test_labels_are_whole_and_do_not_overlap(open_page: Callable[..., Any], shop: Client) -> None:
-    """Also those of short steps beside a long one, which the page names as the slowest."""
-
-    async def nothing() -> None:
-        """Takes no time."""
-
-    task = shop.work("short", nothing)
-
-    def entrypoint(thread: WorkflowThread) -> None:
-        thread.execute(task)
-        thread.sleep(1)
-        thread.execute(task)
-
-    page = open_page(f"run?id={shop.run(shop.deploy('labelled', entrypoint)).id.id}&view=timeline")
-    labels = page.locator(".bar-of-step .label")
-    labels.nth(2).wait_for()
-    boxes = [label.bounding_box() for label in labels.all()]
-    for one, other in itertools.combinations(boxes, 2):
-        left, right = sorted((one, other), key=lambda box: box["x"])
-        assert one["y"] != other["y"] or left["x"] + left["width"] <= right["x"] + 1
-    assert labels.evaluate_all("labels => labels.every(label => label.scrollWidth <= label.clientWidth)")
-    page.locator(".slowest").get_by_role("button").click()
-    page.get_by_role("button", name=page.locator(".slowest button").inner_text(), pressed=True).wait_for()
 
 
 def test_invalid_rounds_are_refused(browser: Browser) -> None:

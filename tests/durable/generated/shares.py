@@ -15,7 +15,10 @@ PROGRAMS_PER_PROCESS = 250
 PROGRAMS_PER_SERVER = 100
 
 
-def on_new_server(programs: Sequence[Program], is_disturbed: bool = False, repairs: bool = False) -> list[Finding]:
+def on_new_server(
+    programs: Sequence[Program], is_disturbed: bool = False, repairs: bool = False, trees: bool = False
+) -> list[Finding]:
+    """Compares the effects of programs; with `repairs` after an outage, and with `trees` their trees of calls."""
     from littlehorse.config import LHConfig  # simulated runs need no gRPC
     from tests.durable.generated import on_server
     from tests.support.driver import ServerProcess
@@ -29,6 +32,11 @@ def on_new_server(programs: Sequence[Program], is_disturbed: bool = False, repai
 
                 with operator_of(config) as operator:
                     return await on_server.compare(programs, config, check_one=operator.check)
+            if trees:
+                from tests.durable.generated import call_trees
+
+                with call_trees.recording_calls():
+                    return await on_server.compare(programs, config, check_one=call_trees.check)
             return await on_server.compare(programs, config, server if is_disturbed else None)
         finally:
             await config.aclose()
@@ -42,7 +50,7 @@ def on_new_server(programs: Sequence[Program], is_disturbed: bool = False, repai
             server.kill()
 
 
-def findings_of(on_server: bool, disturbed_every: int, repairs: bool, seeds: range) -> list[Finding]:
+def findings_of(on_server: bool, disturbed_every: int, repairs: bool, trees: bool, seeds: range) -> list[Finding]:
     logging.disable(logging.CRITICAL)  # tasks fail on purpose
     gc.set_threshold(50_000, 20, 100)  # syntax trees make the collector slow
     if repairs:
@@ -50,7 +58,7 @@ def findings_of(on_server: bool, disturbed_every: int, repairs: bool, seeds: ran
     programs = [generate(seed, may_race=not on_server) for seed in seeds]
     is_disturbed = disturbed_every > 0 and seeds.start // PROGRAMS_PER_SERVER % disturbed_every == 0
     if on_server:
-        return list(map(_announced, on_new_server(programs, is_disturbed)))
+        return list(map(_announced, on_new_server(programs, is_disturbed, trees=trees)))
     return [_announced(*compare([each])) for each in programs]
 
 

@@ -44,6 +44,12 @@ def test_programs_do_the_same_on_a_server_with_and_without_shortcuts() -> None:
 
 
 @pytest.mark.slow
+def test_the_tree_of_a_run_has_the_calls_that_cpython_makes() -> None:
+    """03/E-2601. `python -m tests.durable.generated --trees` runs more of them."""
+    assert not faults(on_new_server([generate(seed, may_race=False) for seed in range(40)], trees=True))
+
+
+@pytest.mark.slow
 def test_a_repaired_run_does_what_cpython_does_without_the_failure() -> None:
     """`python -m tests.durable.generated --repairs` runs more of them."""
     findings = on_new_server([generate(seed, may_race=False, is_repaired=True) for seed in range(16)], repairs=True)

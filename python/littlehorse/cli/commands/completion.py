@@ -20,7 +20,7 @@ _HOW_TO_LOAD = {
 }
 # Commands with parsers of their own, which are not loaded here.
 _OTHER_COMMANDS = {"server": {"start": "start a server"}}
-_TAKES_FILES = ("FILE", "FILE.py|MODULE", "FILE.py|MODULE[:NAME]", "DIR")
+_TAKES_FILES = ("FILE", "JSON|FILE", "FILE.py|MODULE", "FILE.py|MODULE[:NAME]", "DIR")
 _TAKES_NAMES = ("WORKFLOW", "TASK", "RUN")
 NAMES_COMMAND = "__names"
 """The hidden command that prints them."""

@@ -6,8 +6,8 @@ import argparse
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands import definitions, limit, schedule
-from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult
+from littlehorse.cli.display.run_status import run_status
 from littlehorse.cli.display.wait_reasons import current_reasons, obstacle
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.get_kinds import correlated_event_id
@@ -110,7 +110,7 @@ def stop(connection: Connection, arguments: argparse.Namespace) -> CommandResult
             note = f"Its child runs are not stopped; `lh runs search --parent {arguments.wf_run}` lists them\n{note}"
     else:
         note = f"It had already ended. Next: lh runs describe {arguments.wf_run}"
-    return CommandResult(reply, show.wf_run(reply, reason), note)
+    return CommandResult(reply, run_status(connection, reply, arguments.output, reason), note)
 
 
 def resume(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -125,7 +125,9 @@ def resume(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     elif arguments.thread not in _stopped_threads(before):
         has_ended = _status(before, arguments.thread) in (COMPLETED, ERROR, EXCEPTION)
         note = f"{'It had already ended' if has_ended else 'It was not stopped'}. {note}"
-    return CommandResult(reply, show.wf_run(reply, obstacle(connection, reply, arguments)), note)
+    return CommandResult(
+        reply, run_status(connection, reply, arguments.output, obstacle(connection, reply, arguments)), note
+    )
 
 
 def _stopped_threads(run: WfRun) -> list[int]:
@@ -147,7 +149,9 @@ def cancel(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         notes[:0] = ["The run had failed, so the `finally` blocks of its paused branches were not executed."]
     if arguments.output != "json":
         notes[:0] = if_permitted(lambda: _work_of_children(connection, reply.id), otherwise=list[str]())
-    return CommandResult(reply, show.wf_run(reply, obstacle(connection, reply, arguments)), "\n".join(notes))
+    return CommandResult(
+        reply, run_status(connection, reply, arguments.output, obstacle(connection, reply, arguments)), "\n".join(notes)
+    )
 
 
 def _work_of_children(connection: Connection, wf_run_id: WfRunId) -> list[str]:
@@ -197,7 +201,9 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         rescue_further(connection.call, plan)
     if request.wf_run_id != wf_run_id or (plan is not None and plan.further):
         reply = connection.call("GetWfRun", wf_run_id)
-    return CommandResult(reply, show.wf_run(reply, obstacle(connection, reply, arguments)), note)
+    return CommandResult(
+        reply, run_status(connection, reply, arguments.output, obstacle(connection, reply, arguments)), note
+    )
 
 
 def _is_handler(connection: Connection, request: RescueThreadRunRequest) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import json
 from collections.abc import Callable
 
 from littlehorse.cli import get_kinds
@@ -11,11 +12,17 @@ from littlehorse.cli.commands import limit, schedule
 from littlehorse.cli.commands.run import get_wf_spec
 from littlehorse.cli.display import show, show_user_task
 from littlehorse.cli.display.output import CommandResult
+from littlehorse.cli.display.run_status import run_status
 from littlehorse.cli.display.source_listing import whole_source
+from littlehorse.cli.display.wait_reasons import current_reasons
 from littlehorse.cli.input.values import id_number, id_parts, parse_user_task_run_id, parse_wf_run_id
+from littlehorse.cli.lookup import if_permitted
 from littlehorse.cli.parser import add_command, whole_number
-from littlehorse.model import NodeRunId, TaskDefId, TaskRunId, VariableId
+from littlehorse.connection.reads import ABSENT_CODES, find
+from littlehorse.model import COMPLETED, NodeRunId, TaskDefId, TaskRunId, VariableId
+from littlehorse.runs.display.spelling import is_current
 from littlehorse.runs.fallback.names import is_python
+from littlehorse.runs.story.event_schema import fetch_variable_schema
 from littlehorse.runs.story.run_data import fetch_program
 
 
@@ -51,9 +58,12 @@ def wf_run(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     """Calls GetWfRun."""
     (text,) = id_parts(arguments.id, "RUN")
     reply = connection.call("GetWfRun", parse_wf_run_id(text))
-    has_errors = any(thread.error_message for thread in reply.thread_runs)
-    program = fetch_program(connection.call, reply.wf_spec_id) if has_errors else None
-    return CommandResult(reply, show.wf_run(reply, program=program))
+    blocks = run_status(connection, reply, arguments.output)
+    # The table of threads has the error of any other run.
+    if len(blocks) == 1 and reply.status != COMPLETED:
+        reason = if_permitted(lambda: current_reasons(connection, reply), otherwise="")
+        blocks = run_status(connection, reply, arguments.output, reason)
+    return CommandResult(reply, blocks)
 
 
 def node_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -86,7 +96,9 @@ def variable(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     text, thread, name = id_parts([parts[0], "0", parts[1]] if is_short else arguments.id, "RUN/THREAD/NAME")
     variable_id = VariableId(wf_run_id=parse_wf_run_id(text), thread_run_number=id_number(thread), name=name)
     reply = connection.call("GetVariable", variable_id)
-    return CommandResult(reply, show.variable(reply, fetch_program(connection.call, reply.wf_spec_id)))
+    program = fetch_program(connection.call, reply.wf_spec_id)
+    schema = fetch_variable_schema(connection.call, variable_id.wf_run_id, name) if program and is_current() else None
+    return CommandResult(reply, show.variable(reply, program, schema))
 
 
 def wf_spec(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -101,4 +113,6 @@ def task_def(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     """Calls GetTaskDef."""
     (name,) = id_parts(arguments.id, "NAME")
     reply = connection.call("GetTaskDef", TaskDefId(name=name))
-    return CommandResult(reply, show.task_def(reply))
+    is_for_people = is_current() and arguments.output != "json"
+    stored = find(connection.call, "GetTaskDefSchema", reply.id, *ABSENT_CODES) if is_for_people else None
+    return CommandResult(reply, show.task_def(reply, json.loads(stored.json) if stored and stored.json else None))

@@ -4,21 +4,27 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands import backup, limit
 from littlehorse.cli.commands.runs import newest
+from littlehorse.cli.commands.runs.reverse_search import newest_page
 from littlehorse.cli.display import show, show_user_task
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.input.values import parse_wf_run_id
 from littlehorse.cli.parser import add_command, whole_number
 from littlehorse.connection.admin.client import request_class
-from littlehorse.connection.reads import all_results
+from littlehorse.connection.reads import all_results, find
 from littlehorse.model import (
+    ASSIGNED,
+    UNASSIGNED,
     ExternalEventList,
     NodeRunList,
+    SearchUserTaskRunRequest,
     TaskRunList,
+    UserTaskRun,
     UserTaskRunList,
     VariableList,
     WorkflowEventList,
@@ -26,6 +32,9 @@ from littlehorse.model import (
 from littlehorse.runs.display.spelling import newest_first
 from littlehorse.runs.story.program import Program
 from littlehorse.runs.story.run_data import fetch_program
+
+OPEN_USER_TASKS_MAX = 100
+"""Number of the user tasks of all runs that are listed. Each costs a call."""
 
 
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
@@ -40,7 +49,8 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         ("workflow-events", "the events that a run threw", workflow_events),
     ):
         kind = add_command(kinds, name, carry_out, text, output)
-        kind.add_argument("wf_run", metavar="RUN", help="id of the run (PARENT_CHILD for a child run)")
+        count = "?" if name == "user-task-runs" else None
+        kind.add_argument("wf_run", nargs=count, metavar="RUN", help="id of the run (PARENT_CHILD for a child run)")
         if name == "node-runs":
             kind.add_argument("--thread", type=whole_number, help="only this thread")
     runs = add_command(kinds, "runs", newest.newest_runs, "runs, newest first", output)
@@ -81,9 +91,28 @@ def _parts(rpc: str, reply: Any, table: Callable[[Any], Table], time: str) -> Ca
 
 
 task_runs = _parts("ListTaskRuns", TaskRunList, show.task_runs, "scheduled_at")
-user_task_runs = _parts("ListUserTaskRuns", UserTaskRunList, show_user_task.user_task_runs, "scheduled_time")
+_user_tasks_of_run = _parts("ListUserTaskRuns", UserTaskRunList, show_user_task.user_task_runs, "scheduled_time")
 external_events = _parts("ListExternalEvents", ExternalEventList, show.external_events, "created_at")
 workflow_events = _parts("ListWorkflowEvents", WorkflowEventList, show.workflow_events, "created_at")
+
+
+def user_task_runs(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
+    """Calls ListUserTaskRuns. Without a run, lists the newest open user tasks of all runs."""
+    if arguments.wf_run is not None:
+        return _user_tasks_of_run(connection, arguments)
+    found: list[UserTaskRun] = []
+    has_more = False
+    for status in (UNASSIGNED, ASSIGNED):
+        request = SearchUserTaskRunRequest(status=status, limit=OPEN_USER_TASKS_MAX)
+        page = newest_page(partial(connection.call, "SearchUserTaskRun"), request)
+        has_more |= page.HasField("bookmark")
+        found += filter(None, (find(connection.call, "GetUserTaskRun", id) for id in page.results))
+    found.sort(key=lambda task: task.scheduled_time.ToNanoseconds(), reverse=True)
+    is_cut = has_more or len(found) > OPEN_USER_TASKS_MAX
+    del found[OPEN_USER_TASKS_MAX:]
+    more = "There are older ones. To see them: lh user-tasks search --status unassigned, or assigned" if is_cut else ""
+    table = show_user_task.user_task_runs(found, with_runs=True)
+    return CommandResult(UserTaskRunList(results=found), [table], next_page=more)
 
 
 def _all_of_run(connection: Connection, rpc: str, run: str, **filters: Any) -> list[Any]:

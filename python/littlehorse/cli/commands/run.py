@@ -18,6 +18,7 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.post import event_content
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult
+from littlehorse.cli.display.run_status import run_status
 from littlehorse.cli.display.wait_reasons import current_reasons
 from littlehorse.cli.errors import CliError, explain
 from littlehorse.cli.input import json_file
@@ -45,7 +46,6 @@ from littlehorse.model import (
 from littlehorse.runs.display.spelling import is_current, status_word, word
 from littlehorse.runs.display.terminal import Screen, visible
 from littlehorse.runs.fallback.names import named_task
-from littlehorse.runs.story.run_data import fetch_program
 from littlehorse.text.keys import id_of_key
 from littlehorse.text.run_ids import run_name
 from littlehorse.text.typed_text import trimmed
@@ -63,7 +63,7 @@ POLL_SECONDS_MAX = 1.0
 WAIT_REASON_SECONDS = 0.2
 # Timeout of one AwaitWorkflowEvent call. After each, the command checks whether the run has ended without the event.
 AWAIT_SECONDS = 1.0
-INPUT_HELP = "a file with the inputs as a JSON object, or - for standard input; --var overrides them"
+INPUT_HELP = "the inputs as a JSON object, a file with one, or - for standard input; --var overrides them"
 FOLLOW_HELP = "like --wait, and show the steps and what the tasks report about their progress"
 
 
@@ -150,7 +150,7 @@ def add_input_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--var", action=Assignments, default=[], metavar="NAME=VALUE", help="an input variable; repeatable"
     )
-    parser.add_argument("--input", metavar="FILE", help=INPUT_HELP)
+    parser.add_argument("--input", metavar="JSON|FILE", help=INPUT_HELP)
     parser.add_argument("--major", type=whole_number, help="major version of the workflow (default: the latest)")
     parser.add_argument("--revision", type=whole_number, help="revision of the workflow, with --major")
     parser.add_argument("--parent", metavar="RUN", help="the parent run")
@@ -185,7 +185,7 @@ def run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     remark = "" if is_new else "The run had already been started, and keeps its inputs. "
     note = f"{remark}Next: lh runs describe {run_name(wf_run.id)}"
     if not (arguments.awaited or arguments.wait or arguments.follow):
-        return CommandResult(wf_run, show.wf_run(wf_run), note)
+        return CommandResult(wf_run, run_status(connection, wf_run, arguments.output), note)
     progress = RunProgress(wf_run, arguments.output, is_new=is_new)
     if arguments.awaited:
         with progress.noting_interrupt():
@@ -221,8 +221,7 @@ def ended_result(connection: Connection, wf_run: WfRun, form: str) -> CommandRes
     """Shows a run that has ended, and why if it has failed."""
     is_failed, note = wf_run.status != COMPLETED, f"Next: lh runs describe {run_name(wf_run.id)}"
     reason = current_reasons(connection, wf_run) if is_failed and form != "json" else ""
-    program = fetch_program(connection.call, wf_run.wf_spec_id) if reason else None
-    return CommandResult(wf_run, show.wf_run(wf_run, reason, program), note, exit_code=1 if is_failed else 0)
+    return CommandResult(wf_run, run_status(connection, wf_run, form, reason), note, exit_code=1 if is_failed else 0)
 
 
 def _workflow_to_start(connection: Connection, arguments: argparse.Namespace) -> WfSpec:

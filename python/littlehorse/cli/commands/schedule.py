@@ -102,7 +102,7 @@ def add_change_arguments(parser: argparse.ArgumentParser, output: argparse.Argum
     changes.add_argument(
         "--var", action=Assignments, default=[], metavar="NAME=VALUE", help="an input; the others stay; repeatable"
     )
-    changes.add_argument("--input", metavar="FILE", help=INPUT_HELP)
+    changes.add_argument("--input", metavar="JSON|FILE", help=INPUT_HELP)
     parsers["run"].add_argument("--id", dest="run_id", help="id of the run; a repeated command starts no other one")
 
 

@@ -43,6 +43,7 @@ from littlehorse.model import (
 )
 from littlehorse.runs.display.spelling import is_current, word
 from littlehorse.runs.display.statuses import task_status
+from littlehorse.runs.fallback.names import queue_title
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.readers.durations import between, second_text
 
@@ -118,7 +119,10 @@ def _simple(connection: Connection, arguments: argparse.Namespace) -> CommandRes
     request = kind.request_of(arguments, **_page(arguments))
     reply = _by_time(connection, kind.rpc, request) if kind.is_reversible else connection.call(kind.rpc, request)
     if kind.details is None or not is_current():
-        return _result(reply, Table(kind.columns, [kind.row(found) for found in reply.results]))
+        # The queue of a workflow's own code is no task that people have written.
+        has_queues = kind.rpc == "SearchTaskDef" and is_current()
+        shown = [found for found in reply.results if not has_queues or queue_title(found.name) == found.name]
+        return _result(reply, Table(kind.columns, [kind.row(found) for found in shown]))
     get, headings, cells_of = kind.details
     return _with_objects(connection, arguments, reply, [*kind.columns, *headings], kind.row, get, cells_of)
 

@@ -8,7 +8,9 @@ from collections.abc import Iterable
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.cli.display.output import FieldList, Table
+from littlehorse.cli.display.python_types import Schema, annotation_text, inputs_table
 from littlehorse.cli.input.values import time_text, value_text
+from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import (
     CorrelatedEvent,
     Edge,
@@ -44,7 +46,7 @@ from littlehorse.runs.fallback.names import (
     without_edges,
 )
 from littlehorse.runs.fallback.tracebacks import reason_of
-from littlehorse.runs.story.function_steps import task_run_as_call
+from littlehorse.runs.story.function_steps import is_activation, task_run_as_call
 from littlehorse.runs.story.program import Program, step_info, thread_title, variable_title
 from littlehorse.runs.story.python_values import raised_in, readable
 from littlehorse.runs.story.step_order import nodes_in_order
@@ -57,7 +59,7 @@ _RESULT_LENGTH_MAX = 2000
 
 
 def wf_run(run: WfRun, reason: str = "", program: Program | None = None) -> list[Table | FieldList]:
-    """A WfRun and its threads; `reason` says what it waits for, or why it failed."""
+    """A WfRun, and its threads unless it has a `program`; `reason` says what it waits for, or why it failed."""
     threads = Table(["THREAD", word("NAME", "SPEC"), "STATUS", "STARTED", "TOOK", "ERROR"])
     for thread in run.thread_runs:
         raised = raised_in(thread.output) if is_branch(thread) else None
@@ -83,7 +85,7 @@ def wf_run(run: WfRun, reason: str = "", program: Program | None = None) -> list
         ("Reason" if has_ended else "Now", reason),
         ("Result", truncate(value_text(results[0]), _RESULT_LENGTH_MAX) if results else ""),
     ]
-    return [FieldList(facts), threads]
+    return [FieldList(facts)] if program and is_current() else [FieldList(facts), threads]
 
 
 def scheduled_wf_run(scheduled: ScheduledWfRun, details: list[tuple[str, str]]) -> list[Table | FieldList]:
@@ -158,9 +160,12 @@ def node_run(run: NodeRun, program: Program | None = None) -> list[Table | Field
 
 
 def task_runs(runs: Iterable[TaskRun]) -> Table:
-    """TaskRuns, one per row, with the result of the last attempt."""
+    """TaskRuns, one per row, with the result of the last attempt. A workflow's own code appears until it is done."""
     table = Table(["TASK RUN", "TASK DEF", "STATUS", "ATTEMPTS", "SCHEDULED", "RESULT"])
-    for run in map(task_run_as_call, runs):
+    for stored in runs:
+        if is_current() and is_activation(stored) and stored.status == TaskStatus.TASK_SUCCESS:
+            continue
+        run = task_run_as_call(stored)
         result = result_text(run.attempts[-1]) if run.attempts else ""
         if is_current() and run.attempts and run.attempts[-1].HasField("error"):
             result = error_text(run.attempts[-1].error.message) or result
@@ -221,13 +226,16 @@ def _value(variable: Variable, program: Program | None) -> str:
     return value_text(readable(variable.value) if program else variable.value)
 
 
-def variable(found: Variable, program: Program | None = None) -> list[Table | FieldList]:
-    """One Variable."""
+def variable(found: Variable, program: Program | None = None, schema: Schema | None = None) -> list[Table | FieldList]:
+    """One Variable. Of a Python workflow, it has a type only if there is the schema of its annotation."""
+    kind = (found.value.WhichOneof("value") or "null").upper()
+    if program and is_current():
+        kind = annotation_text(schema) if schema else ""
     return [
         FieldList(
             [
                 ("Variable", f"{run_name(found.id.wf_run_id)}/{found.id.thread_run_number}/{found.id.name}"),
-                ("Type", (found.value.WhichOneof("value") or "null").upper()),
+                ("Type", kind),
                 ("Value", _value(found, program)),
                 ("Created", time_text(found.created_at)),
                 ("WfSpec", wf_spec_id(found.wf_spec_id)),
@@ -301,6 +309,8 @@ def workflow_event(event: WorkflowEvent) -> list[Table | FieldList]:
 
 def wf_spec(spec: WfSpec, program: Program | None = None) -> list[Table | FieldList]:
     """A WfSpec: its variables, and the nodes of each thread unless they are generated from Python."""
+    if is_current() and is_python(spec) and (schemas := schemas_of(spec)):
+        return _python_workflow(spec, schemas)
     facts = [
         ("WfSpec", wf_spec_id(spec.id)),
         ("Created", time_text(spec.created_at)),
@@ -336,15 +346,39 @@ def wf_spec(spec: WfSpec, program: Program | None = None) -> list[Table | FieldL
     return [FieldList(facts), declared, *([] if is_python(spec) else [nodes])]
 
 
-def task_def(found: TaskDef) -> list[Table | FieldList]:
-    """A TaskDef and its inputs."""
-    returns = found.return_type.return_type if found.return_type.HasField("return_type") else None
+def _python_workflow(spec: WfSpec, schemas: Schema) -> list[Table | FieldList]:
+    """A Python workflow with its parameters."""
+    declared = named_variables(spec, spec.entrypoint_thread_name)
+    searchable = [each.var_def.name for each in declared if each.searchable]
+    searchable += [each.var_def.name + index.field_path[1:] for each in declared for index in each.json_indexes]
+    facts = [
+        ("WfSpec", wf_spec_id(spec.id)),
+        ("Created", time_text(spec.created_at)),
+        ("Returns", annotation_text(schemas["result"]) if "result" in schemas else ""),
+        ("Searchable", ", ".join(searchable)),
+    ]
+    variables = [each.var_def for each in declared]
+    defaults = {each.name: value_text(each.default_value) for each in variables if each.HasField("default_value")}
+    return [FieldList(facts), inputs_table(schemas["inputs"], _masked(variables), defaults)]
+
+
+def _masked(variables: Iterable[VariableDef]) -> set[str]:
+    return {variable.name for variable in variables if variable.type_def.masked}
+
+
+def task_def(found: TaskDef, schemas: Schema | None = None) -> list[Table | FieldList]:
+    """A TaskDef and its inputs; with the annotations of its function if it has `schemas`."""
+    returns = type_text(found.return_type.return_type) if found.return_type.HasField("return_type") else "nothing"
+    if schemas and schemas.get("result"):
+        returns = annotation_text(schemas["result"])
     facts = [
         ("TaskDef", found.id.name),
-        ("Returns", type_text(returns) if returns is not None else "nothing"),
+        ("Returns", returns),
         ("Description", found.description),
         ("Created", time_text(found.created_at)),
     ]
+    if schemas:
+        return [FieldList(facts), inputs_table(schemas["inputs"], _masked(found.input_vars), {})]
     inputs = Table(["INPUT", "TYPE"], [[variable.name, type_of(variable)] for variable in found.input_vars])
     return [FieldList(facts), inputs]
 

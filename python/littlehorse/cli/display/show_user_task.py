@@ -13,14 +13,13 @@ from littlehorse.runs.story.step_details import log_entry
 from littlehorse.text.run_ids import run_name
 
 
-def user_task_runs(runs: Iterable[UserTaskRun]) -> Table:
-    """UserTaskRuns, one per row."""
+def user_task_runs(runs: Iterable[UserTaskRun], *, with_runs: bool = False) -> Table:
+    """UserTaskRuns, one per row. `with_runs` gives each its complete id, as commands take it."""
     table = Table(["USER TASK RUN", "FORM", "STATUS", "USER", "GROUP", "SCHEDULED"])
     for run in runs:
         form, status = run.user_task_def_id.name, UserTaskRunStatus.Name(run.status)
-        table.rows.append(
-            [run.id.user_task_guid, form, status, run.user_id, run.user_group, time_text(run.scheduled_time)]
-        )
+        id = f"{run_name(run.id.wf_run_id)}/{run.id.user_task_guid}" if with_runs else run.id.user_task_guid
+        table.rows.append([id, form, status, run.user_id, run.user_group, time_text(run.scheduled_time)])
     return table
 
 

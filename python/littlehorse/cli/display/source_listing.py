@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from littlehorse.runs.display.spelling import is_current
 from littlehorse.runs.display.terminal import ANYWHERE, Screen, faint, heading, one_line, problem, visible
 from littlehorse.runs.story.model import Story
 from littlehorse.runs.story.positions import Position, positions
@@ -67,12 +68,15 @@ def _listing(function: Function, marks: dict[int, list[Position]], is_complete: 
 
 
 def _threads(found: list[Position]) -> str:
-    """Returns e.g. `running in threads 1, 2; failed in thread 3`."""
+    """Returns e.g. `running in 2 branches; failed`, or `running in threads 1, 2; failed in thread 3`."""
     by_state: dict[str, list[int]] = defaultdict(list)
     for position in found:
         by_state[position.state].append(position.thread)
     parts = []
     for state, numbers in by_state.items():
+        if is_current():
+            parts.append(state if len(numbers) == 1 else f"{state} in {len(numbers):,} branches")
+            continue
         named = f"thread{'s' if len(numbers) > 1 else ''} {', '.join(map(str, numbers))}"
         parts.append(f"{state} in {named if len(numbers) <= _NAMED_THREADS_MAX else f'{len(numbers)} threads'}")
     return "; ".join(parts)

@@ -7,6 +7,7 @@ _RUNS = Noun("runs", "start, inspect, stop and correct runs of workflows", (
     Verb("start", "run", "start a run of a workflow", "order --id order-1 --var item=tea --wait"),
     Verb("list", "list runs", "list runs with their titles and errors, newest first", "order --status failed"),
     Verb("describe", "describe wf-run", "show everything that has happened in a run", "order-1"),
+    Verb("logs", "logs", "show what a workflow and its tasks have logged in a run", "order-1 --follow"),
     Verb("wait", "wait", "wait until a run ends; the exit code is 0 only if it completed", "order-1 --timeout 5m"),
     Verb("watch", "watch", "show the steps of a run and the progress of its tasks until it ends", "order-1"),
     Verb("result", "result", "wait until a run ends, and print what it returned as JSON", "order-1"),
@@ -18,7 +19,7 @@ _RUNS = Noun("runs", "start, inspect, stop and correct runs of workflows", (
     Verb("diff", "diff", "compare two runs, or two moments of an archive", "order-1 order-2"),
     Verb("migrate", "migrate", "move open runs to another version: one first, then the others", "order --from 0.0"),
     Verb("delete", "delete wf-run", "delete a run in any status, with everything that belongs to it", "order-1"),
-    Verb("get", "get wf-run", "show the status of a run and its threads", "order-1 --output json"),
+    Verb("get", "get wf-run", "show the status and the result of a run", "order-1 --output json"),
     Verb("search", "search wf-run", "find runs, a page at a time", "order --var customer=4711"),
     Verb("archived-thread", "get archived-thread", "show an ended thread that a large run has archived", "order-1/7"),
 ))
@@ -47,7 +48,7 @@ _TASKS = Noun("tasks", "start jobs, and inspect the tasks that workers execute",
 
 _USER_TASKS = Noun("user-tasks", "find, assign and complete work for people", (
     Verb("search", "search user-task-run", "find user tasks by status, user, group or form", "--group finance"),
-    Verb("list", "list user-task-runs", "list the user tasks of a run", "order-1"),
+    Verb("list", "list user-task-runs", "list the open user tasks of all runs, or those of one run", "order-1"),
     Verb("get", "get user-task-run", "show a user task with its answers and history", "order-1/0-3"),
     Verb("assign", "user-task assign", "assign a user task to a user or a group", "order-1/0-3 --group finance"),
     Verb("claim", "user-task claim", "take a user task, unless a user already has it", "order-1/0-3 --user clerk"),

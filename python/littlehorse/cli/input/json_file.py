@@ -1,8 +1,9 @@
-"""Reads JSON objects from files and standard input."""
+"""Reads JSON objects from files, from standard input, and from the command line itself."""
 
 from __future__ import annotations
 
 import json
+import os
 import sys
 from typing import Any
 
@@ -16,13 +17,25 @@ FILE_BYTES_MAX = 32 << 20
 
 def title(path: str) -> str:
     """Returns the name of a source at the start of a sentence."""
+    if _is_json(path):
+        return "--input"
     return "Standard input" if path == STANDARD_INPUT else path
 
 
+def _is_json(argument: str) -> bool:
+    """Returns whether an argument is the JSON itself. A file with such a name has precedence."""
+    return argument.lstrip().startswith(("{", "[")) and not os.path.isfile(argument)
+
+
 def read_object(path: str) -> dict[str, Any]:
-    """Returns the object in a file, or in standard input for `-`, in UTF-8, UTF-16 or UTF-32. Raises CliError."""
+    """Returns the object in a file, in standard input for `-`, or in the argument itself. Raises CliError.
+
+    A file may be in UTF-8, UTF-16 or UTF-32.
+    """
     try:
-        if path == STANDARD_INPUT:
+        if _is_json(path):
+            data = path.encode()
+        elif path == STANDARD_INPUT:
             data = sys.stdin.buffer.read(FILE_BYTES_MAX + 1)
         else:
             with open(path, "rb") as file:

@@ -19,6 +19,22 @@ from littlehorse.values.readers.durations import after, between
 _ROLES = {"INTERRUPT": "interrupt handler ", "FAILURE_HANDLER": "failure handler "}
 
 
+def clock(story: Story, start: Timestamp, end: Timestamp | None = None) -> str:
+    """Returns the time of a moment relative to the start of a run, and the duration if there is an end."""
+    text = after(story.started, start)
+    return text if end is None else f"{text}, took {between(start, end)}"
+
+
+def unclaimed_events(story: Story) -> Iterator[Branch]:
+    """Yields a tree with the events that no step has claimed, if there are any."""
+    if story.unclaimed_events:
+        tree = Branch("events that no step has taken yet")
+        for event in story.unclaimed_events:
+            head = f"{one_line(event.name)} {faint(one_line(event.guid))}"
+            tree.add(f"{head}  {clock(story, event.came)}  {short_value(event.content)}")
+        yield tree
+
+
 class RunTree:
     """Draws a story. Times are relative to the start of the run."""
 
@@ -39,17 +55,11 @@ class RunTree:
         for thread in self._story.threads:
             if thread.origin is None:
                 yield self._tree(thread)
-        if self._story.unclaimed_events:
-            tree = Branch("events that no step has taken yet")
-            for event in self._story.unclaimed_events:
-                head = f"{one_line(event.name)} {faint(one_line(event.guid))}"
-                tree.add(f"{head}  {self.clock(event.came)}  {short_value(event.content)}")
-            yield tree
+        yield from unclaimed_events(self._story)
 
     def clock(self, start: Timestamp, end: Timestamp | None = None) -> str:
         """Returns the time of a moment relative to the start of the run, and the duration if there is an end."""
-        text = after(self._story.started, start)
-        return text if end is None else f"{text}, took {between(start, end)}"
+        return clock(self._story, start, end)
 
     def _tree(self, root: Thread) -> Branch:
         top = Branch("")

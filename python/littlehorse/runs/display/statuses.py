@@ -23,8 +23,9 @@ STATUS_WORDS = {
     "ASSIGNED": "assigned",
     "DONE": "done",
     "CANCELLED": "cancelled",
+    "WAITING": "waiting",
 }
-"""The dashboard's word for each status of the contract."""
+"""The dashboard's word for each status of the contract, and of a row in the tree of calls."""
 
 _OF_RUNS = {"FAILED": "ERROR", "STOPPED": "HALTED", "STOPPING": "HALTING"}
 _OF_TASKS = {word.upper(): name for name, word in STATUS_WORDS.items() if name.startswith("TASK_")}

@@ -24,13 +24,14 @@ _GOOD, _BAD, _BUSY, _FAINT, _HEADING, _END = "\x01\x02\x03\x04\x05\x06"
 _COLOURS = {_GOOD: "\x1b[32m", _BAD: "\x1b[31m", _BUSY: "\x1b[33m", _FAINT: "\x1b[2m", _HEADING: "\x1b[1m"}
 _WITH_COLOURS = str.maketrans({**_COLOURS, _END: "\x1b[0m"})
 _WITHOUT_COLOURS = str.maketrans(dict.fromkeys([*_COLOURS, _END], ""))
-_IN_ASCII = str.maketrans({"├": "|", "└": "`", "│": "|", "─": "-", "…": "..."})
+_IN_ASCII = str.maketrans({"├": "|", "└": "`", "│": "|", "─": "-", "…": "...", "→": "->", "×": "x"})
 
 _STATUS_COLOURS = {
     **dict.fromkeys(("COMPLETED", "TASK_SUCCESS", "DONE"), _GOOD),
     **dict.fromkeys(("ERROR", "EXCEPTION", "TASK_FAILED", "TASK_TIMEOUT", "TASK_EXCEPTION"), _BAD),
     **dict.fromkeys(("TASK_OUTPUT_SERDE_ERROR", "TASK_INPUT_VAR_SUB_ERROR"), _BAD),
     **dict.fromkeys(("STARTING", "RUNNING", "HALTING", "HALTED", "UNASSIGNED", "ASSIGNED", "CANCELLED"), _BUSY),
+    "WAITING": _BUSY,
     **dict.fromkeys(("TASK_SCHEDULED", "TASK_RUNNING", "TASK_PENDING"), _BUSY),
 }
 

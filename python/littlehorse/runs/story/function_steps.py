@@ -52,6 +52,12 @@ def is_computing(task_def: str, inputs: Iterable[str]) -> bool:
     return task_def.endswith(COMPUTING_TASK) and set(inputs) == {"operation", "values"}
 
 
+def is_activation(run: TaskRun) -> bool:
+    """Returns whether a TaskRun executes the code of a resumable WfSpec."""
+    inputs = {input.var_name: input.value for input in run.input_variables}
+    return is_computing(run.task_def_id.name, inputs) and _is_activation(inputs["operation"])
+
+
 def _is_activation(operation: VariableValue) -> bool:
     """Returns whether a computing task names the code of a resumable WfSpec, and no call."""
     return '"keywords"' not in operation.str

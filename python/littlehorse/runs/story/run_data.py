@@ -69,6 +69,10 @@ THREADS_MAX = 20
 # The origin of a failure is searched among all steps of a run up to this number, otherwise among the newest ones.
 _LISTED_STEPS_MAX = 3000
 _NEWEST_STEPS = 200
+# The largest page that the server returns. Each page costs time for every thread of the run.
+PAGE_SIZE = 1000
+# Reading this many steps takes the server about as long as a call.
+_STEPS_PER_CALL = 100
 
 
 @dataclass(slots=True)
@@ -116,12 +120,12 @@ def fetch_run_data(call: Call, wf_run_id: WfRunId, archived_threads: int = ARCHI
     data = RunData(
         run,
         nodes=list_node_runs(call, wf_run_id),
-        tasks=all_results(call, "ListTaskRuns", ListTaskRunsRequest(wf_run_id=wf_run_id)),
-        user_tasks=all_results(call, "ListUserTaskRuns", ListUserTaskRunRequest(wf_run_id=wf_run_id)),
-        variables=all_results(call, "ListVariables", ListVariablesRequest(wf_run_id=wf_run_id)),
+        tasks=all_results(call, "ListTaskRuns", ListTaskRunsRequest(wf_run_id=wf_run_id, limit=PAGE_SIZE)),
+        variables=all_results(call, "ListVariables", ListVariablesRequest(wf_run_id=wf_run_id, limit=PAGE_SIZE)),
         events=all_results(call, "ListExternalEvents", ListExternalEventsRequest(wf_run_id=wf_run_id)),
         thrown=all_results(call, "ListWorkflowEvents", ListWorkflowEventsRequest(wf_run_id=wf_run_id)),
     )
+    data.user_tasks = _fetch_user_tasks(call, data)
     # A thread may have started after the run was read.
     data.nodes = [node for node in data.nodes if node.id.thread_run_number <= run.greatest_threadrun_number]
     present = {thread.number for thread in run.thread_runs}
@@ -132,6 +136,15 @@ def fetch_run_data(call: Call, wf_run_id: WfRunId, archived_threads: int = ARCHI
     _fetch_workers(call, data)
     fetch_permit_waits(call, data)
     return with_programs(call, data)
+
+
+def _fetch_user_tasks(call: Call, data: RunData) -> list[UserTaskRun]:
+    """Fetches the user tasks of the steps. For their list, the server reads all steps of the run at once."""
+    ids = [node.user_task.user_task_run_id for node in data.nodes if node.user_task.HasField("user_task_run_id")]
+    if len(ids) > len(data.nodes) // _STEPS_PER_CALL:
+        return all_results(call, "ListUserTaskRuns", ListUserTaskRunRequest(wf_run_id=data.run.id))
+    # A step that has failed on arrival refers to a task that was never created (06/U-20).
+    return [task for id in ids if (task := find(call, "GetUserTaskRun", id)) is not None]
 
 
 def with_programs(call: Call, data: RunData) -> RunData:
@@ -227,7 +240,7 @@ def count_steps(run: WfRun) -> int:
 
 def list_node_runs(call: Call, wf_run_id: WfRunId) -> list[NodeRun]:
     """Fetches all NodeRuns of a WfRun."""
-    return all_results(call, "ListNodeRuns", ListNodeRunsRequest(wf_run_id=wf_run_id))
+    return all_results(call, "ListNodeRuns", ListNodeRunsRequest(wf_run_id=wf_run_id, limit=PAGE_SIZE))
 
 
 def find_run(call: Call, wf_run_id: WfRunId) -> WfRun | None:

@@ -49,6 +49,7 @@ from littlehorse.runs.story.model import (
 )
 from littlehorse.runs.story.run_data import RunData
 from littlehorse.runs.story.stops import Stops
+from littlehorse.text.colour_codes import without_colour_codes
 
 _YEAR_9999 = 253_370_764_800
 """In seconds since the epoch. Later times cannot be shown."""
@@ -249,4 +250,4 @@ def _problem(attempt: TaskAttempt) -> Problem | None:
 def _log(value: VariableValue) -> str:
     """Returns the log output of a task. Workers send text, but the contract allows any value."""
     case = value.WhichOneof("value")
-    return "" if case is None else str(getattr(value, case)).strip()
+    return "" if case is None else without_colour_codes(str(getattr(value, case))).strip()

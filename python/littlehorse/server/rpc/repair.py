@@ -46,6 +46,7 @@ from littlehorse.server.rpc.principal import expect_grant
 from littlehorse.server.search.masked_variables import require_unmasked_access
 from littlehorse.server.search.run_index import open_index
 from littlehorse.server.search.store_views import refuse_if_stopped
+from littlehorse.server.search.variable_filters import compared_variables
 from littlehorse.server.search.wf_run_search import require_legal
 from littlehorse.server.services import Services
 from littlehorse.text.run_ids import is_run_name
@@ -216,7 +217,7 @@ def _check_search(services: Services, call: Call, repair: RepairJob) -> None:
         return
     require_legal(services, call, search)
     with open_index(services, call.tenant, is_exact=False) as index:
-        compared = {match.var_name for match in search.variable_filters}
+        compared = compared_variables(search)
         require_unmasked_access(services, call, index, repair.wf_spec, compared)
 
 

@@ -12,7 +12,8 @@ from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.model import LHStatus, NodeRun, TaskRunId, WfRun, WfRunId
+from littlehorse.connection.admin.admin_pb2 import WfRunRow
+from littlehorse.model import LHStatus, NodeRun, TaskRun, TaskRunId, Variable, WfRun, WfRunId
 from littlehorse.server.data_services import DataServices
 from littlehorse.server.engine_port import KeyLayout
 from littlehorse.server.errors import invalid
@@ -56,6 +57,7 @@ class Index(IntEnum):
     USER_TASK_RUN = 30
     CORRELATED_EVENT = 50
     SCHEDULED_WF_RUN = 60
+    TITLE = 70
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,6 +114,19 @@ class RunIndex:
         record = self._views[shard].get(key)
         return None if record is None else whole_record(self._services.keys, self._views[shard], key, record)
 
+    def run_row(self, shard: int, wf_run_id: WfRunId) -> WfRunRow | None:
+        """Returns a WfRun in this shard as a row of a list; None if there is none."""
+        record = self.run_record(shard, wf_run_id)
+        parts = None if record is None else self._services.keys.run_row(record)
+        if parts is None:
+            return None
+        row = WfRunRow()
+        row.wf_run.MergeFromString(parts[0])
+        row.variables.extend(map(Variable.FromString, parts[1]))
+        row.node_runs.extend(map(NodeRun.FromString, parts[2]))
+        row.task_runs.extend(map(TaskRun.FromString, parts[3]))
+        return row
+
     def view(self, shard: int) -> View:
         """Returns the view of a shard that this index reads."""
         return self._views[shard]
@@ -145,22 +160,23 @@ class RunIndex:
         completed = TEXT_END + str(LHStatus.COMPLETED).encode() + TEXT_END
         runs = []
         for shard, view in self._views.items():
-            prefixes = [it for it in self._run_prefixes(view) if with_completed or not it.endswith(completed)]
+            prefixes = [it for it in self.run_prefixes(shard) if with_completed or not it.endswith(completed)]
             runs.append(merge({shard: view}, prefixes, times, None))
         for found in heapq.merge(*runs, key=lambda found: found.position):
             yield found.shard, found.position.time_ms, WfRunId.FromString(read(found).id)
 
-    def _run_prefixes(self, view: View) -> Iterator[bytes]:
-        """Yields the prefixes of the entries of WfRuns in a shard: one for each WfSpec and status that occur."""
+    def run_prefixes(self, shard: int) -> list[bytes]:
+        """Returns the prefixes of the entries of WfRuns in a shard: one for each WfSpec and status that occur."""
         everything = self.prefix(Index.WF_RUN)
+        prefixes: list[bytes] = []
         start = everything
-        while (found := next(view.scan(start, everything + b"\xff"), None)) is not None:
+        while (found := next(self._views[shard].scan(start, everything + b"\xff"), None)) is not None:
             key = found[0]
             end_of_name = key.index(TEXT_END, len(everything)) + len(TEXT_END)
-            prefix = key[: key.index(TEXT_END, end_of_name) + len(TEXT_END)]
-            yield prefix
+            prefixes.append(key[: key.index(TEXT_END, end_of_name) + len(TEXT_END)])
             # Times have eight bytes, and ids are text without the byte 0xFF.
-            start = prefix + b"\xff" * 9
+            start = prefixes[-1] + b"\xff" * 9
+        return prefixes
 
     def node_runs(self, shard: int, wf_run_id: WfRunId, status: int) -> Iterator[tuple[Position, bytes]]:
         """Yields positions and serialized ids of the NodeRuns of a WfRun in this status, in no order."""

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import itertools
 import json
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from functools import lru_cache
 
+from littlehorse.definitions.searchable_fields import searchable_fields
 from littlehorse.model import (
     INHERITED_VAR,
+    SearchWfRunRequest,
     ThreadVarDef,
     VariableId,
     VariableMatch,
@@ -55,7 +57,8 @@ class VariableFilters:
         with_names: bool,
     ) -> None:
         """`with_names` as for `Spellings`."""
-        self._spellings = [Spellings(wf_spec, it.var_name, it.value, with_names=with_names) for it in filters]
+        self._fields = searchable_fields(wf_spec)
+        self._spellings = [Spellings(wf_spec, self._index_name(it), it.value, with_names=with_names) for it in filters]
         self._keys = keys
         self._index = index
         self._name = wf_spec.id.name
@@ -71,13 +74,16 @@ class VariableFilters:
         """Returns the filters whose index has exactly the matching runs of this shard."""
         indexable = [match for match in self._filters if self._texts_of(match)]
         unindexed = self._unindexed_variables(shard) if indexable else set()
+        fields = self._indexed_fields(shard) if indexable and self._fields else set()
+        unindexed |= self._fields.keys() - fields
         return [match for match in indexable if match.var_name not in unindexed]
 
     def source(self, shard: int, match: VariableMatch, *, newest_first: bool) -> Source:
         """Returns the entries of an indexed filter, at the positions of their WfRuns."""
         texts = {*self._texts_of(match), *self._spellings_of(match).index_texts(self._index, shard)}
-        prefixes = [self._index.prefix(Index.VARIABLE, self._name, match.var_name, text) for text in sorted(texts)]
-        ending = f"/{ENTRYPOINT_THREAD}/{match.var_name}".encode()
+        name = self._index_name(match)
+        prefixes = [self._index.prefix(Index.VARIABLE, self._name, name, text) for text in sorted(texts)]
+        ending = f"/{ENTRYPOINT_THREAD}/{self._variable(match)}".encode()
 
         def read_from(start: Position) -> Iterator[FoundEntry]:
             # All entries of the first millisecond are needed to sort its runs.
@@ -101,17 +107,32 @@ class VariableFilters:
         (07/W-7)."""
         record = self._index.run_record(shard, wf_run_id) if filters else None
         for match in filters:
-            if match.var_name in self._inherited:
-                value = self._inherited_value(shard, wf_run_id, match.var_name)
-            else:
-                value = self._value_in(record, match.var_name)
-            if value is None or not (_is_equal(value, match.value) or self._spellings_of(match).has(value)):
+            name = self._variable(match)
+            is_inherited = name in self._inherited
+            value = self._inherited_value(shard, wf_run_id, name) if is_inherited else self._value_in(record, name)
+            values = [] if value is None else [value]
+            if value is not None and match.var_name in self._fields:
+                values = _values_of_field(value, self._fields[match.var_name].keys)
+            if not any(_is_equal(found, match.value) or self._spellings_of(match).has(found) for found in values):
                 return False
         return True
 
     def has_masked(self, shard: int, wf_run_id: WfRunId, names: Collection[str]) -> bool:
         """Returns whether one of these variables is masked in the run, or in the ancestor that it inherits from."""
         return any(self._is_masked(shard, wf_run_id, name) for name in names)
+
+    def _variable(self, match: VariableMatch) -> str:
+        field = self._fields.get(match.var_name)
+        return match.var_name if field is None else field.variable
+
+    def _index_name(self, match: VariableMatch) -> str:
+        field = self._fields.get(match.var_name)
+        return match.var_name if field is None else field.index_name
+
+    def _indexed_fields(self, shard: int) -> set[str]:
+        """Returns the fields that are searchable in every version that this shard has."""
+        stored = (_searchable_fields(value) for value in self._index.wf_specs(shard, self._name))
+        return set(self._fields).intersection(*(names for wf_spec_name, names in stored if wf_spec_name == self._name))
 
     def _spellings_of(self, match: VariableMatch) -> Spellings:
         return self._spellings[self._filters.index(match)]
@@ -138,7 +159,7 @@ class VariableFilters:
 
     def _texts_of(self, match: VariableMatch) -> list[str]:
         """Returns the texts of all equal values in the index of the run's own variables; none if it lacks them."""
-        if match.var_name in self._inherited or match.var_name == RESERVED_NAME:
+        if self._variable(match) in self._inherited or match.var_name == RESERVED_NAME:
             return []
         return index_texts(self._keys, match.value)
 
@@ -176,6 +197,39 @@ def _unindexed_variables(stored: bytes) -> tuple[str, frozenset[str]]:
         if variable.access_level != INHERITED_VAR and not _is_indexed(variable)
     }
     return wf_spec.id.name, frozenset(unindexed)
+
+
+@lru_cache(maxsize=SPECS_CACHED)
+def _searchable_fields(stored: bytes) -> tuple[str, frozenset[str]]:
+    """Returns the name of a stored WfSpec, and those of its searchable fields."""
+    wf_spec = WfSpec.FromString(SpecRecord.FromString(stored.removeprefix(FORMAT)).wf_spec)
+    return wf_spec.id.name, frozenset(searchable_fields(wf_spec))
+
+
+def compared_variables(request: SearchWfRunRequest) -> set[str]:
+    """Returns the variables whose values a search compares. A filter by a field compares its variable."""
+    names = {match.var_name for match in request.variable_filters}
+    return {name.rsplit(".", cut)[0] for name in names for cut in range(name.count(".") + 1)}
+
+
+def _values_of_field(value: VariableValue, keys: Sequence[str]) -> list[VariableValue]:
+    """Returns the scalars that the index has for a field. A list stands for each of its items (07/V-5)."""
+    try:
+        pending = [(json.loads(value.json_obj or value.json_arr), 0)]
+    except (ValueError, RecursionError):  # it is no JSON, and so has no fields
+        return []
+    found = []
+    while pending:
+        content, depth = pending.pop()
+        if isinstance(content, list):
+            pending += [(item, depth) for item in content]
+        elif depth < len(keys):
+            pending += [(content.get(keys[depth]), depth + 1)] if isinstance(content, dict) else []
+        elif isinstance(content, str | bool | int | float):
+            # A text equals the number or the truth value that is written like it.
+            text = content if isinstance(content, str) else json.dumps(content)
+            found.append(VariableValue(str=text.encode(errors="replace").decode()))
+    return found
 
 
 def primitive_type_of(variable: ThreadVarDef) -> int | None:

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from littlehorse.connection.admin.admin_pb2 import ListWfRunsResponse, WfRunRow
+from littlehorse.connection.admin.admin_pb2 import ListWfRunsResponse
 from littlehorse.model import SearchWfRunRequest, WfRunId
+from littlehorse.runs.titles import title_in
 from littlehorse.server.data_services import Call, DataServices
 from littlehorse.server.search.masked_variables import require_unmasked_access
 from littlehorse.server.search.paging import limit_of, start_of
 from littlehorse.server.search.run_index import open_index, page_of
+from littlehorse.server.search.title_search import TitleSearch
+from littlehorse.server.search.variable_filters import compared_variables
 from littlehorse.server.search.wf_run_search import WfRunSearch, require_legal
 from littlehorse.shard.scan import FoundEntry, decode_position, encode_position
 
@@ -26,10 +29,13 @@ def list_runs(
     page ends after SCANNED_MAX runs, however few match, so that its cost does not depend on the number of runs.
     """
     wf_spec = require_legal(services, call, request)
+    if title := title_in(request):
+        with open_index(services, call.tenant, is_exact=False) as index:
+            return TitleSearch(services, index, request, title).page(SCANNED_MAX)
     limit, start = limit_of(request), start_of(request)
     response = ListWfRunsResponse()
     with open_index(services, call.tenant, is_exact=False) as index:
-        compared = {match.var_name for match in request.variable_filters}
+        compared = compared_variables(request)
         hidden = require_unmasked_access(services, call, index, request.wf_spec_name, compared)
         search = WfRunSearch(services, call, request, wf_spec, index, hidden, with_names=True)
 
@@ -43,21 +49,10 @@ def list_runs(
 
         page = page_of(candidates(), limit, search.accepts)
         for shard, entry in zip(page.shards, page.entries, strict=True):
-            record = index.run_record(shard, WfRunId.FromString(entry.id))
-            if record is not None and (row := services.keys.run_row(record)) is not None:
-                _add_row(response.rows.add(), *row)
+            if (row := index.run_row(shard, WfRunId.FromString(entry.id))) is not None:
+                response.rows.append(row)
     if page.bookmark is not None:
         response.bookmark = page.bookmark
     if (next_position := decode_position(response.bookmark)) is not None:
         response.until_ms = next_position.time_ms
     return response
-
-
-def _add_row(
-    row: WfRunRow, wf_run: bytes, variables: list[bytes], node_runs: list[bytes], task_runs: list[bytes]
-) -> None:
-    """Fills a row with serialized messages."""
-    row.wf_run.MergeFromString(wf_run)
-    for target, messages in ((row.variables, variables), (row.node_runs, node_runs), (row.task_runs, task_runs)):
-        for message in messages:
-            target.add().MergeFromString(message)

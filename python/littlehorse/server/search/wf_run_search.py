@@ -5,6 +5,7 @@ from __future__ import annotations
 import heapq
 from collections.abc import Collection, Iterator
 
+from littlehorse.definitions.searchable_fields import searchable_fields
 from littlehorse.model import LHStatus, SearchWfRunRequest, VariableMatch, WfRunId, WfSpec
 from littlehorse.server.data_services import Call, DataServices
 from littlehorse.server.definitions import Kind
@@ -173,6 +174,6 @@ def require_legal(services: DataServices, call: Call, request: SearchWfRunReques
     wf_spec = requested_wf_spec(services, call, request)
     declared = {variable.var_def.name for variable in entrypoint_variables(wf_spec)}
     for match in request.variable_filters:
-        if match.var_name not in declared:
+        if match.var_name not in declared and match.var_name not in searchable_fields(wf_spec):
             raise invalid(f"Variable '{match.var_name}' is not present in main thread of '{request.wf_spec_name}'.")
     return wf_spec

@@ -57,8 +57,9 @@ _CLOCK = re.compile(
     re.IGNORECASE | re.VERBOSE,
 )
 _ZONE_OF_DAY = re.compile(r"(?:(?<=\d)| )(Z|UTC|GMT)$| ([A-Z]+/[\w/+-]+)$", re.IGNORECASE)
-_YEAR_FIRST = re.compile(r"(\d{4})([-/.])(\d{1,2})\2(\d{1,2})")
-_YEAR_LAST = re.compile(r"(\d{1,2})([-/.])(\d{1,2})\2(\d{4})")
+# Some languages write a space after each point, and a point at the end.
+_YEAR_FIRST = re.compile(r"(\d{4})([-/.]) ?(\d{1,2})\2 ?(\d{1,2})\.?")
+_YEAR_LAST = re.compile(r"(\d{1,2})([-/.]) ?(\d{1,2})\2 ?(\d{4})\.?")
 _WEEKDAY = re.compile(r"^(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun)[a-z]*[., ]+", re.IGNORECASE)
 _ORDINAL = re.compile(r"(?<=\d)(?:st|nd|rd|th)\b", re.IGNORECASE)
 _WITH_MONTH_NAME = ("%d %b %Y", "%d %B %Y", "%b %d %Y", "%B %d %Y", "%Y %b %d", "%Y %B %d")
@@ -76,6 +77,19 @@ def local_zone(zone: tzinfo) -> Iterator[None]:
         yield
     finally:
         _local_zone.reset(token)
+
+
+_first_in_date: ContextVar[str] = ContextVar("first_in_date", default="")
+
+
+@contextmanager
+def date_order(first: str) -> Iterator[None]:
+    """Reads a date such as 01/02/2026 with the "day" or the "month" first, as long as the block runs in this thread."""
+    token = _first_in_date.set(first)
+    try:
+        yield
+    finally:
+        _first_in_date.reset(token)
 
 
 @dataclass(frozen=True, slots=True)
@@ -240,6 +254,11 @@ def _date(text: str) -> date:
     if found := _YEAR_LAST.fullmatch(text):
         first, second, year = int(found[1]), int(found[3]), int(found[4])
         if first <= 12 and second <= 12 and first != second:
+            if _first_in_date.get() == "day":
+                return date(year, second, first)
+            # No country writes the month first with points, so such a date was copied from another one.
+            if _first_in_date.get() == "month" and found[2] != ".":
+                return date(year, first, second)
             one, other = date(year, second, first), date(year, first, second)
             raise _AmbiguousTime(f"is either {one:%d %B} or {other:%d %B}: write {one} or {other}")
         return date(year, first, second) if second > 12 else date(year, second, first)

@@ -16,6 +16,7 @@ from littlehorse.client.catalog.schemas import StructDefs, from_json, invalid_va
 from littlehorse.client.catalog.workflow import Workflow, changed_variables
 from littlehorse.client.errors import InvalidRequest, NotAllowed
 from littlehorse.connection.admin.admin_pb2 import WfSpecSource
+from littlehorse.definitions.searchable_fields import searchable_fields
 from littlehorse.model import ExternalEventDef, ExternalEventDefId, VariableValue, WfRunVariableAccessLevel
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import Schema, or_null
@@ -68,7 +69,9 @@ class WorkflowInterface:
             for name, each in workflow.variables.items()
             if each.searchable and (single := _single_value(schemas.get(name) or workflow.derived_schema(name)))
         }
-        """The schemas of the variables that a search can name."""
+        """The schemas of the variables and fields that a search can name."""
+        self.fields = searchable_fields(workflow.wf_spec)
+        self.filters |= {name: {"type": "string"} for name in self.fields}
         is_derived = not (workflow.is_checked or workflow.signature)
         optional = schemas.keys() - set(workflow.schema["required"]) if is_derived else set()
         properties = {name: _or_null(each) if name in optional else each for name, each in schemas.items()}

@@ -24,7 +24,7 @@ from littlehorse.client.run_events import ENDED_ID, STREAM_HEADERS, event_stream
 from littlehorse.client.waiting import ENDS, poll_delay
 from littlehorse.connection.admin.admin_pb2 import CancelWfRunRequest
 from littlehorse.connection.any_spelling import with_any_spelling
-from littlehorse.model import COMPLETED, SearchWfRunRequest, VariableMatch, WfRun, WfRunId
+from littlehorse.model import COMPLETED, SearchWfRunRequest, VariableMatch, VariableValue, WfRun, WfRunId
 from littlehorse.runs.story import describe_run, wait_reasons
 from littlehorse.runs.story.run_data import fetch_failed_steps
 from littlehorse.values.converter.json_schema import WRAPPED, record_schema
@@ -181,6 +181,8 @@ def _match(workflow: WorkflowInterface, parameter: str, text: str) -> VariableMa
     if name not in workflow.filters:
         known = ", ".join(workflow.filters) or "none"
         raise InvalidRequest(f"A search of {workflow.id.name} cannot name the variable {name!r}; it can name: {known}")
+    if name in workflow.fields:
+        return VariableMatch(var_name=name, value=VariableValue(str=text))
     content = read_parameter(parameter, text, workflow.filters[name])
     return VariableMatch(var_name=name, value=workflow.value_of(name, content))
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable
 from typing import Any
 
@@ -14,26 +13,20 @@ from littlehorse.model import (
     ERROR,
     EXCEPTION,
     LHStatus,
-    ThreadVarDef,
     Variable,
     VariableValue,
     WfRun,
     WfRunId,
-    WfSpec,
 )
+from littlehorse.runs.fallback.titles import text_in_title
+from littlehorse.runs.fallback.titles import title_variables as title_variables  # a released name of this module
 from littlehorse.runs.story import RunData, Story, WaitReason, describe_run, fetch_current_steps, wait_reasons
 from littlehorse.runs.story.outcome import RootFailure, root_failure
 from littlehorse.runs.story.run_data import add_workers, fetch_failed_steps
+from littlehorse.runs.titles import title_of
 from littlehorse.text.run_ids import run_name
-from littlehorse.web.dashboard.graph import inputs_of
 from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, to_milliseconds, version
 from littlehorse.web.dashboard.server_client import ServerClient
-
-# Maximum number of values in the title of a run.
-_ABOUT_MAX = 4
-# Names and subjects fit; a whole letter does not.
-_ABOUT_LENGTH_MAX = 160
-_OBJECT_VALUES_MAX = 3
 
 
 def row(client: ServerClient, id: WfRunId) -> dict[str, Any] | None:
@@ -147,43 +140,18 @@ def key_values(client: ServerClient, run: WfRun) -> list[dict[str, Any]]:
     return _about(client, run, client.variables(run.id))
 
 
-def title_variables(spec: WfSpec) -> list[ThreadVarDef]:
-    """Returns the variables whose values are the title of a run: the searchable ones, or else the required inputs."""
-    declared = inputs_of(spec)
-    return [variable for variable in declared if variable.searchable] or [
-        variable for variable in declared if variable.required
-    ]
-
-
 def _about(client: ServerClient, run: WfRun, variables: Iterable[Variable]) -> list[dict[str, Any]]:
-    names = [variable.var_def.name for variable in title_variables(client.wf_spec(run.wf_spec_id))]
-    values = {variable.id.name: variable.value for variable in variables if variable.id.thread_run_number == 0}
+    own = [variable for variable in variables if variable.id.thread_run_number == 0]
+    types = {variable.id.name: variable.value.WhichOneof("value") or "null" for variable in own}
     return [
-        title_value(name, values[name])
-        for name in names
-        if name in values and values[name].WhichOneof("value") is not None
-    ][:_ABOUT_MAX]
+        {
+            "name": f"{part.variable}.{part.field}" if part.field else part.variable,
+            "value": {"type": "str" if part.field else types.get(part.variable, "str"), "text": part.text},
+        }
+        for part in title_of(run, own, client.wf_spec)
+    ]
 
 
 def title_value(name: str, value: VariableValue) -> dict[str, Any]:
     """Returns a variable as a part of a title."""
-    return {"name": name, "value": _beginning(to_json_value(value))}
-
-
-def _beginning(value: dict[str, str]) -> dict[str, str]:
-    """Shortens a value for titles. Of an object, they have the first simple values."""
-    text = value["text"]
-    if value["type"] in ("json_obj", "struct"):
-        text = _simple_values(text) or " ".join(text.split())
-    return value | {"text": text if len(text) <= _ABOUT_LENGTH_MAX else f"{text[:_ABOUT_LENGTH_MAX]}…"}
-
-
-def _simple_values(text: str) -> str:
-    """Returns `2026/001 · tea` for `{"number": "2026/001", "item": "tea"}`; nothing for text that is no object."""
-    try:
-        content = json.loads(text)
-    except (ValueError, RecursionError):  # it may be truncated
-        return ""
-    values = content.values() if isinstance(content, dict) else ()
-    simple = [str(value) for value in values if isinstance(value, str | int | float) and not isinstance(value, bool)]
-    return " · ".join(simple[:_OBJECT_VALUES_MAX])
+    return {"name": name, "value": {"type": value.WhichOneof("value") or "null", "text": text_in_title(value)}}

@@ -12,6 +12,7 @@ from typing import Any
 from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse, ListWfRunsResponse, WfRunRow
 from littlehorse.model import GetLatestWfSpecRequest, LHStatus, SearchWfRunRequest, WfSpec, WfSpecId
 from littlehorse.runs.story import RunData, fetch_permit_waits
+from littlehorse.runs.titles import has_title, title_in, title_of
 from littlehorse.web.dashboard.gaps import note_unexamined
 from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value
 from littlehorse.web.dashboard.response import RequestError
@@ -108,7 +109,10 @@ def fetch_page(
         except binascii.Error as error:
             raise RequestError(400, "no place", "before is not a position in the list.") from error
     found: ListWfRunsResponse = client.call_admin("ListWfRuns" if newest_first else "ListOldestWfRuns", request)
-    runs = [ListedRun(client, row, with_limits) for row in found.rows]
+    rows = list(found.rows)
+    if title := title_in(search):  # a server of an earlier release ignores it
+        rows = [row for row in rows if has_title(title_of(row.wf_run, row.variables, client.wf_spec), title)]
+    runs = [ListedRun(client, row, with_limits) for row in rows]
     return RunPage(runs, base64.urlsafe_b64encode(found.bookmark).decode(), found.looked_at, found.until_ms)
 
 

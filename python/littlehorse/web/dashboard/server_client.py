@@ -30,8 +30,8 @@ from littlehorse.web_settings.address import ServerTarget
 
 if TYPE_CHECKING:
     from littlehorse.web.dashboard.diagram.scene import Plan
+    from littlehorse.web.dashboard.run_calls import RunCalls
     from littlehorse.web.dashboard.search.recent_runs import RecentRun
-    from littlehorse.web.dashboard.timeline.recording import Recording
 
 CALL_SECONDS = 15.0
 # More than there usually are, because a search reads the latest version of each workflow.
@@ -48,8 +48,10 @@ _VARIABLES_MAX = 1000
 _TENANT_LENGTH_MAX = 250
 # The server accepts 16 KiB of headers, and the others of a call take more than 512 bytes.
 _TOKEN_LENGTH_MAX = (16 << 10) - 512
-# The times of 100,000 steps take some 3 MB.
-_RECORDINGS_CACHED = 10
+# The steps of a run are kept while its page is open, with those of the child runs that are open in it.
+_SMALL_RUNS_CACHED = 30
+_LARGE_RUNS_CACHED = 2
+_DIAGRAMS_CACHED = 10
 # Ids of a workflow are built in the same way for a long time.
 _RUN_EXAMPLES_CACHED = 5000
 _RUN_EXAMPLES_SECONDS = 600.0
@@ -86,8 +88,9 @@ class ServerClient:
             _CREATION_TIMES_CACHED, _CREATION_TIME_SECONDS
         )
         self._workers: ExpiringCache[str, TaskWorkerGroup | None] = ExpiringCache(_DEFINITIONS_CACHED, _WORKERS_SECONDS)
-        self.recordings: ExpiringCache[tuple[bytes, int], Recording] = ExpiringCache(_RECORDINGS_CACHED)
-        """The times of the steps of the latest runs, for `littlehorse.web.dashboard.timeline`."""
+        self.small_runs: ExpiringCache[bytes, RunCalls] = ExpiringCache(_SMALL_RUNS_CACHED)
+        self.large_runs: ExpiringCache[bytes, RunCalls] = ExpiringCache(_LARGE_RUNS_CACHED)
+        """The steps of the latest runs, for `run_calls`."""
         self.run_examples: ExpiringCache[str, list[RecentRun]] = ExpiringCache(
             _RUN_EXAMPLES_CACHED, _RUN_EXAMPLES_SECONDS
         )
@@ -95,7 +98,7 @@ class ServerClient:
         self.diagram_plans: ExpiringCache[Hashable, Plan] = ExpiringCache(_DEFINITIONS_CACHED)
         """The structure of the ThreadSpecs that diagrams have shown."""
         self.outline_plans: ExpiringCache[Hashable, dict[str, Plan]] = ExpiringCache(_DEFINITIONS_CACHED)
-        self.branch_statuses: ExpiringCache[tuple[bytes, int], dict[int, str]] = ExpiringCache(_RECORDINGS_CACHED)
+        self.branch_statuses: ExpiringCache[tuple[bytes, int], dict[int, str]] = ExpiringCache(_DIAGRAMS_CACHED)
         """The statuses of the archived branches of the latest runs, as far as diagrams have examined them."""
 
     @property

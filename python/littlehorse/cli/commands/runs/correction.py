@@ -8,6 +8,7 @@ from itertools import islice
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult
+from littlehorse.cli.display.run_status import run_status
 from littlehorse.cli.display.wait_reasons import obstacle
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.values import parse_value, parse_wf_run_id
@@ -103,7 +104,11 @@ def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResul
             f"To end it: lh runs cancel {arguments.wf_run}\n{note}"
         )
     kept = [it for name in sorted(request.variables) for it in kept_values(connection.call, wf_run.wf_spec_id, name)]
-    return CommandResult(wf_run, show.wf_run(wf_run, obstacle(connection, wf_run, arguments)), "\n".join([*kept, note]))
+    return CommandResult(
+        wf_run,
+        run_status(connection, wf_run, arguments.output, obstacle(connection, wf_run, arguments)),
+        "\n".join([*kept, note]),
+    )
 
 
 def set_variable(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -126,7 +131,11 @@ def set_variable(connection: Connection, arguments: argparse.Namespace) -> Comma
             "an argument, a `for` loop over it that has begun, and values computed from it keep the old one."
         )
         note = note if wf_run.status in (ERROR, HALTED) else f"Next: lh runs describe {arguments.wf_run}"
-    return CommandResult(variable, show.variable(variable), "\n".join([*tasks, *copies, note]))
+    return CommandResult(
+        variable,
+        show.variable(variable, fetch_program(connection.call, variable.wf_spec_id)),
+        "\n".join([*tasks, *copies, note]),
+    )
 
 
 def _copies(connection: Connection, wf_run: WfRun, name: str) -> list[str]:

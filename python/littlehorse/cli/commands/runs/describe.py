@@ -1,4 +1,4 @@
-"""`lh runs describe`: shows everything that happened in a WfRun, as a tree of threads, steps, attempts and failures."""
+"""`lh runs describe`: shows what has happened in a run: as a tree of calls if it is in Python, else by its threads."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from google.protobuf.message import Message
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.display.output import CommandResult, FieldList, Table
+from littlehorse.cli.display.output import Block, CommandResult, FieldList, Table
 from littlehorse.cli.display.show import end_text, wf_spec_id
 from littlehorse.cli.display.source_listing import Listing, listings
 from littlehorse.cli.display.wait_reasons import reasons
@@ -16,7 +16,7 @@ from littlehorse.cli.input.values import parse_wf_run_id, time_text, value_text
 from littlehorse.cli.parser import add_command
 from littlehorse.connection.admin.admin_pb2 import RescuePlan, WfRunHistory
 from littlehorse.connection.admin.scheduled_time import origin_text
-from littlehorse.connection.reads import UNIMPLEMENTED, find
+from littlehorse.connection.reads import ABSENT_CODES, UNIMPLEMENTED, find
 from littlehorse.definitions.spec_extensions import ACTIVATION_NODE
 from littlehorse.model import (
     ExternalEventList,
@@ -24,18 +24,29 @@ from littlehorse.model import (
     TaskRunList,
     UserTaskRunList,
     VariableList,
+    VariableValue,
+    WfSpec,
     WorkflowEventList,
 )
-from littlehorse.runs.display.run_tree import RunTree
+from littlehorse.runs.calls.build import call_tree
+from littlehorse.runs.calls.log import run_log
+from littlehorse.runs.calls.records import RunRecords
+from littlehorse.runs.display.call_tree import folded_tree, log_line, whole_tree
+from littlehorse.runs.display.run_tree import RunTree, unclaimed_events
 from littlehorse.runs.display.spelling import is_current
+from littlehorse.runs.display.step_tree import short_value
+from littlehorse.runs.display.terminal import heading, one_line
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.story import ARCHIVED_THREADS, RunData, Story, describe_run, fetch_run_data
 from littlehorse.runs.story.checkpoints import fetch_checkpoints
 from littlehorse.runs.story.corrections import describe_tasks
 from littlehorse.runs.story.failure_trace import failure_traceback
+from littlehorse.runs.story.inputs import RunInputs, fetch_inputs
 from littlehorse.runs.story.outcome import root_failure
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.readers.durations import duration_text
+
+LOG_ENTRIES_MAX = 10
 
 
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
@@ -46,7 +57,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     run.add_argument(
         "--all",
         action="store_true",
-        help="also show repeated and structural steps (entrypoint, NOP, exit, activation), and the whole source",
+        help="fold nothing, and show the details of each step, the whole source and the whole log",
     )
     run.add_argument(
         "--archived",
@@ -67,14 +78,68 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
     fetch_checkpoints(connection.call, data)
     story = describe_run(data)
     history = find(connection.call, "GetWfRunHistory", data.run.id, UNIMPLEMENTED) or WfRunHistory()
-    tree = RunTree(story, arguments.all, folds_loops=is_current() and not arguments.all)
-    trees = list(tree.trees())
+    traceback = failure_traceback(connection.call, story)
+    source = [*listings(story, arguments.all), *([Listing.of_error(traceback)] if traceback else [])]
+    head = _head(story, data)
+    if is_current() and story.program is not None:
+        wf_spec = find(connection.call, "GetWfSpec", story.wf_spec, *ABSENT_CODES) or WfSpec()
+        head.pairs += _input_and_result(story, fetch_inputs(connection.call, story.id, wf_spec))
+        steps = _calls(data, story, wf_spec, has_all_rows=arguments.all)
+        notes: list[str] = []
+    else:
+        steps, notes = _threads(data, story, has_all_steps=arguments.all)
+    notes = _notes(story, history, notes)
+    return CommandResult(_messages(data), [head, *source, *steps, *_corrections(history)], "\n".join(notes))
+
+
+def _in_python(value: VariableValue) -> str:
+    """Returns the beginning of a value, with Python's words for the constants."""
+    match value.WhichOneof("value"):
+        case None:
+            return "None"
+        case "bool":
+            return str(value.bool)
+    return short_value(value)
+
+
+def _input_and_result(story: Story, inputs: RunInputs) -> list[tuple[str, str]]:
+    given = "\n".join(f"{name} = {_in_python(value)}" for name, value in inputs.shown())
+    output = story.threads[0].output if story.threads and story.status == "COMPLETED" else None
+    return [("Input", given), ("Result", _in_python(output) if output and output.WhichOneof("value") else "")]
+
+
+def _calls(data: RunData, story: Story, wf_spec: WfSpec, *, has_all_rows: bool) -> list[Block]:
+    """Returns the tree of calls, the variables and the end of the log."""
+    records = RunRecords(data.run).add(data.nodes, data.tasks)
+    root = call_tree(records, lambda id: (wf_spec, data.program(id))).root
+    blocks: list[Block] = [whole_tree(root, story) if has_all_rows else folded_tree(root, "  (--all shows them)")]
+    blocks += unclaimed_events(story)
+    if variables := story.threads[0].variables if story.threads else ():
+        lines = [f"{one_line(variable.name)} = {_in_python(variable.value)}" for variable in variables]
+        blocks.append(Listing([heading("Variables"), *lines]))
+    if entries := run_log(records):
+        shown = entries if has_all_rows else entries[-LOG_ENTRIES_MAX:]
+        title = "Log" if shown == entries else f"End of the log (lh runs logs shows all {len(entries):,} entries)"
+        blocks.append(Listing([heading(title), *(log_line(entry, story.wf_spec.name) for entry in shown)]))
+    return blocks
+
+
+def _threads(data: RunData, story: Story, *, has_all_steps: bool) -> tuple[list[Block], list[str]]:
+    """Returns the trees of the threads, and notes about what they lack."""
+    tree = RunTree(story, has_all_steps, folds_loops=is_current() and not has_all_steps)
+    blocks: list[Block] = list(tree.trees())
     notes = []
     if data.left_out:
         count = data.left_out + len(data.archived)
         notes.append(f"{data.left_out} older archived threads are not shown; --archived {count} shows all of them")
     if tree.folded:
         notes.append(f"Structural steps are hidden ({tree.folded}); --all shows them")
+    return blocks, notes
+
+
+def _notes(story: Story, history: WfRunHistory, about_steps: list[str]) -> list[str]:
+    """Returns the sentences at the end."""
+    notes = list(about_steps)
     if history.HasField("origin"):
         origin = history.origin
         step = node_title(origin.node_name)
@@ -89,13 +154,9 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
         notes.append(_advice(story, history.rescue))
     if history.key and not history.HasField("origin"):
         notes.append(f"It has followed an earlier run with the key {history.key}")
-    if later := [id.id for id in history.runs_of_key if id != data.run.id and id not in history.reruns]:
+    if later := [id.id for id in history.runs_of_key if id != story.id and id not in history.reruns]:
         notes.append(f"Later runs with this key, the latest first: {', '.join(reversed(later))}")
-    traceback = failure_traceback(connection.call, story)
-    source = [*listings(story, arguments.all), *([Listing.of_error(traceback)] if traceback else [])]
-    return CommandResult(
-        _messages(data), [_head(story, data), *source, *trees, *_corrections(history)], "\n".join(notes)
-    )
+    return notes
 
 
 def _advice(story: Story, plan: RescuePlan) -> str:

@@ -9,7 +9,8 @@ from littlehorse.cli.commands.run import get_wf_spec, parse_assignment
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.values import parse_wf_run_id
 from littlehorse.cli.parser import whole_number
-from littlehorse.model import LHStatus, SearchWfRunRequest, VariableMatch
+from littlehorse.definitions.searchable_fields import searchable_fields
+from littlehorse.model import LHStatus, SearchWfRunRequest, VariableMatch, VariableValue
 from littlehorse.runs.display.statuses import run_status
 from littlehorse.values.readers.timestamps import earliest, latest
 
@@ -37,7 +38,7 @@ def add_filters(parser: argparse.ArgumentParser) -> None:
         help="running, completed, failed (a technical error), exception (a business outcome) or stopped",
     )
     parser.add_argument(
-        "--var", action="append", default=[], metavar="NAME=VALUE", help="value of a variable; repeatable"
+        "--var", action="append", default=[], metavar="NAME=VALUE", help="value of a variable or a field; repeatable"
     )
     parser.add_argument("--parent", metavar="RUN", help="only children of this run")
     parser.add_argument("--full-tree", action="store_true", help="with --parent: descendants at any depth")
@@ -61,6 +62,10 @@ def search_request(connection: Connection, arguments: argparse.Namespace) -> Sea
             raise CliError("--var needs a WORKFLOW: it declares the type of the variable.", exit_code=2)
         spec = get_wf_spec(connection, arguments.wf_spec, arguments.major, arguments.revision)
         for text in arguments.var:
-            name, value = parse_assignment(text, spec, connection.struct_def)
+            name, _, written = text.partition("=")
+            if name in searchable_fields(spec):
+                value = VariableValue(str=written)
+            else:
+                name, value = parse_assignment(text, spec, connection.struct_def)
             request.variable_filters.append(VariableMatch(var_name=name, value=value))
     return request

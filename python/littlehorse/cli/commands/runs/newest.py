@@ -11,6 +11,7 @@ from littlehorse.cli.display.output import CommandResult, Sentences, Table, stru
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.parser import whole_number
 from littlehorse.model import SearchWfRunRequest
+from littlehorse.runs.titles import with_title
 from littlehorse.values.readers.durations import second_text
 from littlehorse.values.readers.timestamps import from_milliseconds
 
@@ -22,6 +23,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh runs list`."""
     add_filters(parser)
     add_span(parser)
+    parser.add_argument("--title", metavar="TEXT", help="only runs with this title, or with this value in it")
     parser.add_argument("--limit", type=whole_number, metavar="N", default=30, help="number of runs (default: 30)")
     parser.add_argument("--before", default="", metavar="PLACE", help="continue where the previous list ended")
     parser.add_argument("--ids", action="store_true", help="print only the ids, one per line, e.g. for xargs")
@@ -34,6 +36,7 @@ def newest_runs(connection: Connection, arguments: argparse.Namespace) -> Comman
     search = search_request(connection, arguments)
     # A search waits until the store has all acknowledged writes, which ListWfRuns does not.
     connection.call("SearchWfRun", SearchWfRunRequest(wf_spec_name=search.wf_spec_name, limit=1))
+    search = with_title(search, arguments.title) if arguments.title else search
     rows, place = _fetch(connection, search, arguments.limit, arguments.before)
     table = Table(["RUN", "STATUS", "STARTED", "WORKFLOW", "TITLE", "ERROR OR WAIT"], complete=["RUN"])
     content: list[dict[str, Any]] = []

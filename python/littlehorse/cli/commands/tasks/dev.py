@@ -13,10 +13,12 @@ import subprocess
 import sys
 import threading
 from collections.abc import Iterable
+from concurrent.futures import Future, InvalidStateError, wait
 from importlib import import_module
 from pathlib import Path
 
 from littlehorse.cli import tied_process
+from littlehorse.cli.commands.tasks.reload import DEV_ADDRESSES
 from littlehorse.cli.commands.tasks.supervisor import Supervisor
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.errors import CliError
@@ -35,6 +37,8 @@ _SERVER_OPTIONS = {
     "--memory-limit": ("SIZE", "memory limit of the server, e.g. 512MB"),
 }
 _DASHBOARD = re.compile(r"The dashboard is at \S+")
+_DASHBOARD_SECONDS = 5.0
+"""The server names the address of its dashboard within this time after it is ready, unless it has none."""
 _ROUTINE = re.compile(r"\bINFO\b")
 
 
@@ -76,9 +80,12 @@ def dev(arguments: argparse.Namespace) -> CommandResult:
     ) as server:
         output = server.stdout or ()
         address = _await_address(output)
-        log = threading.Thread(target=_print_log, args=(output,), name="server-log", daemon=True)
+        dashboard: Future[str] = Future()
+        log = threading.Thread(target=_print_log, args=(output, dashboard), name="server-log", daemon=True)
         log.start()
-        exit_code = _work(arguments.source, address, server)
+        has_dashboard = (arguments.dashboard or os.environ.get("LHS_DASHBOARD")) != "off"
+        wait([dashboard], _DASHBOARD_SECONDS if has_dashboard else 0)
+        exit_code = _work(arguments.source, address, server, "" if dashboard.cancel() else dashboard.result())
         has_failed = server.poll() is not None
     log.join(tied_process.LAST_OUTPUT_SECONDS)
     if has_failed:
@@ -98,27 +105,24 @@ def _await_address(output: Iterable[str]) -> str:
     raise CliError("The server did not start.", details=[line.rstrip() for line in unusual])
 
 
-def _print_log(output: Iterable[str]) -> None:
-    """Prints the address of the dashboard, warnings and errors."""
+def _print_log(output: Iterable[str], dashboard: Future[str]) -> None:
+    """Prints warnings and errors. Gives `dashboard` the sentence with its address, or prints that if it is too late."""
     for line in output:
         if found := _DASHBOARD.search(line):
-            _print_line(found[0])
+            try:
+                dashboard.set_result(found[0])
+            except InvalidStateError:
+                print(f"{found[0]}\n", end="", flush=True)  # in one write, because the workers print too
         elif not _ROUTINE.search(line):
             print(f"server: {line}", end="", file=sys.stderr, flush=True)
 
 
-def _print_line(text: str) -> None:
-    """Writes a line together with its end, so that text of another thread cannot come between them."""
-    print(f"{text}\n", end="", flush=True)
-
-
-def _work(source: str, address: str, server: subprocess.Popen[str]) -> int:
+def _work(source: str, address: str, server: subprocess.Popen[str], dashboard: str) -> int:
     """Runs the workers while the server runs, and returns their exit code. They use no settings of another server."""
     host, _, port = address.rpartition(":")
     environment = {name: value for name, value in os.environ.items() if not name.startswith("LHC_")}
-    environment |= {API_HOST: host, API_PORT: port}
-    if address != DEFAULT_ADDRESS:
-        _print_line(f"In another terminal: export {API_HOST}={host} {API_PORT}={port}")
+    export = "" if address == DEFAULT_ADDRESS else f"In another terminal: export {API_HOST}={host} {API_PORT}={port}"
+    environment |= {API_HOST: host, API_PORT: port, DEV_ADDRESSES: " | ".join(filter(None, [dashboard, export]))}
     command = ["work", "--deploy", "--reload", f"--config-file={os.devnull}", "--", source]
     workers = Supervisor(source, command, environment)
     threading.Thread(target=_end_after, args=(server, workers), name="server-end", daemon=True).start()

@@ -32,6 +32,8 @@ WAITING = "Waiting for a change. Press Ctrl-C to stop."
 
 SUPERVISED = "LH_RELOAD_SUPERVISED"
 """Variable in the environment of a process that its parent starts again; on Windows, after `_RESTART_CODE`."""
+DEV_ADDRESSES = "LH_DEV_ADDRESSES"
+"""Variable in the environment of the workers of `lh dev`. They print one line when they are ready, with this text."""
 _RESTART_CODE = 75
 
 _FileState = tuple[int, int]

@@ -28,12 +28,13 @@ from littlehorse.cli.commands.deploy import (
     task_function,
     workflows_in,
 )
-from littlehorse.cli.commands.tasks.reload import SUPERVISED, WAITING, Reloader
+from littlehorse.cli.commands.tasks.reload import DEV_ADDRESSES, SUPERVISED, WAITING, Reloader
 from littlehorse.cli.commands.tasks.supervisor import SAME_SIGNAL_SECONDS, Supervisor, ignore_forwarded_interrupts
 from littlehorse.cli.display.output import CommandResult, print_result
 from littlehorse.cli.errors import CliError, explain
 from littlehorse.cli.user_code import output_to_stderr, with_user_location, without_exit
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK
+from littlehorse.logs import ROOT
 from littlehorse.runs.display.terminal import one_line
 from littlehorse.runs.fallback.names import queue_title
 
@@ -124,22 +125,30 @@ def _work_once(connection: Connection, arguments: argparse.Namespace, reloader: 
             module = _import_and_deploy(connection, arguments)
             functions = _functions(module, arguments.source)
         if not functions and arguments.deploy and reloader is not None:
-            print(f"{arguments.source} has no tasks, so it needs no workers. {WAITING}", flush=True)
+            print(f"{arguments.source} has no tasks, so it needs no workers.", WAITING, *_dev_addresses(), flush=True)
             must_restart = reloader.wait_for_change(threading.Event()) is not None
         else:
             workers, names = _create_workers(connection, arguments, module, functions)
             greeting = f"Working on {names} for the server at {connection.settings.address}. Press Ctrl-C to stop."
+            if DEV_ADDRESSES in os.environ:
+                greeting = " ".join([f"Working on {arguments.source} until you press Ctrl-C.", *_dev_addresses()])
             if _is_own_program():
                 gc.freeze()  # otherwise each full collection visits all the modules
             must_restart = asyncio.run(_work_and_exit(workers, greeting, reloader))
     except CliError as error:
         if reloader is None or not _exists(arguments.source):
             raise
-        lines = [f"lh: {one_line(str(error))}", *error.details, WAITING]
+        lines = [*_dev_addresses(), f"lh: {one_line(str(error))}", *error.details, WAITING]
         print(*lines, sep="\n", file=sys.stderr, flush=True)
         reloader.add_files_of(error)
         must_restart = reloader.wait_for_change(threading.Event()) is not None
     return must_restart
+
+
+def _dev_addresses() -> list[str]:
+    """Returns what `lh dev` says about its server and its dashboard, if anything."""
+    addresses = os.environ.get(DEV_ADDRESSES)
+    return [addresses] if addresses else []
 
 
 def _exists(source: str) -> bool:
@@ -155,9 +164,11 @@ def _import_and_deploy(connection: Connection, arguments: argparse.Namespace) ->
     module = import_program(arguments.source)
     if arguments.deploy:
         try:
-            print_result(deploy_module(connection, arguments.source, module, has_workers=True), "table")
+            deployed = deploy_module(connection, arguments.source, module, has_workers=True)
         except grpc.RpcError as error:  # a change of the file may correct it
             raise CliError(explain(error, connection.settings.address)) from error
+        if DEV_ADDRESSES not in os.environ:
+            print_result(deployed, "table")
     return module
 
 
@@ -219,6 +230,8 @@ def _complete_logging() -> None:
     root = logging.getLogger()
     if not root.handlers and root.level == logging.WARNING:
         root.setLevel(logging.INFO)  # people want to see what their workers do
+    if DEV_ADDRESSES in os.environ and root.level == logging.INFO and not ROOT.level:
+        ROOT.setLevel(logging.WARNING)  # otherwise each worker says that it starts and connects
     if all(isinstance(handler, logging.FileHandler | logging.NullHandler) for handler in root.handlers):
         terminal = logging.StreamHandler()
         terminal.setFormatter(logging.Formatter(_LOG_FORMAT))

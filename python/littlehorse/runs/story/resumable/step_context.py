@@ -22,10 +22,10 @@ def context_of(node: NodeRun) -> StepContext:
     return StepContext.FromString(added_field(node))
 
 
-def added_field(message: NodeRun | WfRun) -> bytes:
+def added_field(message: NodeRun | WfRun, number: int = _FIELD) -> bytes:
     """Returns the serialized message that the server has added to one of the contract."""
     fields: Any = UnknownFieldSet(message)
-    return b"".join(it.data for it in fields if it.field_number == _FIELD)
+    return b"".join(it.data for it in fields if it.field_number == number)
 
 
 def traceback_entries(fields: Any) -> tuple[TracebackEntry, ...]:

@@ -144,8 +144,12 @@ def _for_caller(row: InboxTask, reader: TaskReader, profile: CallerProfile) -> I
         raise RpcError(Code.PERMISSION_DENIED, text)
     if not _may_see_title(profile, task.user_id, task.user_group):
         row.ClearField("title_values")
+    docstring = row.form.description
+    row.ClearField("form")
     if (form := reader.form(task.user_task_def_id)) is not None:
         row.form.CopyFrom(form)
+        if docstring and not form.description:
+            row.form.description = docstring
     return row
 
 

@@ -8,6 +8,7 @@ from littlehorse.server.data_services import Call
 from littlehorse.server.search.masked_variables import require_unmasked_access
 from littlehorse.server.search.paging import limit_of, start_of
 from littlehorse.server.search.run_index import open_index, page_of
+from littlehorse.server.search.variable_filters import compared_variables
 from littlehorse.server.search.wf_run_search import WfRunSearch, require_legal
 from littlehorse.server.services import Services
 
@@ -18,7 +19,7 @@ def search(services: Services, call: Call, request: SearchWfRunRequest) -> WfRun
     wf_spec = require_legal(services, call, request)
     limit, start = limit_of(request), start_of(request)
     with open_index(services, call.tenant) as index:
-        compared = {match.var_name for match in request.variable_filters}
+        compared = compared_variables(request)
         hidden = require_unmasked_access(services, call, index, request.wf_spec_name, compared)
         search = WfRunSearch(services, call, request, wf_spec, index, hidden, with_names=wants_any_spelling(request))
         page = page_of(search.candidates(start), limit, search.accepts)

@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Collection, Iterator, Mapping
 
-from littlehorse.connection.admin.admin_pb2 import InboxDeadline, InboxTask, TitleValue
+from littlehorse.connection.admin.admin_pb2 import InboxDeadline, InboxTask, TitleValue, WfSpecSource
+from littlehorse.connection.admin.run_title_pb2 import TitlePart
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import (
     ASSIGNED,
@@ -48,6 +49,7 @@ class TaskReader:
         self._specs: dict[tuple[int, int], WfSpec] = {}
         self._titles: dict[tuple[int, int], list[str]] = {}
         self._forms: dict[tuple[str, int], UserTaskDef | None] = {}
+        self._descriptions: dict[tuple[str, int, int], Mapping[str, str]] = {}
 
     def run_key(self, id: UserTaskRunId) -> bytes:
         """Returns the key of the record of a task's run."""
@@ -88,13 +90,25 @@ class TaskReader:
         titles = [
             TitleValue(name=it, value=values[it]) for it in names if it in values and values[it].WhichOneof("value")
         ]
+        if any(part.field for part in run.history.title.parts):
+            titles = [_title_value(part) for part in run.history.title.parts]
+        form = node.user_task_run.user_task_def_id.name
         return InboxTask(
+            form=UserTaskDef(description=self._form_descriptions(wf_spec).get(form)),
             task=_masked(node.user_task_run) if node.has_masked_answer else node.user_task_run,
             deadline=min(deadlines, key=lambda deadline: deadline.due_ms, default=None),
             title_values=titles[:TITLE_VALUES_MAX],
             wf_spec_name=run.wf_run.wf_spec_id.name,
             form_schema="" if schema is None else json.dumps(schema),
         )
+
+    def _form_descriptions(self, wf_spec: WfSpec) -> Mapping[str, str]:
+        """Returns the docstrings of the forms of a Python workflow, which are in its source (06/E-2620)."""
+        key = wf_spec.id.name, wf_spec.id.major_version, wf_spec.id.revision
+        if key not in self._descriptions:
+            stored = self._services.definitions.get(Kind.WF_SPEC_SOURCE, self._tenant, *key) if key[0] else None
+            self._descriptions[key] = WfSpecSource.FromString(stored.value if stored else b"").form_descriptions
+        return self._descriptions[key]
 
     def _title_names(self, shard: int, run: RunRecord) -> list[str]:
         """Returns the names of the searchable variables of a run, or else those of its required inputs."""
@@ -191,3 +205,8 @@ def _name(assignment: VariableAssignment, variables: Variables) -> str | None:
     if value is None or assignment.WhichOneof("path") or value.WhichOneof("value") not in (None, "str"):
         return ""
     return value.str if value.str.strip() else None
+
+
+def _title_value(part: TitlePart) -> TitleValue:
+    name = f"{part.variable}.{part.field}" if part.field else part.variable
+    return TitleValue(name=name, value=VariableValue(str=part.text))

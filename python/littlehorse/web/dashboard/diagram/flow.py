@@ -10,9 +10,9 @@ from typing import Literal
 from google.protobuf.message import Message
 
 from littlehorse.model import Node, ThreadSpec
+from littlehorse.runs.calls.graph_loops import cycles
 from littlehorse.web.dashboard.expressions import condition_of
 from littlehorse.web.dashboard.graph import title_of
-from littlehorse.web.dashboard.timeline.loops import cycles
 
 OTHERWISE = "otherwise"
 STARTS = ("start_thread", "start_multiple_threads", "run_child_wf")

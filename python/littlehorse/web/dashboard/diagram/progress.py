@@ -119,7 +119,7 @@ class Progress:
             if len(found) < end:
                 note_gap(
                     f"The diagram has only the first {_THREAD_STEPS_MAX:,} and the last {_NEWEST_STEPS} steps of a "
-                    "very long thread. The timeline has all of them."
+                    "very long thread. The tab Calls has all of them."
                 )
             self._steps[thread.number] = found
         return self._steps[thread.number]

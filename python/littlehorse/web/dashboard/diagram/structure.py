@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 
 from littlehorse.model import ThreadSpec
+from littlehorse.runs.calls.graph_loops import cycles
 from littlehorse.web.dashboard.diagram.flow import (
     OTHERWISE,
     STARTS,
@@ -15,7 +16,6 @@ from littlehorse.web.dashboard.diagram.flow import (
     merged,
     predecessors,
 )
-from littlehorse.web.dashboard.timeline.loops import cycles
 
 # Parallel work within more levels of other parallel work is drawn beside the step that starts it.
 _NESTING_MAX = 8

@@ -21,7 +21,7 @@ from littlehorse.values.converter.json_values import duration_of, duration_text
 from littlehorse.values.readers.durations import read_seconds
 from littlehorse.values.readers.json_text import read_json, write_json
 from littlehorse.values.readers.numbers import read_decimal, read_double
-from littlehorse.values.readers.timestamps import local_zone, parse_date, parse_time
+from littlehorse.values.readers.timestamps import date_order, local_zone, parse_date, parse_time
 from littlehorse.values.readers.variables import read_value
 from littlehorse.web.dashboard.forms.fields import ABSENT, FormField
 from littlehorse.web.dashboard.forms.sources import Form
@@ -43,7 +43,8 @@ class FormInput:
     `texts` has the text of each field by its path, such as `order/lines/0/price`, or None for a field without a value.
     That of a container is JSON. Otherwise its path with a final slash has the names of its parts, joined by commas, or
     None for null. `zone` and `mark` are the time zone and the decimal mark of the page. `like` is the id of a run that
-    the form was made from. `since` is the time in ms at which its user task was opened, or 0.
+    the form was made from. `since` is the time in ms at which its user task was opened, or 0. `first_in_date` is
+    "day" or "month" if the language of the browser begins a date with one of these.
     """
 
     texts: Mapping[str, str | None]
@@ -51,6 +52,7 @@ class FormInput:
     like: str = ""
     mark: str = "."
     since: int = 0
+    first_in_date: str = ""
 
     @classmethod
     def from_json(cls, content: Mapping[str, Any]) -> FormInput:
@@ -62,7 +64,7 @@ class FormInput:
             is_valid and all(isinstance(it, str | None) and len(at) < _PATH_LENGTH_MAX for at, it in texts.items())
         ):
             raise RequestError(400, "bad request", "This is not a form: texts must have the text of each field.")
-        return cls(texts, zone, like, mark, content.get("since") or 0)
+        return cls(texts, zone, like, mark, content.get("since") or 0, str(content.get("firstInDate", "")))
 
 
 class Reading:
@@ -84,8 +86,9 @@ class Reading:
         for path in given.texts:
             if path not in form.fields and path.partition("/")[0] not in form.fields:
                 raise RequestError(409, "no field", f"There is no field “{path[:100]}” any more: reload the page.")
-        for name, field in form.fields.items():
-            self._read_value(form, field, saved.get(name))
+        with date_order(given.first_in_date):
+            for name, field in form.fields.items():
+                self._read_value(form, field, saved.get(name))
         if self._problems:
             raise self._error()
 

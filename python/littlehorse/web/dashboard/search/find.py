@@ -27,6 +27,7 @@ from littlehorse.text.run_ids import is_run_name, run_id_of, run_name
 from littlehorse.web.dashboard.gaps import first_of, first_results, note_gap
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.search.recent_runs import RECENT, runs_like, words_of
+from littlehorse.web.dashboard.search.titles import runs_with_title
 from littlehorse.web.dashboard.search.value_search import Hit, ValueSearch
 from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.dashboard.views import access, definitions, events
@@ -80,6 +81,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         if found.hits and not query.text("all"):
             return found.as_json() | {"isExact": True}
         add_names(text, known, found)
+        found.add(*runs_with_title(client, text, (time.monotonic() + deadline) / 2, MOST))
         found.add(*runs_like(client, text, deadline, RECENT))
         if_permitted(lambda: _add_tasks(client, text, known, found), otherwise=None)
         if_permitted(lambda: _add_keys(client, text, found), otherwise=None)

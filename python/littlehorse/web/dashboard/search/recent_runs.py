@@ -66,7 +66,7 @@ def runs_like(client: ServerClient, text: str, deadline: float, most: int) -> It
         del recent[RECENT:]
         note_gap(
             f"Only the newest {RECENT} runs were searched for parts of ids and titles. "
-            "Complete ids and values are found in all runs."
+            "Complete ids, titles and searchable values are found in all runs."
         )
     # The text is the larger part of a short title.
     recent.sort(key=lambda run: len(run.label))

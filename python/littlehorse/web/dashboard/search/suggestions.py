@@ -9,6 +9,7 @@ from typing import Any
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.search.find import Results, add_exact, add_names, fetch_known
 from littlehorse.web.dashboard.search.recent_runs import runs_like
+from littlehorse.web.dashboard.search.titles import runs_with_title
 from littlehorse.web.dashboard.search.value_search import ValueSearch
 from littlehorse.web.dashboard.server_client import ServerClient
 
@@ -28,6 +29,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     if not equals:
         known = fetch_known(client)
         add_exact(client, text, known, found)
+        found.add(*runs_with_title(client, text, deadline, _RUNS_MAX))
         found.add(*runs_like(client, text, deadline, _RUNS_MAX))
         add_names(text, known, found)
     if len(found.hits) < MOST and (value.strip() or not equals):

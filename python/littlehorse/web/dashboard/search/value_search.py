@@ -35,8 +35,6 @@ _DEFINITIONS_MAX = 5000
 # Two rows show whether there are several runs.
 _ROWS = 2
 _RUNS_MAX = 10
-# Separates the values in the title of a run.
-_TITLE_SEPARATOR = " · "
 _SKIPPED = (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.NOT_FOUND)
 
 
@@ -83,9 +81,6 @@ class ValueSearch:
         for id in ids:
             spec = self._client.wf_spec(id)
             titles = title_variables(spec)
-            parts = [part.strip() for part in self._text.split(_TITLE_SEPARATOR)]
-            if not self._name and 1 < len(parts) <= len(titles):
-                yield from runs_with(self._client, id, list(zip(titles, parts, strict=False)), is_latest=id is ids[0])
             for variable in inputs_of(spec):
                 name = variable.var_def.name
                 is_wanted = name == self._name if self._name else variable.searchable or variable in titles

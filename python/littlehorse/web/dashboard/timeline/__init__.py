@@ -1,5 +1,5 @@
-"""Reads the steps of a run for its timeline, also of runs with 100,000 steps.
+"""Arranges the steps of a run by its threads.
 
-`recording` fetches the times of all steps in portions and keeps them, `loops` finds the loops of a workflow,
-`folding` folds their rounds, and `lanes` returns what a time window shows, which is always a limited amount.
+`recording` has their times, from which `step_totals` and `ways` compare two runs. `folding` and `lanes` only serve the
+released route `/api/view/timeline`.
 """

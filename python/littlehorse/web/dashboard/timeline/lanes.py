@@ -10,11 +10,11 @@ from typing import Any
 
 from littlehorse.definitions.spec_extensions import is_resumable
 from littlehorse.model import WfSpec
+from littlehorse.runs.calls.graph_loops import loops_of
 from littlehorse.runs.fallback.names import is_generated, is_python, node_title
 from littlehorse.runs.story.program import Program, step_info, thread_title
 from littlehorse.web.dashboard.graph import title_of
 from littlehorse.web.dashboard.timeline.folding import Folding, Loop
-from littlehorse.web.dashboard.timeline.loops import loops_of
 from littlehorse.web.dashboard.timeline.recording import DONE, FAILED, OPEN, Recording, ThreadTimes
 
 # Steps that are shorter than this part of the window are merged with their neighbours.

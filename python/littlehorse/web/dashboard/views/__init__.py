@@ -11,6 +11,7 @@ from littlehorse.web.dashboard.gaps import View, with_gaps
 from littlehorse.web.dashboard.search import find, suggestions
 from littlehorse.web.dashboard.views import (
     access,
+    calls,
     compare,
     compare_versions,
     definitions,
@@ -39,6 +40,8 @@ _VIEWS: dict[str, View] = {
     "now": overview.view,
     "runs": runs.view,
     "run": run.view,
+    "calls": calls.view,
+    "log": calls.view_log,
     "step": run.view_step,
     "moment": run_history.view_moment,
     "text": run.view_text,

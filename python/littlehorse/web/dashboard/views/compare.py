@@ -155,12 +155,10 @@ def _child_runs(pair: _Pair) -> Iterator[tuple[WfRunId, WfRunId]]:
 
 
 def _short_recording(client: ServerClient, id: WfRunId) -> Recording | None:
-    """Returns the recording of a run; None if the run is deleted, or the first portion does not have all its steps."""
-    run: WfRun | None = client.find("GetWfRun", id)
-    if run is None:
+    """Returns the recording of a run; None if the run is deleted, or one portion does not have all its steps."""
+    if client.find("GetWfRun", id) is None:
         return None
-    recording = Recording(run)
-    recording.advance(client, run)
+    recording = fetch_recording(client, id)
     return recording if recording.is_complete else None
 
 

@@ -12,6 +12,7 @@ from littlehorse.model import (
     SearchWfRunRequest,
     WfRun,
 )
+from littlehorse.runs.display.call_tree import folded_tree
 from littlehorse.runs.display.run_tree import RunTree
 from littlehorse.runs.display.spelling import spelled
 from littlehorse.runs.fallback.messages import in_own_words, titled
@@ -38,12 +39,13 @@ from littlehorse.web.dashboard.json_view import (
 )
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.rows import key_values, summary_of, wait_reason_row, wait_reason_rows
+from littlehorse.web.dashboard.run_calls import run_calls
 from littlehorse.web.dashboard.run_inputs import inputs_of_run
 from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.dashboard.source_graph import lines_of
 from littlehorse.web.dashboard.views.run_history import run_history
 
-# Of a run with more steps, the page has only the newest ones, except in the timeline.
+# Of a run with more steps, the page has only the newest ones, except in the tree of calls.
 STEPS_MAX = 3000
 NEWEST_STEPS = 30
 _WAITS_MAX = 20
@@ -102,18 +104,24 @@ def _fetch(client: ServerClient, query: Query) -> tuple[RunData, int]:
 
 
 def view_text(client: ServerClient, query: Query) -> dict[str, str]:
-    """Returns the whole history as `lh describe` formats it, to read, search or share it."""
-    story = describe_run(_fetch(client, query)[0])
+    """Returns the history as `lh runs describe` formats it, to read, search or share it."""
+    run: WfRun = client.call("GetWfRun", query.run_id())
     with spelled(is_current=True):
-        text = "\n".join(tree.render() for tree in RunTree(story, has_all_steps=False).trees())
+        if client.program(run.wf_spec_id) is not None:
+            with run_calls(client, run.id) as calls:
+                text = folded_tree(calls.tree().root).render()
+        else:
+            story = describe_run(_fetch(client, query)[0])
+            text = "\n".join(tree.render() for tree in RunTree(story, has_all_steps=False).trees())
     return {"text": to_json_value(text, DETAIL_TEXT_MAX)}
 
 
 def view_inputs(client: ServerClient, query: Query) -> dict[str, Any]:
-    """Returns the inputs of the run `id`, for the start form of a page that was opened before an upgrade."""
+    """Returns the original inputs of the run `id`. `unknown` names those without a value, also the `masked` ones."""
     found = inputs_of_run(client, query.run_id())
-    values = [{"name": name, "value": to_json_value(value, FORM_TEXT_MAX)} for name, value in found.values.items()]
-    return {"values": values, "unknown": found.unknown}
+    most = DETAIL_TEXT_MAX if query.text("brief") else FORM_TEXT_MAX
+    values = [{"name": name, "value": to_json_value(value, most)} for name, value in found.values.items()]
+    return {"values": values, "unknown": found.unknown, "masked": sorted(found.masked)}
 
 
 def view_step(client: ServerClient, query: Query) -> dict[str, Any]:

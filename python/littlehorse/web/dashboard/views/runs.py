@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from littlehorse.model import ERROR, SearchWfRunRequest
+from littlehorse.definitions.searchable_fields import searchable_fields
+from littlehorse.model import ERROR, SearchWfRunRequest, VariableValue, WfRunId
+from littlehorse.runs.titles import with_title
 from littlehorse.web.dashboard.graph import inputs_of
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.response import RequestError
+from littlehorse.web.dashboard.rows import row
 from littlehorse.web.dashboard.run_pages import (
     ListedRun,
     chosen_version,
@@ -30,10 +33,10 @@ LINES_MIN = 15
 def view(client: ServerClient, query: Query) -> dict[str, Any]:
     """Returns the runs that match the filters, and the position of the next page.
 
-    Filters: `workflow`, its `version`, `status`, `since` and `until` (milliseconds), `parent`, `var.NAME`; `step` and
-    `cause` as on the start page; `error`, a part of the error text. `columns` has names of variables whose values the
-    rows contain. With `folded`, the page shows a run and its children as one line, and may need more rows. `before` is
-    `next` of the previous page. `total` is the number of runs, if it is known without a search.
+    Filters: `workflow`, its `version`, `status`, `since` and `until` (milliseconds), `parent`, `var.NAME`, `title`;
+    `step` and `cause` as on the start page; `error`, a part of the error text. `columns` has names of variables whose
+    values the rows contain. With `folded`, the page shows a run and its children as one line, and may need more rows.
+    `before` is `next` of the previous page. `total` is the number of runs, if it is known without a search.
     """
     search = request_of(client, query)
     rows: list[dict[str, Any]] = []
@@ -46,6 +49,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     name_limits(client, rows)
     return {
         "rows": rows,
+        "parents": _missing_parents(client, rows) if query.text("folded") else [],
         "next": page.bookmark or None,
         "until": page.until if page.bookmark else None,
         "lookedAt": examined,
@@ -53,8 +57,16 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     }
 
 
+def _missing_parents(client: ServerClient, rows: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Returns the rows of the runs into which child runs are folded, but which have started before this page."""
+    listed = {each["id"] for each in rows}
+    roots = dict.fromkeys(each["id"].partition("_")[0] for each in rows)
+    missing = (row(client, WfRunId(id=root)) for root in roots if root not in listed)
+    return [found for found in missing if found is not None]
+
+
 def _fill_a_page(rows: list[dict[str, Any]], query: Query) -> bool:
-    roots = {row["id"].partition("_")[0] for row in rows}
+    roots = {each["id"].partition("_")[0] for each in rows}
     return len(rows) >= ROWS and (not query.text("folded") or len(roots) >= min(LINES_MIN, ROWS))
 
 
@@ -76,18 +88,18 @@ def request_of(client: ServerClient, query: Query) -> SearchWfRunRequest:
         request.wf_spec_major_version, request.wf_spec_revision = id.major_version, id.revision
     if values := query.with_prefix("var"):
         _add_variables(client, request, query.text("version"), values)
-    return request
+    return with_title(request, query.text("title")) if query.text("title") else request
 
 
 def _total(client: ServerClient, query: Query) -> int | None:
-    uncounted = ("version", "since", "until", "parent", "step", "cause", "error")
+    uncounted = ("version", "since", "until", "parent", "step", "cause", "error", "title")
     if any(query.text(name) for name in uncounted) or query.with_prefix("var"):
         return None
     status = query.text("status")
     return sum(
         runs
-        for row in run_counts(client, 0, query.text("workflow"))
-        for name, runs in row.runs.items()
+        for counts in run_counts(client, 0, query.text("workflow"))
+        for name, runs in counts.runs.items()
         if status in ("", name)
     )
 
@@ -121,6 +133,9 @@ def _add_variables(client: ServerClient, request: SearchWfRunRequest, version: s
     spec = chosen_version(client, request.wf_spec_name, version)
     declared = {variable.var_def.name: variable.var_def for variable in inputs_of(spec)}
     for name, text in sorted(values.items()):
+        if name in searchable_fields(spec):
+            request.variable_filters.add(var_name=name, value=VariableValue(str=text))
+            continue
         if name not in declared:
             raise RequestError(400, "no variable", f"Workflow {request.wf_spec_name} has no variable {name[:100]!r}.")
         request.variable_filters.add(var_name=name, value=typed_value(text, declared[name], name))

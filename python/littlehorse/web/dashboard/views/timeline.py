@@ -1,4 +1,4 @@
-"""The timeline of a run: all its threads and child runs in a time window."""
+"""The threads and child runs of a run in a time window. It is a released route: the page shows the tree of calls."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from littlehorse.web.dashboard.response import RequestError
 from littlehorse.web.dashboard.rows import summary_of
 from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.dashboard.timeline.lanes import Timeline, Window
-from littlehorse.web.dashboard.timeline.recording import Recording, fetch_recording
+from littlehorse.web.dashboard.timeline.recording import fetch_recording
 
 # Maximum number of child runs, the oldest ones. Each costs a call.
 CHILDREN_MAX = 20
@@ -27,11 +27,6 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     the steps that were read so far, and the next request reads further ones. Times are in ms since the epoch.
     """
     recording = fetch_recording(client, query.run_id())
-    with recording.lock:
-        return _timeline(client, query, recording)
-
-
-def _timeline(client: ServerClient, query: Query, recording: Recording) -> dict[str, Any]:
     run, now = recording.run, time.time_ns() // 1_000_000
     started = to_milliseconds(run.start_time)
     ended = to_milliseconds(run.end_time) if run.HasField("end_time") else None

@@ -23,6 +23,8 @@ class Branch:
     parent: Branch | None = None
     start: Item | None = None
     """The step of the parent that starts it."""
+    start_path: CallPath = ()
+    """The statement that starts it, after those that have called its function within the parent."""
     joins: list[str] = field(default_factory=list)
     """The nodes of the parent that wait for it."""
     function: str = ""
@@ -33,8 +35,6 @@ class Branch:
     items: list[Item] = field(default_factory=list)
     copies: dict[str, dict[CallPath, str]] = field(default_factory=lambda: defaultdict(dict))
     """By the name of the original node."""
-    repeated: set[str] = field(default_factory=set)
-    """The nodes in loops."""
     raises: dict[Frame, str] = field(default_factory=dict)
 
     def copy_of(self, node: str, path: CallPath) -> str | None:

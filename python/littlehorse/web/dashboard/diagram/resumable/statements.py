@@ -150,7 +150,9 @@ class _Walk:
                 self._if(node, scope)
             case ast.Match():
                 self._match(node, scope)
-            case ast.For() | ast.AsyncFor():
+            case ast.AsyncFor():  # a generator executes its steps in each round
+                self._loop(heading(node), node, [node.iter, *node.body], scope)
+            case ast.For():
                 self._body([node.iter], scope)
                 self._loop(heading(node), node, node.body, scope)
             case ast.While():
@@ -213,7 +215,6 @@ class _Walk:
         self._enter(head)
         steps = [it for it in self._branch.items[count:] if it.kind == "step"]
         head.is_kept = bool(steps)
-        self._branch.repeated.update(name for it in steps for name in it.nodes)
         self._front = self._body(getattr(node, "orelse", ()), scope, leaving) + inner.broken
 
     def _try(self, node: ast.Try | ast.TryStar, scope: _Scope) -> None:
@@ -297,15 +298,20 @@ class _Walk:
         if names := self._nodes_at(call, scope):
             for name in names:
                 self._fork(scope, self._outline.nodes[name].run_child_wf.wf_spec_name or node_title(name), name)
-        elif (callee := self._callee(call, scope)) and isinstance(callee[1], ast.AsyncFunctionDef):
+        elif (callee := self._callee(call, scope)) and _is_coroutine(callee[1]):
             self._fork(scope, callee[1].name, definition=callee)
         elif callee:
             self.call(callee, scope)
+        elif _name(call) == "map" and call.args and isinstance(call.args[0], ast.Name):
+            mapped = self._callee(ast.Call(call.args[0], [], []), scope)
+            if mapped and _is_coroutine(mapped[1]):
+                self._fork(replace(scope, is_multiple=True), mapped[1].name, definition=mapped)
 
     def _fork(self, scope: _Scope, title: str, node: str = "", definition: _Definition | None = None) -> None:
         """Starts a branch with one node, or with a function if that has a step."""
         branch = self._outline.add_branch(self._branch, title, title if definition else "")
         branch.is_multiple = scope.is_multiple
+        branch.start_path = (*scope.path, scope.frame)
         walk = _Walk(self._source, branch)
         own = _Scope(scope.function, callers=scope.callers, has_timeout=scope.has_timeout)
         if definition is None:
@@ -357,3 +363,13 @@ class _Walk:
 
 def _name(call: ast.Call) -> str:
     return str(getattr(call.func, "id", None) or getattr(call.func, "attr", ""))
+
+
+def _is_coroutine(function: ast.FunctionDef | ast.AsyncFunctionDef) -> bool:
+    """Returns whether a call of a function can run as a branch. A generator runs in the branch that resumes it."""
+    pending: list[ast.AST] = list(function.body)
+    while pending:
+        if isinstance(node := pending.pop(), ast.Yield):
+            return False
+        pending += () if isinstance(node, _DEFINITIONS) else ast.iter_child_nodes(node)
+    return isinstance(function, ast.AsyncFunctionDef)

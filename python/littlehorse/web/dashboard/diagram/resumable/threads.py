@@ -1,21 +1,24 @@
 """Presents a run of a resumable WfSpec as threads of the branches in its outline, with steps that start them.
 
-A run does not record which call has started a branch. Its first step shows the function, and its time the call.
+The run's tree of calls says which call has started each branch, and in which state it is.
 """
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from copy import copy
 from dataclasses import dataclass, field
-from itertools import groupby
+from itertools import count, groupby
 
 from littlehorse.connection.admin.admin_pb2 import ThreadPlace
 from littlehorse.connection.admin.run_outcome_pb2 import FailedStep, RunOutcome
 from littlehorse.definitions.spec_extensions import ACTIVATION_NODE, END_NODE, RAISE
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, HALTED, Failure, NodeRun, ThreadRun, WfRun
-from littlehorse.runs.fallback.names import is_internal, visible_kind
+from littlehorse.runs.calls.build import call_tree
+from littlehorse.runs.calls.model import CallNode
+from littlehorse.runs.calls.records import RunRecords
+from littlehorse.runs.fallback.names import visible_kind
 from littlehorse.runs.story.outcome import outcome_of
 from littlehorse.runs.story.program import step_info
 from littlehorse.runs.story.python_values import raised_class, raised_in, raising_function
@@ -31,22 +34,27 @@ from littlehorse.web.dashboard.server_client import ServerClient
 # All steps of a run are read up to this number. Of a larger one, only this many of the open branches are.
 _STEPS_MAX = 6_000
 _OPEN_BRANCHES_MAX = 50
-# The further calls that a thread of `each` executes have its number plus a multiple of this.
-_NUMBERS = 1_000_000
+# A call that has no thread of its own gets a number from this one on.
+_FIRST_SPARE_NUMBER = 1_000_000_000
 _NEVER = 1 << 62
+_THREAD_STATUSES = {"CANCELLED": "HALTED", **{name: name for name in ("COMPLETED", "HALTED", "ERROR", "EXCEPTION")}}
+"""By the status of a row. A call with any other status is running."""
 
 
 @dataclass(eq=False, slots=True)
 class _Call:
-    """One execution of a branch. `number` is that of its thread, unless the thread has executed another before."""
+    """One execution of a branch. `number` is that of its thread, if it is the first call that the thread executes."""
 
     number: int
     branch: Branch
-    steps: list[NodeRun]
+    row: CallNode | None
+    """None for the listener of an `@on` handler, and for a branch that has only waited."""
+    thread: int
+    """The thread that has executed its first step, or the first step below it."""
     began: int
-    """The time at which its thread was started, in milliseconds."""
-    is_last: bool = True
+    """In milliseconds."""
     parent: _Call | None = None
+    steps: list[NodeRun] = field(default_factory=list)
     children: list[_Call] = field(default_factory=list)
 
 
@@ -58,12 +66,17 @@ class BranchProgress(Progress):
         self._outline = outline
         self._counterparts: dict[str, dict[str, str]] = {}
         recorded = self._recorded()
+        records = RunRecords(run).add(nodes=(step for steps in recorded.values() for step in steps))
+        self._tree = call_tree(records, lambda id: (client.wf_spec(id), client.program(id)))
         self._last = recorded[0][-1]
         self._is_partial = len(recorded[0]) <= self._last.id.position
         self._origin = _origin_of(self._last, outcome_of(run))
-        main = _Call(0, outline.branches[0], [], 0)
-        self._calls, self._by_branch = {0: main}, defaultdict(list, {main.branch: [main]})
+        main = _Call(0, outline.branches[0], self._tree.root, thread=0, began=0)
+        self._calls = {0: main}
+        self._by_row = {self._tree.root: main}
+        self._latest = {main.branch: main}
         self._uses = Counter[tuple[int, Branch]]()
+        self._spare_numbers = count(_FIRST_SPARE_NUMBER)
         main.steps += self._translated(main.branch, recorded.pop(0))
         self._waits = {it.thread_run_number: step for step in main.steps for it in step.wait_for_threads.threads}
         for number, steps in sorted(recorded.items()):
@@ -85,7 +98,7 @@ class BranchProgress(Progress):
             found[thread.number] = super().steps(thread)
         if self.run.greatest_threadrun_number >= len(found):
             note_gap(
-                f"The diagram has at most {_OPEN_BRANCHES_MAX} open branches of a large run. The timeline has all."
+                f"The diagram has at most {_OPEN_BRANCHES_MAX} open branches of a large run. The tab Calls has all."
             )
         return found
 
@@ -128,45 +141,87 @@ class BranchProgress(Progress):
         return found + [it for it in steps[-1:] if it.node_name == ACTIVATION_NODE and not it.HasField("end_time")]
 
     def _add_thread(self, number: int, steps: list[NodeRun]) -> None:
+        """Adds the steps of a thread to their calls. A thread of `each` executes several calls in turn."""
+        began = steps[0].arrival_time.ToMilliseconds()
+        call = None
+        for row, part in self._by_branch_row(steps):
+            if call is None or (call.branch.shares_threads and not _is_repeated(call.row, row)):
+                call = self._call_of_steps(row, part, number, began)
+            elif row is not None and call.row is not None and call.row.kind == "step":
+                call.row = row
+            if call is None:
+                self._add_unplaced(number, part)
+            else:
+                call.steps += self._translated(call.branch, part)
+        # A shortcut waits for the threads of a `gather` at a node of its own.
+        if call is not None and call.branch.joins and (wait := self._waits.get(number)) is not None:
+            wait.node_name = call.branch.joins[0]
+
+    def _by_branch_row(self, steps: list[NodeRun]) -> list[tuple[CallNode | None, list[NodeRun]]]:
+        """Splits the steps of a thread by the rows of their branches. A step without a row joins its neighbours."""
+        parts: list[tuple[CallNode | None, list[NodeRun]]] = [(None, [])]
+        for step in steps:
+            row = self._tree.by_step.get((step.id.thread_run_number, step.id.position))
+            is_listening = step_info(self._client.program(step.wf_spec_id), step.node_name).role == "handler"
+            owner = None if row is None or is_listening else _branch_row(row)
+            if parts[-1][0] is None:
+                parts[-1] = owner, parts[-1][1]
+            elif owner not in (None, parts[-1][0]):
+                parts.append((owner, []))
+            parts[-1][1].append(step)
+        return parts
+
+    def _add_unplaced(self, number: int, steps: list[NodeRun]) -> None:
+        """Adds steps for which the outline has no branch to the workflow function."""
+        main = self._calls[0]
+        main.steps += self._translated(main.branch, steps)
+        is_empty = len(steps) == 2 and not any(self._identities(steps))
+        if is_empty and (thread := super().thread(number)) is not None:
+            main.steps += _exception_step(thread, steps[-1], is_end=False)
+
+    def _call_of_steps(self, row: CallNode | None, steps: list[NodeRun], thread: int, began: int) -> _Call | None:
+        """Returns the call that has executed steps; None if the outline has no branch with the first one."""
+        if row in self._by_row and row is not self._tree.root:
+            return self._by_row[row]
         drawn = list(self._identities(steps))
         # A task may wait for its turn before it reaches its own node.
-        firsts = [it for it in drawn if not it[0].HasField("wait_for_condition")] or drawn
-        began = steps[0].arrival_time.ToMilliseconds()
-        place = self._place_of(firsts[0][1], firsts[0][2], began) if firsts else None
-        if place is None:
-            main = self._calls[0]
-            main.steps += self._translated(main.branch, steps)
-            if not drawn and len(steps) == 2 and (thread := super().thread(number)) is not None:
-                main.steps += _exception_step(thread, steps[-1], is_end=False)
-            return
-        parent, branch = place
-        self._uses[parent.number, branch] += 1
-        # A shortcut waits for the threads of a `gather` at a node of its own.
-        if branch.joins and (wait := self._waits.get(number)) is not None:
-            wait.node_name = branch.joins[0]
-        parts = _split(self._translated(branch, steps), branch)
-        for at, part in enumerate(parts):
-            call = _Call(number + at * _NUMBERS, branch, part, began, part is parts[-1], parent)
-            self._calls[call.number] = call
-            self._by_branch[branch].append(call)
-            parent.children.append(call)
+        nodes = [node for step, node, _ in drawn if not step.HasField("wait_for_condition")]
+        nodes += [node for _, node, _ in drawn]
+        branches = [branch for branch in self._outline.branches if nodes and nodes[0] in branch.copies]
+        number = next(self._spare_numbers) if thread in self._calls else thread
+        return self._add_call(_Call(number, self._outline.branches[0], row, thread, began), branches)
 
-    def _place_of(self, node: str, path: CallPath, began: int) -> tuple[_Call, Branch] | None:
-        """Returns the caller and the branch of a thread. Equal calls in one statement take their threads in turn."""
+    def _call_of_row(self, row: CallNode, below: _Call) -> _Call | None:
+        """Returns the call of a helper. One that only starts other calls and awaits them has no thread."""
+        if row in self._by_row:
+            return self._by_row[row]
+        branches = [branch for branch in self._outline.branches if branch.function == row.name]
+        call = _Call(next(self._spare_numbers), self._outline.branches[0], row, below.thread, below.began)
+        return self._add_call(call, branches)
 
-        def rank(place: tuple[_Call, Branch]) -> tuple[bool, bool, int]:
+    def _add_call(self, call: _Call, branches: list[Branch]) -> _Call | None:
+        """Gives a call the branch that fits best, and its caller. Equal calls in one statement get theirs in turn."""
+        row = call.row
+        caller = self._call_of_row(_branch_row(row.parent), call) if branches and row and row.parent else None
+        places = [(caller, branch) for branch in branches if caller is not None and branch.parent is caller.branch]
+        # In the outline, a listener starts its handler. The tree has no row for a listener.
+        places = places or [(self._latest[it.parent], it) for it in branches if it.parent in self._latest]
+        if not places:
+            return None
+        path = () if row is None else _start_path(row)
+
+        def rank(place: tuple[_Call, Branch]) -> tuple[int, int]:
             parent, branch = place
-            uses = self._uses[parent.number, branch]
-            is_awaited = any(_covers(it, began) for it in parent.steps if it.node_name in branch.joins)
-            return path not in branch.copies[node], not is_awaited, 0 if branch.is_multiple else uses
+            uses = 0 if branch.is_multiple else self._uses[parent.number, branch]
+            return _distance(path, branch.start_path), uses
 
-        places = [
-            (call, branch)
-            for branch in self._outline.branches
-            if branch.parent is not None and node in branch.copies
-            for call in self._by_branch[branch.parent][-_OPEN_BRANCHES_MAX:]
-        ]
-        return places[0] if len(places) == 1 else min(places, key=rank, default=None)
+        call.parent, call.branch = min(places, key=rank)
+        call.parent.children.append(call)
+        self._uses[call.parent.number, call.branch] += 1
+        self._calls[call.number] = self._latest[call.branch] = call
+        if row is not None:
+            self._by_row.setdefault(row, call)
+        return call
 
     def _is_origin(self, step: NodeRun) -> bool:
         origin, id = self._origin, step.id
@@ -177,34 +232,25 @@ class BranchProgress(Progress):
         if (call := self._calls.get(number)) is None:
             return None
         shown = ThreadRun(number=number, thread_spec_name=call.branch.name, wf_spec_id=self.run.wf_spec_id)
-        shown.status = self._status(call, is_exact=True)  # type: ignore[assignment]
+        shown.status = self._status(call)  # type: ignore[assignment]
         shown.parent_thread_id = call.parent.number if call.parent else 0
         shown.current_node_position = call.steps[-1].id.position if call.steps else 0
         return shown
 
     def recorded_number(self, thread: ThreadRun) -> int:
         """Returns the number that the run has for a thread."""
-        return thread.number % _NUMBERS
+        return self._calls[thread.number].thread
 
-    def _status(self, call: _Call, is_exact: bool) -> str:
-        """Returns the status of a call. Unless `is_exact`, an archived thread is read only if its last step failed."""
-        last = next((it for it in reversed(call.steps) if not is_internal(it.node_name)), NodeRun())
-        of_step = "HALTED" if _is_cancelled(last) else {ERROR: "ERROR", EXCEPTION: "EXCEPTION"}.get(last.status)
-        number = call.number % _NUMBERS
-        is_known = not call.branch.function or not (is_exact or of_step)
-        thread = super().thread(number) if call.is_last and (number in self._active or not is_known) else None
-        if thread is None:
-            return of_step or "COMPLETED"
-        status = shown_status(thread)
-        # A branch does not get the failure of its step after the run has failed, and `each` catches it.
-        is_of_step = status == "HALTED" or (status == "COMPLETED" and call.branch.shares_threads)
-        if number and is_of_step and last.HasField("end_time"):
-            return of_step or (status if call.branch.function else "COMPLETED")
-        return status
+    def _status(self, call: _Call) -> str:
+        """Returns the status of a call, as its row in the tree has it."""
+        if call.parent is not None and call.row is not None:
+            return _THREAD_STATUSES.get(call.row.status, "RUNNING")
+        thread = super().thread(call.thread)
+        return "COMPLETED" if thread is None else shown_status(thread)
 
     def statuses(self, numbers: Sequence[int], may_hide_failure: bool) -> dict[int, str]:
         """Returns the status that people see of each call."""
-        return {number: self._status(self._calls[number], is_exact=False) for number in numbers}
+        return {number: self._status(self._calls[number]) for number in numbers}
 
     def passed_threads(self) -> set[int]:
         """Returns the calls whose failures have not ended the run."""
@@ -229,7 +275,7 @@ class BranchProgress(Progress):
     def steps(self, thread: ThreadRun) -> list[NodeRun]:
         """Returns the steps of a call in order, with those that start other calls, and its end."""
         call = self._calls[thread.number]
-        own = [(it.arrival_time.ToMilliseconds(), 1, it) for it in call.steps]
+        own = [(it.arrival_time.ToMilliseconds(), 1, it) for it in (*call.steps, *self._unrecorded_joins(call))]
         steps = [it for _, _, it in sorted([*self._starts(call), *own], key=lambda it: it[:2])]
         entry = NodeRun(node_name=call.branch.items[0].nodes[0], wf_spec_id=self.run.wf_spec_id, entrypoint={})
         return [entry, *steps, *self._end(call, thread, steps)]
@@ -241,7 +287,7 @@ class BranchProgress(Progress):
             assert branch.start is not None
             numbers = [it.number for it in sorted(group, key=_first_arrival)]
             step = NodeRun(node_name=branch.start.nodes[0], wf_spec_id=self.run.wf_spec_id, status=COMPLETED)
-            step.id.thread_run_number = numbers[0] % _NUMBERS
+            step.id.thread_run_number = self._calls[numbers[0]].thread
             for part in [numbers] if branch.is_multiple else [[it] for it in numbers]:
                 if branch.is_multiple:
                     step.start_multiple_threads.thread_spec_name = branch.name
@@ -249,9 +295,28 @@ class BranchProgress(Progress):
                 else:
                     step.start_thread.thread_spec_name, step.start_thread.child_thread_id = branch.name, part[0]
                 yield began, 0, copy(step)
-            # A thread stays at its node if a loop leads it there again at once.
-            waits = (it for it in call.steps if it.node_name in branch.joins and _covers(it, began))
+        # A thread stays at its node if a loop leads it there again at once.
+        for began, join in dict.fromkeys((child.began, join) for child in children for join in child.branch.joins):
+            waits = (it for it in call.steps if it.node_name == join and _covers(it, began))
             yield from ((began, 1, copy(it)) for it in waits if it.arrival_time.ToMilliseconds() < began)
+
+    def _unrecorded_joins(self, call: _Call) -> Iterator[NodeRun]:
+        """Yields a step for each group that a call has awaited. A branch without a thread records no wait."""
+        groups: dict[CallNode, _Call] = {}
+        for child in call.children:
+            group = None if child.row is None else child.row.parent
+            if group is not None and group.kind == "group" and group.step is None and child.branch.joins:
+                groups.setdefault(group, child)
+        for group, child in groups.items():
+            if any(step.node_name in child.branch.joins and _covers(step, child.began) for step in call.steps):
+                continue
+            step = NodeRun(node_name=child.branch.joins[0], wf_spec_id=self.run.wf_spec_id, wait_for_condition={})
+            step.id.thread_run_number = child.thread
+            step.status = _THREAD_STATUSES.get(group.status, "RUNNING")  # type: ignore[assignment]
+            step.arrival_time.FromMilliseconds(child.began)
+            if group.ended is not None:
+                step.end_time.FromMilliseconds(group.ended)
+            yield step
 
     def _end(self, call: _Call, thread: ThreadRun, steps: list[NodeRun]) -> list[NodeRun]:
         """Returns the step at which a call has ended. If it has failed, that has the message of the cause."""
@@ -271,7 +336,7 @@ class BranchProgress(Progress):
         if causes:
             return [NodeRun(node_name=END_NODE, wf_spec_id=self.run.wf_spec_id, exit={}, failures=causes[0].failures)]
         if call.number:
-            recorded = super().thread(call.number % _NUMBERS)
+            recorded = super().thread(call.thread)
             return [] if recorded is None else _exception_step(recorded, steps[-1], is_end=True)
         last = copy(self._last)
         last.node_name = self._raise_statement() or RAISE
@@ -303,20 +368,42 @@ def _exception_step(thread: ThreadRun, last: NodeRun, is_end: bool) -> list[Node
     return [step]
 
 
-def _split(steps: list[NodeRun], branch: Branch) -> list[list[NodeRun]]:
-    """Returns the steps of each call that a thread has executed."""
-    parts: list[list[NodeRun]] = [[]]
-    is_shared = branch.shares_threads and bool(steps) and steps[0].node_name not in branch.repeated
-    for before, step in zip([None, *steps], steps, strict=False):
-        # A rescue repeats a step that has failed.
-        if is_shared and before is not None and not before.failures and step.node_name == steps[0].node_name:
-            parts.append([])
-        parts[-1].append(step)
-    return parts
+def _branch_row(row: CallNode) -> CallNode:
+    """Returns the row of the branch in which a row is, or the root."""
+    while not row.is_branch and row.parent is not None:
+        row = row.parent
+    return row
+
+
+def _is_repeated(earlier: CallNode | None, later: CallNode | None) -> bool:
+    """Returns whether two rows are the same operation, which a rescue has begun again."""
+    if earlier is None or later is None or earlier.step is None or later.step is None:
+        return False
+    return earlier.step.operation == later.step.operation
+
+
+def _start_path(row: CallNode) -> CallPath:
+    """Returns the line that has started a branch, after those that have called its function within the caller."""
+    frames = [row.frame]
+    for above in row.ancestors():
+        if above.is_branch:
+            break
+        if above.kind == "helper":
+            frames.append(above.frame)
+    return tuple(frame for frame in reversed(frames) if frame is not None)
+
+
+def _distance(lines: CallPath, statements: CallPath) -> int:
+    """Returns by how much lines are behind the beginnings of statements; a large number if they are not in them."""
+    total = _NEVER * abs(len(lines) - len(statements))
+    for line, statement in zip(reversed(lines), reversed(statements), strict=False):
+        is_behind = line.file == statement.file and line.line >= statement.line
+        total += line.line - statement.line if is_behind else _NEVER
+    return total
 
 
 def _first_arrival(call: _Call) -> tuple[int, int]:
-    is_later = call.number >= _NUMBERS and call.steps
+    is_later = call.number >= _FIRST_SPARE_NUMBER and call.steps
     return call.steps[0].arrival_time.ToMilliseconds() if is_later else 0, call.number
 
 

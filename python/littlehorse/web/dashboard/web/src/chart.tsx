@@ -76,7 +76,7 @@ function Deployed({ mark, side, left, space, workflow }: {
   const name = others.length ? (mark.hasMore ? "more than " : "") + count(mark.of.length, "deployment") : `${workflow ? "version" : first!.workflow} ${first!.version}`;
   const all = mark.of.map((one) => `${one.workflow} ${one.version}, ${clock(one.at)}`).join("\n");
   return (
-    <a class={`mark ${side}`} style={{ left, maxWidth: side === "none" ? undefined : space }} title={all} aria-label={`Deployed: ${all}`}
+    <a class={`mark ${side}`} style={{ left, maxWidth: side === "none" ? undefined : space }} title={all} aria-label={`${name}. Deployed: ${all}`}
       href={others.length ? to("workflows") : to("workflow", { name: first!.workflow, version: first!.version })}>
       {side !== "none" && <bdi>{name}</bdi>}
     </a>

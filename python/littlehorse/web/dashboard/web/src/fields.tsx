@@ -3,9 +3,10 @@
 import { useId, useRef } from "preact/hooks";
 import type { Draft } from "./drafts";
 import { Container, isContainer } from "./forms/containers";
+import { Icon } from "./icons";
 import type { QueryFields } from "./server";
 import type { Value } from "./shapes";
-import { decimalMark, inputTime, zone, zoneName } from "./text";
+import { dateForm, decimalMark, inputTime, zone, zoneName } from "./text";
 
 /** The value of a container also has those of its parts, by name or position. */
 export interface FieldValue extends Value { parts?: Record<string, FieldValue> }
@@ -19,8 +20,8 @@ export interface FieldSpec {
 }
 
 const HINTS: Record<string, string> = {
-  JSON_OBJ: '{"key": "value"}', JSON_ARR: "[…]", BYTES: "base64", WF_RUN_ID: "id of a run", TIMESTAMP: "2026-12-24 14:30",
-  STRUCT: '{"field": "value"}', MAP: '{"key": "value"}', ARRAY: "[…]", JSON: "JSON", DATE: "YYYY-MM-DD", TIME: "HH:MM", DURATION: "such as 1h 30min",
+  JSON_OBJ: '{"key": "value"}', JSON_ARR: "[…]", BYTES: "base64", WF_RUN_ID: "id of a run", TIMESTAMP: `${dateForm()} HH:MM`,
+  STRUCT: '{"field": "value"}', MAP: '{"key": "value"}', ARRAY: "[…]", JSON: "JSON", DATE: dateForm(), TIME: "HH:MM", DURATION: "such as 1h 30min",
 };
 // Text on one line. All other types have a text area, which grows with its content.
 const ONE_LINE = ["ID", "LINE", "INT", "DOUBLE", "DECIMAL", "TIME", "DURATION", "WF_RUN_ID"];
@@ -160,7 +161,7 @@ function MomentInput({ kind, shared, enter }: { kind: string; shared: { value: s
   return (
     <span class="moment">
       <input {...shared} type="text" autocomplete="off" />
-      {!shared.disabled && <button type="button" aria-label="Open the calendar" onClick={() => calendar.current?.showPicker()}>…</button>}
+      {!shared.disabled && <button type="button" aria-label="Open the calendar" onClick={() => calendar.current?.showPicker()}><Icon name="calendar" /></button>}
       <input ref={calendar} type={type as "date"} tabIndex={-1} aria-hidden="true"
         value={chosen} onInput={(event) => enter(event.currentTarget.value.replace("T", " ") || null)} />
     </span>

@@ -13,6 +13,7 @@ const STATUS: Record<string, [word: string, tone: string]> = {
   STARTING: ["starting", "busy"],
   RUNNING: ["running", "busy"],
   COMPLETED: ["completed", "good"],
+  WAITING: ["waiting", "busy"],
   HALTING: ["stopping", "wait"],
   HALTED: ["stopped", "wait"],
   ERROR: ["failed", "bad"],

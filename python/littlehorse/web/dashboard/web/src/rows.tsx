@@ -83,9 +83,10 @@ function Title({ row, line }: { row: Row; line: Line }) {
   const parent = parentOf(row.id);
   return (
     <>
-      <div class={line.isNested ? "run-title nested" : "run-title"}>
-        {parent && <a class="soft" href={to("run", { id: parent })} title={`Child run of ${parent}`} aria-label={`Parent run ${parent}`}><Icon name="child" /></a>}
-        <RunName id={row.id} about={row.about} isOwnId={line.isNested} isBrief />
+      <div class={line.depth ? "run-title nested" : "run-title"} style={{ "--depth": line.depth }}>
+        {line.depth && <a class="soft" href={to("run", { id: parent })} title={`Child run of ${parent}`} aria-label={`Parent run ${parent}`}><Icon name="child" /></a>}
+        <RunName id={row.id} about={row.about} isOwnId={Boolean(line.depth)} isBrief />
+        {parent && !line.depth && <a class="soft parent" href={to("run", { id: parent })} title={`Child run of ${parent}`}>in <bdi>{parent}</bdi></a>}
         <Fold line={line} />
       </div>
       {row.stands && <span class="reason narrow"><bdi class="short">{sentence(row.stands)}</bdi></span>}

@@ -5,7 +5,7 @@ import { read } from "./address";
 import type { Texts } from "./drafts";
 import { useReportedGaps } from "./gaps";
 import type { TaskProgress } from "./shapes";
-import { decimalMark, zoneName } from "./text";
+import { decimalMark, firstInDate, zoneName } from "./text";
 
 /** Query parameters of a request. A list is sent as several parameters with one name. */
 export type QueryFields = Record<string, string | string[] | undefined>;
@@ -257,12 +257,12 @@ export function write<T = Record<string, unknown>>(rpc: string, request: object)
 
 /** Submits a form: the texts of the fields that the user has changed. `like` is a run whose inputs apply to the others. */
 export async function submit<T = Record<string, unknown>>(rpc: string, request: object, texts: Texts, like = "", since = 0): Promise<T> {
-  return change<T>(`form/${rpc}`, { request, texts, zone: zoneName(), mark: decimalMark(), like, since });
+  return change<T>(`form/${rpc}`, { request, texts, zone: zoneName(), mark: decimalMark(), firstInDate: firstInDate(), like, since });
 }
 
 /** Returns the texts of a container as JSON, or those of its JSON as fields. `form` has the parameters of the form's view. */
 export function switchView(form: QueryFields, field: string, texts: Texts): Promise<Texts> {
-  return post(apiAddress("form/switch"), { request: { ...form, field }, texts, zone: zoneName(), mark: decimalMark() });
+  return post(apiAddress("form/switch"), { request: { ...form, field }, texts, zone: zoneName(), mark: decimalMark(), firstInDate: firstInDate() });
 }
 
 async function change<T>(address: string, content: object): Promise<T> {

@@ -39,7 +39,8 @@ export interface Now {
   gaps?: string[]; halted: Row[]; waiting: Row[]; recent: Row[];
 }
 
-export interface Runs { rows: Row[]; next: string | null; until: number | null; lookedAt: number; total: number | null }
+/** `parents`: the runs that have started before this page, but have children on it. */
+export interface Runs { rows: Row[]; parents: Row[]; next: string | null; until: number | null; lookedAt: number; total: number | null }
 
 export interface Repair {
   id: string; created: number; workflow: string; step: string; cause: string; does: string; skips: boolean;

@@ -1,13 +1,20 @@
 // The details of one step: its error first, then input and output.
 
 import { to } from "./address";
+import type { Call } from "./calls/shapes";
 import { kindWord } from "./diagram/shapes";
 import { Moment, Status, Values, Waiting } from "./parts";
 import { useView } from "./server";
 import type { Attempt, Detail, Named, Problem, StepDetail } from "./shapes";
 import { clock, count, duration } from "./text";
 
-export function StepPanel({ run, thread, position }: { run: string; thread: number; position: number }) {
+/** The line of the source that has made a call. */
+export function SourceLineOf({ source }: { source: Call["source"] }) {
+  if (!source?.text) return null;
+  return <p class="source-line"><code><bdi>{source.text}</bdi></code><span class="soft"><bdi>{source.file}</bdi>, line {source.line}, in <bdi>{source.function}</bdi></span></p>;
+}
+
+export function StepPanel({ run, thread, position, source }: { run: string; thread: number; position: number; source: Call["source"] }) {
   const { data, error } = useView<StepDetail>("step", { id: run, thread: String(thread), position: String(position) }, 3);
   if (!data) return <Waiting error={error} />;
   const { detail } = data;
@@ -23,6 +30,7 @@ export function StepPanel({ run, thread, position }: { run: string; thread: numb
         {kindWord(data.kind)}, <Moment at={data.arrived} />{data.ended !== null && <>, took {duration(data.ended - data.arrived)}</>}
         {latest?.worker && <span class="short worker" title={latest.worker}>on <bdi>{latest.worker}</bdi></span>}
       </p>
+      <SourceLineOf source={source} />
       {detail?.is_withdrawn && <p>The task is withdrawn: no worker gets it{data.ended === null && " unless its thread is resumed"}.</p>}
       {latest?.problem && <ErrorText problem={latest.problem} />}
       {data.failures.map(({ problem, is_handled }) => (

@@ -57,6 +57,23 @@ export function decimalMark(): string {
   return (0.5).toLocaleString(navigator.language).includes(",") ? "," : ".";
 }
 
+function dateParts(): Intl.DateTimeFormatPart[] {
+  return new Intl.DateTimeFormat(navigator.language, { day: "2-digit", month: "2-digit", year: "numeric", calendar: "gregory" }).formatToParts();
+}
+
+/** Returns with what the browser's language begins a date: "day", "month" or "year". */
+export function firstInDate(): string {
+  return dateParts().find(({ type }) => type !== "literal")!.type;
+}
+
+/** Returns the form of a date in the browser's language, e.g. DD.MM.YYYY. */
+export function dateForm(): string {
+  const parts = dateParts();
+  const separator = parts.find(({ type }) => type === "literal")?.value.match(/[./-]/)?.[0] ?? "-";
+  const letters: Record<string, string> = { day: "DD", month: "MM", year: "YYYY" };
+  return parts.flatMap(({ type }) => letters[type] ?? []).join(separator);
+}
+
 /** Returns the date of a moment, e.g. 2026-12-24. */
 export function dayOf(ms: number): string {
   return new Date(ms).toLocaleDateString("sv", { timeZone: zone.get() === "utc" ? "UTC" : undefined });

@@ -4,7 +4,7 @@ import { read } from "../address";
 import { lastingKey, replaceDraft, type Texts } from "../drafts";
 import { apiAddress, ApiError, currentLogin, isConnectionError, isLoginError, post, refreshViews, runId, useLogin } from "../server";
 import { stored } from "../stored";
-import { decimalMark, zoneName } from "../text";
+import { decimalMark, firstInDate, zoneName } from "../text";
 import type { TaskId } from "./shapes";
 import { keyOf } from "./words";
 
@@ -13,7 +13,7 @@ import { keyOf } from "./words";
  * `error` is why the latest attempt has failed, other than an outage. Unless it `isDelayed`, that is final.
  */
 export interface Answer extends TaskId {
-  since?: number; user: string; login?: string; tenant: string; zone: string; mark?: string; texts: Texts; title: string; subject: string; error?: string; isDelayed?: boolean;
+  since?: number; user: string; login?: string; tenant: string; zone: string; mark?: string; firstInDate?: string; texts: Texts; title: string; subject: string; error?: string; isDelayed?: boolean;
 }
 
 // An answer without a response within this time is queued, and the user continues with the next task.
@@ -94,7 +94,7 @@ export function useWaitingCount(): number {
 async function send(answer: Answer): Promise<void> {
   const { run, task, user, tenant, zone, mark, texts, since } = answer;
   const request = { userTaskRunId: { wfRunId: runId(run), userTaskGuid: task }, userId: user };
-  await post(apiAddress("form/CompleteUserTaskRun", { tenant }), { request, texts, zone, mark, like: "", since });
+  await post(apiAddress("form/CompleteUserTaskRun", { tenant }), { request, texts, zone, mark, firstInDate: answer.firstInDate, like: "", since });
   accepted.add(`${tenant} ${keyOf(answer)}`);
 }
 
@@ -110,7 +110,7 @@ function isOutage(error: unknown): boolean {
 
 /** Sends an answer, or queues it during an outage. Returns whether the server has accepted it. Throws its error. */
 export async function complete(answer: Omit<Answer, "tenant" | "zone">): Promise<boolean> {
-  const whole = { ...answer, login: currentLogin().name, tenant: read().tenant, zone: zoneName(), mark: decimalMark() };
+  const whole = { ...answer, login: currentLogin().name, tenant: read().tenant, zone: zoneName(), mark: decimalMark(), firstInDate: firstInDate() };
   const isSent = await unlessSlow(send(whole).then(() => true), false).catch((error: unknown) => {
     if (isOutage(error)) return false;
     throw error;

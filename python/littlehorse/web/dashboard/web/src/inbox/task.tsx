@@ -52,7 +52,7 @@ export function TaskPanel({ id, user, profile, answer, openNext }: Props) {
     <article>
       {back}
       <h1 ref={heading} tabIndex={-1}><bdi>{title(data.title)}</bdi></h1>
-      {data.description && <p><bdi>{data.description}</bdi></p>}
+      {data.description && <p class="description"><bdi>{data.description}</bdi></p>}
       {data.notes && <p class="notes"><bdi>{data.notes}</bdi></p>}
       {data.about.length > 0 && <dl class="values">{data.about.map(({ name, value }) => <div key={name}><dt><bdi>{title(name)}</bdi></dt><dd><bdi>{value.text}</bdi></dd></div>)}</dl>}
       {data.deadline && <p class="due">If it is not done by <Moment at={data.deadline.at} /> (<Until at={data.deadline.at} />), it <bdi>{data.deadline.what}</bdi>.</p>}
@@ -104,6 +104,15 @@ function requireAll({ fields }: TaskDetails, { texts }: Draft): void {
   throw new ApiError("missing", message, 0, Object.fromEntries(missing.map(({ name }) => [name, "This is needed."])));
 }
 
+/** Presses the main button for Enter in a field of one line. Shift with Enter begins a second line of a text. */
+function submitOnEnter(event: KeyboardEvent & { currentTarget: HTMLFormElement }): void {
+  const isOneLine = (event.target as HTMLElement).matches("input:is([type=text], [type=password]), textarea[rows='1']:not(.lines, .code)");
+  if (event.key !== "Enter" || !isOneLine || event.shiftKey || event.isComposing) return;
+  event.preventDefault();
+  // A key that is held down would answer the next task too.
+  if (!event.repeat) event.currentTarget.querySelector<HTMLElement>("button.main")?.click();
+}
+
 /** The form of a task that is the user's, or that nobody has taken. Saving and completing it take it. */
 function TaskForm({ task, user, draft, openNext }: { task: TaskDetails; draft: Draft } & Pick<Props, "user" | "openNext">) {
   const id = { run: task.run, task: task.task };
@@ -131,7 +140,7 @@ function TaskForm({ task, user, draft, openNext }: { task: TaskDetails; draft: D
     draft.discard(texts);
   };
   return (
-    <form onSubmit={(event) => event.preventDefault()}>
+    <form onSubmit={(event) => event.preventDefault()} onKeyDown={submitOnEnter}>
       <Fields fields={task.fields} draft={draft} />
       <p class="actions">
         <Action isMain act={finish}>Done</Action>

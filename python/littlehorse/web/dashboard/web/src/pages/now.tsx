@@ -18,7 +18,7 @@ export function NowPage() {
   const { data, newest, error } = useListView<Now>("now", {}, 10);
   const chart = useHistory();
   const history = chart.data;
-  const recent = useFoldedLines(data?.recent ?? [], { isNewest: true, isSearch: false });
+  const recent = useFoldedLines(data?.recent ?? [], [], { isNewest: true, isSearch: false });
   zone.use();
   if (!data) return <Blank error={error} />;
   // Rows keep their place under the pointer, but the headline is always up to date.

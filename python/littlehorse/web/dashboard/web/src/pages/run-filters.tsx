@@ -17,7 +17,7 @@ const SPANS: [hours: string, text: string][] = [
 ];
 const CUSTOM = "custom";
 // Filters that are set by a click on a value or a cause, with their labels.
-const CHOSEN: Record<string, string> = { version: "version", step: "failed at", cause: "cause", parent: "started by" };
+const CHOSEN: Record<string, string> = { version: "version", step: "failed at", cause: "cause", parent: "started by", title: "title" };
 const FAILED = ["ERROR", "EXCEPTION"];
 
 function filter(fields: Fields): void {
@@ -53,8 +53,8 @@ export function Filters({ parameters, isFiltered }: { parameters: Parameters; is
       {workflow && <ByValue workflow={workflow} />}
       {workflow && <Columns workflow={workflow} chosen={(parameters.columns ?? "").split(",").filter(Boolean)} />}
       {chosen.map(([name, value]) => (
-        <button key={name} type="button" class="chip" aria-label={`No longer filter by ${name.replace(/^var\./, "")}`} onClick={() => filter({ [name]: undefined })}>
-          <span class="soft">{CHOSEN[name] ?? name.replace(/^var\./, "")}</span> <bdi class="short">{value}</bdi> <span aria-hidden="true">×</span>
+        <button key={name} type="button" class="chip" title="Remove this filter" onClick={() => filter({ [name]: undefined })}>
+          <span class="unseen">No longer filter by </span><span class="soft">{CHOSEN[name] ?? name.replace(/^var\./, "")}</span> <bdi class="short">{value}</bdi> <span aria-hidden="true">×</span>
         </button>
       ))}
       {isFiltered && <a class="soft" href={to("runs")}>Clear filters</a>}

@@ -2,23 +2,25 @@
 
 import { useState } from "preact/hooks";
 import { change, to } from "../address";
+import { StepDetails } from "../calls/details";
+import { LogView } from "../calls/log";
+import { CallsView } from "../calls/tree";
 import { Diagram } from "../diagram/diagram";
 import type { Box } from "../diagram/shapes";
-import { AsItWas, Correction, Corrections, Rerun, Reruns } from "../correction";
+import { Correction, Corrections, Reruns } from "../correction";
 import { useDraft } from "../drafts";
 import { Fields } from "../fields";
 import { EventContent } from "../forms/event";
-import { Action, Ago, Blank, LongList, Moment, Section, Status, statusWord, tone, Trouble, Values, Waiting } from "../parts";
+import { Action, Ago, Blank, Moment, Section, Status, statusWord, tone, Trouble, Values, Waiting } from "../parts";
 import { Progress } from "../progress";
 import { isCancelled, sentence, shownStatus } from "../rows";
 import { apiAddress, runId, submit, useView, write } from "../server";
 import type { Run, WaitReason, Step, Thread, Value } from "../shapes";
 import { type LineMark, lineKey, Source } from "../source";
-import { StepPanel } from "../step";
-import { TimelineView } from "../timeline";
 import { clock, count, duration } from "../text";
 
-const ROW = 36;
+// Any other view in the address, such as the former `timeline` and `steps`, is the tree of calls.
+const VIEWS = { calls: "Calls", log: "Log", source: "Source", diagram: "Diagram", text: "Text" };
 
 export function RunPage({ fields }: { fields: URLSearchParams }) {
   const id = fields.get("id") ?? "";
@@ -56,14 +58,14 @@ export function RunPage({ fields }: { fields: URLSearchParams }) {
         {data.about.map(({ name, value }) => (
           <span key={name}> · <bdi>{name}</bdi>{canFilter(value) ? " " : ": "}
             {canFilter(value)
-              ? <a href={to("runs", { workflow: data.workflow.name, [`var.${name}`]: value.text })}><bdi>{value.text}</bdi></a>
+              ? <a href={to("runs", { workflow: data.workflow.name, title: value.text })}><bdi>{value.text}</bdi></a>
               : <bdi>{value.text}</bdi>}
           </span>
         ))}
         {data.trace && <> · {data.trace.url ? <a href={data.trace.url} target="_blank" rel="noreferrer">Trace</a> : <>trace <code class="trace">{data.trace.id}</code></>}</>}
       </p>
       <Progress key={data.id} run={data} />
-      {shown && <History run={data} thread={shown} position={thread === shown.number ? position : -1} view={fields.get("view") ?? (data.workflow.source.length ? "source" : "diagram")} fields={fields} />}
+      <History run={data} thread={thread} position={position} fields={fields} />
       {variables.length > 0 && <Section title="Variables"><Values of={variables} /><Corrections run={data} /><Correction key={`${data.id} ${holder!.number}`} run={data} thread={holder!.number} variables={variables} /></Section>}
       <Relatives run={data} />
       <p class="soft"><a href={apiAddress("download/run", { id: data.id })} download>Download the whole run</a>, with complete values</p>
@@ -76,12 +78,13 @@ function OtherReasons({ run }: { run: Run }) {
   const times = new Map<string, number>();
   for (const stands of run.stands) times.set(sentence(stands), (times.get(sentence(stands)) ?? 0) + 1);
   const [first, ...others] = times;
+  const [one, several] = run.workflow.isPython ? ["branch", "branches"] : ["thread", "threads"];
   const more = first ? first[1] - 1 + run.others : 0;
   if (!others.length && !more) return null;
   return (
     <ul class="reasons">
-      {more > 0 && <li>the same in {count(more, "other thread")}</li>}
-      {others.map(([text, threads]) => <li key={text}><bdi>{text}</bdi>{threads > 1 && ` in ${threads} threads`}</li>)}
+      {more > 0 && <li>the same in {count(more, `other ${one}`, `other ${several}`)}</li>}
+      {others.map(([text, threads]) => <li key={text}><bdi>{text}</bdi>{threads > 1 && ` in ${threads} ${several}`}</li>)}
     </ul>
   );
 }
@@ -106,8 +109,9 @@ function headline(run: Run, stands: WaitReason | undefined): string {
 /** Returns the step in the URL, or else the one that the run waits for, or the last one. */
 function chosenStep(run: Run, wanted: string | null): [thread: number, position: number] {
   if (wanted) {
-    const [thread, position] = wanted.split("-").map(Number);
-    return [thread!, position ?? -1];
+    // The id of any row in the tree of calls begins with that of a step.
+    const [, thread = "0", position = "-1"] = /^(\d+)(?:-(\d+))?/.exec(wanted) ?? [];
+    return [Number(thread), Number(position)];
   }
   const origin = run.ended === null ? undefined : run.positions.at(-1);
   if (origin) return [origin.thread, origin.position];
@@ -118,7 +122,7 @@ function chosenStep(run: Run, wanted: string | null): [thread: number, position:
 }
 
 function choose(thread: number, position: number): void {
-  change({ step: position < 0 ? `${thread}` : `${thread}-${position}`, of: undefined });
+  change({ step: `${thread}-${position}`, of: undefined });
 }
 
 function Actions({ run }: { run: Run }) {
@@ -172,7 +176,7 @@ function CancelRun({ run }: { run: Run }) {
 function SendEvent({ run, stands, isAwaited }: { run: Run; stands: WaitReason; isAwaited?: boolean }) {
   const draft = useDraft(`event ${run.id} ${stands.subject}`);
   const [isOpen, open] = useState(Object.keys(draft.texts).length > 0);
-  if (!isOpen) return <button type="button" class={isAwaited ? "main" : undefined} onClick={() => open(true)}>{isAwaited ? "Send the event" : <>Send <bdi>{stands.subject}</bdi></>}</button>;
+  if (!isOpen) return <button type="button" class={isAwaited ? "main" : undefined} onClick={() => open(true)}>{isAwaited ? "Send the event" : <span>Send <bdi>{stands.subject}</bdi></span>}</button>;
   const close = () => {
     draft.discard();
     open(false);
@@ -187,37 +191,31 @@ function SendEvent({ run, stands, isAwaited }: { run: Run; stands: WaitReason; i
   );
 }
 
-function History({ run, thread, position, view, fields }: { run: Run; thread: Thread; position: number; view: string; fields: URLSearchParams }) {
-  const visibleSteps = thread.steps.filter((step) => !step.passesOn);
-  const step = thread.steps.find((one) => one.position === position);
-  const tab = (name: string, text: string) => (
-    <button type="button" aria-pressed={view === name} onClick={() => change({ view: name })}>{text}</button>
+function History({ run, thread, position, fields }: { run: Run; thread: number; position: number; fields: URLSearchParams }) {
+  const views = Object.entries(VIEWS).filter(([name]) => name !== "source" || run.workflow.source.length);
+  const view = views.find(([name]) => name === fields.get("view"))?.[0] ?? "calls";
+  const tabs = (
+    <div class="tabs" role="group" aria-label="Shown as">
+      {views.map(([name, text]) => <button key={name} type="button" aria-pressed={view === name} onClick={() => change({ view: name })}>{text}</button>)}
+    </div>
   );
-  // Diagram and timeline also have steps of child runs, and those that are too old for the other views.
-  const hasAllSteps = view === "timeline" || view === "diagram";
-  const [number, at] = (fields.get("step") ?? "").split("-").map(Number);
-  const chosen = { run: fields.get("of") ?? run.id, thread: fields.get("step") ? number! : thread.number, position: fields.get("step") ? at ?? -1 : position };
-  const panel = hasAllSteps ? chosen : { run: run.id, thread: thread.number, position: step ? step.position : -1 };
+  const chosen = { run: fields.get("of") ?? run.id, thread, position };
+  const step = chosen.run === run.id ? run.threads.find(({ number }) => number === thread)?.steps.find((one) => one.position === position) : undefined;
   return (
-    <section class={{ text: "history alone", timeline: "history wide", diagram: "history drawn" }[view] ?? "history"} aria-label="What happened">
-      <div class="course">
-        <header class="row">
-          <div class="tabs" role="group" aria-label="Shown as">{run.workflow.source.length > 0 && tab("source", "Source")}{tab("diagram", "Diagram")}{tab("timeline", "Timeline")}{tab("steps", "Steps")}{tab("text", "Text")}</div>
-          {run.threads.length > 1 && view !== "text" && !hasAllSteps && <Threads run={run} chosen={thread.number} />}
-        </header>
-        {view === "text" ? <Text run={run} /> : view === "timeline" ? <TimelineView key={run.id} id={run.id} chosen={chosen}
-          choose={({ run: id, thread: number, position: at }) => change({ step: `${number}-${at}`, of: id === run.id ? undefined : id })} /> : view === "source" && run.workflow.source.length
-          ? <Source functions={run.workflow.source} marks={lineMarks(run, step)} />
-          : view === "diagram"
-          ? <RunDiagram key={run.id} run={run} chosen={chosen} isExplicit={fields.has("step")} />
-          : <Steps thread={thread} visibleSteps={visibleSteps} position={position} />}
-        {run.stepsLeftOut > 0 && !hasAllSteps && <p class="soft">{count(run.stepsLeftOut, "older step")} not shown here. The timeline has all.</p>}
-      </div>
-      {view !== "text" && <div class="panel" aria-live="off">
-        {panel.position >= 0 ? <StepPanel {...panel} /> : <p class="soft">Choose a step to see its input and output.</p>}
-        {panel.position > 0 && panel.run === run.id && <AsItWas run={run} thread={panel.thread} position={panel.position} />}
-        {panel.position > 0 && panel.run === run.id && !run.parent && <Rerun key={`${run.id} ${panel.thread} ${panel.position}`} run={run} thread={panel.thread} position={panel.position} isMain={Boolean(run.rescue?.refusal) && !run.stands[0]?.rerun} />}
-      </div>}
+    <section class={{ calls: "history wide", diagram: "history drawn", source: "history" }[view] ?? "history alone"} aria-label="What happened">
+      {view === "calls" ? <CallsView key={run.id} run={run} fields={fields} tabs={tabs} /> : view === "log" ? <LogView key={run.id} run={run} fields={fields} tabs={tabs} /> : (
+        <div class="course">
+          <header class="row">{tabs}</header>
+          {view === "text" ? <Text run={run} /> : view === "source" ? <Source functions={run.workflow.source} marks={lineMarks(run, step)} />
+            : <RunDiagram key={run.id} run={run} chosen={chosen} isExplicit={fields.has("step")} />}
+          {run.stepsLeftOut > 0 && view === "source" && <p class="soft">{count(run.stepsLeftOut, "older step")} not marked here. The tree of calls has all.</p>}
+        </div>
+      )}
+      {(view === "source" || view === "diagram") && (
+        <div class="panel" aria-live="off">
+          {position >= 0 ? <StepDetails run={run} of={chosen.run} thread={thread} position={position} /> : <p class="soft">Choose a step to see its input and output.</p>}
+        </div>
+      )}
     </section>
   );
 }
@@ -252,7 +250,7 @@ function lineMarks(run: Run, chosen: Step | undefined): Map<string, LineMark> {
     const [thread, step] = steps.at(Math.max(now, 0) - 1)!;
     const last = steps.at(-1)![1];
     const states = [...new Set(here.map(({ state }) => state))].join(", ");
-    const where = here.length > 1 ? ` in ${count(here.length, "thread")}` : here[0]?.thread ? ` in thread ${here[0].thread}` : "";
+    const where = here.length > 1 ? ` in ${count(here.length, "branch", "branches")}` : "";
     const past = [last.problem && "raised", steps.length > 1 && count(steps.length, "step")].filter(Boolean).join(", ");
     return [key, {
       tone: here.length ? { running: "busy", stopped: "wait", failed: "bad" }[here[0]!.state] ?? "neutral" : last.problem ? "bad" : tone(last.status),
@@ -265,47 +263,6 @@ function lineMarks(run: Run, chosen: Step | undefined): Map<string, LineMark> {
 function Text({ run }: { run: Run }) {
   const { data, error } = useView<{ text: string }>("text", { id: run.id }, run.ended === null ? 3 : 30);
   return data ? <pre class="whole" tabIndex={0} aria-label="What happened"><bdi>{data.text}</bdi></pre> : <Waiting error={error} />;
-}
-
-function Threads({ run, chosen }: { run: Run; chosen: number }) {
-  const depth = (thread: Thread): number => {
-    const parent = run.threads.find(({ number }) => number === thread.origin?.thread);
-    return parent && parent.number < thread.number ? depth(parent) + 1 : 0;
-  };
-  return (
-    <label>Thread{" "}
-      <select value={chosen} onChange={(event) => choose(Number(event.currentTarget.value), -1)}>
-        {run.threads.map((thread) => (
-          <option key={thread.number} value={thread.number}>
-            {"\u00a0\u00a0".repeat(depth(thread))}{thread.number} {thread.title}, {statusWord(thread.status)}
-          </option>
-        ))}
-      </select>
-    </label>
-  );
-}
-
-/** The steps as a timeline, one per line, with their duration as a bar. */
-function Steps({ thread, visibleSteps, position }: { thread: Thread; visibleSteps: Step[]; position: number }) {
-  if (!visibleSteps.length) return <p class="soft">Nothing has happened in this thread yet.</p>;
-  const start = visibleSteps[0]!.arrived;
-  const end = Math.max(...visibleSteps.map((step) => step.ended ?? Date.now()), start + 1);
-  const share = (ms: number) => `${(100 * ms) / (end - start)}%`;
-  return (
-    <LongList items={visibleSteps} height={ROW} label={`Steps of ${thread.title}`} at={visibleSteps.findIndex((step) => step.position === position)}
-      draw={(step) => {
-        const took = (step.ended ?? end) - step.arrived;
-        return (
-          <button type="button" class={`line ${tone(step.status)}`} aria-pressed={step.position === position} data-row
-            onClick={() => choose(thread.number, step.position)}>
-            <bdi class="short">{step.title}</bdi>
-            <Status of={step.status} />
-            <span class="bar" aria-hidden="true"><span style={{ left: share(step.arrived - start), width: share(took) }} /></span>
-            <span class="end soft">{duration(took)}</span>
-          </button>
-        );
-      }} />
-  );
 }
 
 function Relatives({ run }: { run: Run }) {

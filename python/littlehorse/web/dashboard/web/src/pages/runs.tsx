@@ -30,7 +30,7 @@ export function RunsPage({ fields }: { fields: URLSearchParams }) {
   const isFiltered = names.length > 0;
   const isSearch = names.some((name) => !TIMES.includes(name));
   const { data, error } = useListView<Runs>("runs", { ...filters, before, folded: isSearch ? undefined : "1" }, 10);
-  const lines = useFoldedLines(data?.rows ?? [], { isNewest: !before && !parameters.until, isSearch });
+  const lines = useFoldedLines(data?.rows ?? [], data?.parents ?? [], { isNewest: !before && !parameters.until, isSearch });
   // The server has no index for these filters, so a page covers only some runs, however few of them match.
   const isScan = Boolean(parameters.error || parameters.step || parameters.cause);
   const act = ACTS[parameters.status ?? ""];

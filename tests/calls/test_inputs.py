@@ -1,0 +1,43 @@
+"""A run keeps the input with which it was started (03/E-2600)."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from littlehorse.client import Client, Run
+from tests.calls import shapes
+from tests.calls.conftest import Lh, ended, waiting
+from tests.dashboard.conftest import Browser
+
+
+def input_of(browser: Browser, run: Run[Any]) -> Any:
+    return browser.request("GET", f"/v1/runs/{run.id}/calls").json["input"]
+
+
+def test_another_run_gets_the_same_input(client: Client, browser: Browser) -> None:
+    """Although the workflow has assigned to its parameters, and None is not the default."""
+    first = ended(client.start(shapes.export, 48, None))
+    assert input_of(browser, first) == {"hours": 48, "limit": None, "price": "1.50"}
+    form = {"request": {"wfSpecName": "export", "id": "same-export"}, "texts": {}, "like": first.id}
+    headers = {"origin": f"http://{browser.host}", "content_type": "application/json", "x_littlehorse_dashboard": "1"}
+    assert browser.request("POST", "/api/form/RunWf", json.dumps(form).encode(), **headers).status == 200
+    assert client.run("same-export").result() == first.result() == "49 49 1.50"
+
+
+def test_a_rerun_has_the_input_of_its_original(client: Client, browser: Browser) -> None:
+    """It begins with the variables of a later step."""
+    rerun = ended(ended(client.start(shapes.export, 1, 5)).rerun("work", force=True))
+    assert input_of(browser, rerun) == {"hours": 1, "limit": 5, "price": "1.50"}
+
+
+def test_a_run_that_has_continued_as_new_has_its_latest_input(client: Client, browser: Browser) -> None:
+    """It has only the steps of that round."""
+    assert input_of(browser, ended(client.start(shapes.countdown, 3))) == {"left": 1}
+
+
+def test_a_masked_input_stays_masked(client: Client, browser: Browser, lh: Lh) -> None:
+    """Also the copy that the run keeps after it has assigned to the parameter."""
+    run = waiting(client.start(shapes.review, "visa-4111"))
+    assert input_of(browser, run) == {"card": "*****", "lines": 0, "fails": False}
+    assert "4111" not in lh(f"runs describe {run.id} --all").out + str(browser.view("inputs", id=run.id))
