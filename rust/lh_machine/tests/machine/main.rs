@@ -16,6 +16,7 @@ mod reruns;
 mod residence;
 mod scripted;
 mod scripts;
+mod seeds;
 mod spilled_events;
 mod step_queues;
 mod too_large;

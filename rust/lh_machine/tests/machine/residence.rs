@@ -436,8 +436,9 @@ fn sliced_flushes_are_complete() {
 
 #[test]
 fn eviction_changes_nothing() {
-    let packed: u64 = (0..10).map(run_seed).sum();
-    assert!(packed > 40, "{packed} times runs were packed");
+    let seeds = crate::seeds::count(10);
+    let packed: u64 = (0..seeds).map(run_seed).sum();
+    assert!(packed > 4 * seeds, "{packed} times runs were packed");
 }
 
 /// The memory of a value counts from the command that writes it, not only after a flush has encoded it. Otherwise

@@ -31,7 +31,7 @@ use scenario::{Counts, Scenario};
 
 use crate::properties::random::Random;
 
-/// Number of seeds of `make test`.
+/// Number of seeds of `make test-rest`.
 const SEEDS_DEFAULT: u64 = 300;
 
 /// Number of operations and other occurrences of a seed, before everything is brought to its end.
@@ -129,7 +129,8 @@ fn run_seeds(seeds: Range<u64>, is_traced: bool) -> (BTreeMap<&'static str, (usi
 #[test]
 fn operations_keep_the_rules_in_every_combination() {
     let (only, first) = (setting("CONTROL_SEED"), setting("CONTROL_FIRST").unwrap_or(0));
-    let seeds = only.map_or(first..first + setting("CONTROL_SEEDS").unwrap_or(SEEDS_DEFAULT), |seed| seed..seed + 1);
+    let count = setting("CONTROL_SEEDS").unwrap_or(crate::seeds::count(SEEDS_DEFAULT));
+    let seeds = only.map_or(first..first + count, |seed| seed..seed + 1);
     let (violations, counts) = run_seeds(seeds.clone(), only.is_some());
     println!("seeds {seeds:?}; operations (name, accepted): {counts:?}");
     assert!(violations.is_empty(), "{violations:#?}");

@@ -34,7 +34,7 @@ use crate::scripted::language;
 /// Number of random commands per seed.
 const STEPS: usize = 120;
 
-/// Number of seeds of an ordinary test run, which take some seconds without optimisation.
+/// Number of seeds of `make test-rest`; each takes more than a second without optimisation.
 const SEEDS: u64 = 8;
 
 /// Number of rounds in which all awaited inputs arrive before runs that still advance are considered endless loops.
@@ -48,7 +48,7 @@ fn properties_hold() {
     let number = |name: &str| std::env::var(name).ok().map(|text| text.parse().unwrap());
     let seeds = match number("PROPERTY_SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..number("PROPERTY_SEEDS").unwrap_or(SEEDS),
+        None => 0..number("PROPERTY_SEEDS").unwrap_or(crate::seeds::count(SEEDS)),
     };
     for seed in seeds {
         let lines = specs::lines(&mut Random::new(seed));

@@ -334,7 +334,7 @@ fn reruns_end_like_the_original() {
 
 #[test]
 fn reruns_of_generated_workflows_end_like_the_original() {
-    let seeds = std::env::var("RERUN_SEEDS").map_or(25, |text| text.parse().unwrap());
+    let seeds = std::env::var("RERUN_SEEDS").map_or(crate::seeds::count(25), |text| text.parse().unwrap());
     let mut accepted = 0;
     for seed in 1..=seeds {
         let spec = generate(&mut NumberGenerator::new(seed));
