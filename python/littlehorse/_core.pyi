@@ -109,8 +109,8 @@ class Engine:
 
         RpcError: the shard accepts none now, or takes too long. Some may have been applied.
         """
-    def run_history(self, shard: int, tenant: str, wf_run_id: bytes, timeout_ms: int, /) -> bytes | None:
-        """Returns the serialized `WfRunHistory` of a serialized WfRunId; None if there is no such run."""
+    def read_run(self, shard: int, tenant: str, rpc: str, request: bytes, timeout_ms: int, /) -> bytes | None:
+        """Executes GetWfRunHistory, GetTaskRun or ListNodeRuns, with masks. Returns None if nothing is found."""
     def metrics(self, /) -> list[tuple[str, list[tuple[str, str]], float]]:
         """Returns the metrics of this server: names, labels and values. Never waits."""
     def member_metrics(self, /) -> list[tuple[str, list[tuple[str, str]], float]]:

@@ -12,11 +12,14 @@ use protox::prost_reflect::prost_types::{
 /// and a WfRun an `lhadmin.RunOutcome`. `lhadmin.EarlyActivation` describes the fields 1060, and
 /// `worker_fit.proto` the fields 1095. `retry_extensions.proto` describes the fields 1145 and 1146.
 /// The field 1163 is an `lhadmin.ScheduledTime`, and the field 1260 an `lhadmin.RunTitle`.
-const ADDED_FIELDS: [(&str, &str, i32, Type); 20] = [
+const ADDED_FIELDS: [(&str, &str, i32, Type); 23] = [
     ("ScheduledTask", "traceparent", 1000, Type::String),
     ("ScheduledTask", "tracestate", 1001, Type::String),
     ("ScheduledTask", "expected_schemas", 1095, Type::String),
-    ("ScheduledTask", "replaced", 1141, Type::String), // 04/E-1610
+    ("ScheduledTask", "replaced", 1141, Type::String),   // 04/E-1610
+    ("ScheduledTask", "run_of_key", 1240, Type::String), // 04/E-2410
+    ("RescueThreadRunRequest", "is_forced", 1240, Type::Bool), // `lhadmin.RescueOptions`
+    ("RescueThreadRunRequest", "uses_latest", 1241, Type::Bool),
     ("ScheduledTask", "scheduled", 1163, Type::Bytes),
     ("PollTaskRequest", "fit", 1095, Type::Bytes),
     ("PollTaskRequest", "workflow", 1000, Type::String),
@@ -70,7 +73,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".lhinternal.NodeRecord.delivery").boxed(".lhinternal.RunHistory.renewal");
     config.boxed(".lhinternal.NodeRecord.operation");
     config.boxed(".lhinternal.RunHistory.trace").boxed(".lhinternal.RunWf.trace").boxed(".lhinternal.RerunWfRun.trace");
-    config.boxed(".lhinternal.RunHistory.taken_over_by");
+    config.boxed(".lhinternal.RunHistory.taken_over_by").boxed(".lhinternal.RunHistory.latest_at_plan");
     config.boxed(".lhinternal.RunHistory.scheduled").boxed(".lhinternal.RunWf.scheduled");
     config.boxed(".lhinternal.Command.kind.change_schedule").boxed(".lhinternal.Command.kind.start_wf_run");
     for message in ["RunHistory", "RunWf", "RerunWfRun"] {

@@ -337,7 +337,7 @@ def test_a_rerun_does_not_double_an_open_child(site: Site) -> None:
 
 def test_a_refusal_names_the_steps_and_the_rerun_works(site: Site) -> None:
     run = failed(site, programs.compensated)
-    with pytest.raises(Conflict, match=r"has begun or cancelled do, share, .* start it from do, with force"):
+    with pytest.raises(Conflict, match=r"has begun or cancelled do, share, .* rerun from the first step that"):
         run.rescue()
     assert run.rerun("share").wait(SECONDS) == "ERROR"
 

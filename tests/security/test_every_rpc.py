@@ -54,6 +54,8 @@ WATCH_RPCS: dict[str, tuple[str, str] | None] = {
     **dict.fromkeys(("SetCopies", "TestNotificationChannel"), None),
     "GetWfSpecSource": ("ACL_WORKFLOW", "READ"),
     **dict.fromkeys(("ListWfSpecCode", "PutWfSpecSource", "PutWfSpecWithCode"), ("ACL_WORKFLOW", "WRITE_METADATA")),
+    "SignWfSpecCode": ("ACL_WORKFLOW", "WRITE_METADATA"),
+    "PutWorkerTrust": ("ACL_TASK", "RUN"),
     "RunAndAwaitWf": ("ACL_WORKFLOW", "RUN"),
     **dict.fromkeys(("CancelWfRun", "RerunWfRun", "SetVariable", "StartWfRun"), ("ACL_WORKFLOW", "RUN")),
     **dict.fromkeys(("ReportProgress", "WatchTaskAttempt", "WorkerSession"), ("ACL_TASK", "RUN")),

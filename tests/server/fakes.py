@@ -312,7 +312,7 @@ class FakeEngine:
     def propose(self, shard: int, commands: list[bytes], timeout_ms: int, /) -> list[str | None]:
         return [self.apply(Command.FromString(command)) for command in commands]
 
-    def run_history(self, shard: int, tenant: str, wf_run_id: bytes, timeout_ms: int, /) -> bytes | None:
+    def read_run(self, shard: int, tenant: str, rpc: str, request: bytes, timeout_ms: int, /) -> bytes | None:
         return None
 
     def routes(self, /) -> list[tuple[str, str]]:

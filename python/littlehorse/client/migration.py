@@ -14,6 +14,7 @@ from littlehorse.connection.reads import PERMISSION_DENIED, find
 from littlehorse.definitions.spec_extensions import is_resumable
 from littlehorse.model import Node, NodeMigrationPlan, PutWorkflowMigrationPlanRequest, ThreadSpec, WfSpec
 from littlehorse.runs.fallback.names import is_python
+from littlehorse.runs.story.rescue_target import plan_name
 from littlehorse.runs.story.run_data import Call, fetch_program
 from littlehorse.runs.story.step_order import steps_of
 
@@ -113,7 +114,7 @@ def plan_migration(old: WfSpec, new: WfSpec, renamed: Mapping[str, str] | None =
 
 def _empty_plan(old: WfSpec, new: WfSpec) -> PutWorkflowMigrationPlanRequest:
     return PutWorkflowMigrationPlanRequest(
-        name=f"{old.id.name}-{version_text(old)}-to-{version_text(new)}",
+        name=plan_name(old.id, new.id),
         old_wfSpec=old.id,
         major_version=new.id.major_version,
         revision=new.id.revision,

@@ -37,6 +37,7 @@ T = TypeVar("T")
 _SERIAL_TAG = b"\xa0\x47"
 """Tag of the number in field 1140, which the server adds to `PutCheckpointRequest` (rust/lh_proto/build.rs)."""
 _REPLACED_FIELD = 1141
+_RUN_OF_KEY_FIELD = 1240
 """The server adds it to `ScheduledTask`."""
 
 
@@ -179,6 +180,8 @@ class WorkerContext(_Log):
     @property
     def unique_idempotency_key(self) -> str:
         """Identical for all attempts of this task, and different for every other task, also of a deleted run."""
+        if run_of_key := self._added_text(_RUN_OF_KEY_FIELD):  # a rerun has kept the key (04/E-2410)
+            return f"{run_of_key}/{self.idempotency_key}"
         parts = [self.idempotency_key]
         wf_run_id = self.wf_run_id
         while True:
@@ -267,9 +270,13 @@ class WorkerContext(_Log):
     @cached_property
     def _replaced(self) -> list[tuple[str, int]]:
         """The guid and the number of checkpoints of each task that a rescue has replaced by this one (04/E-1610)."""
+        replaced = (task.rpartition(":") for task in self._added_text(_REPLACED_FIELD).split())
+        return [(guid, int(count)) for guid, _, count in replaced]
+
+    def _added_text(self, number: int) -> str:
+        """Returns a field that our server adds to the contract's ScheduledTask."""
         fields: Any = UnknownFieldSet(self._scheduled_task)
-        text = next((it.data.decode() for it in fields if it.field_number == _REPLACED_FIELD), "")
-        return [(guid, int(count)) for guid, _, count in (each.rpartition(":") for each in text.split())]
+        return next((field.data.decode() for field in fields if field.field_number == number), "")
 
     async def _load(self) -> None:
         """Reads the checkpoints of earlier attempts, once."""

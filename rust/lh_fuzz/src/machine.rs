@@ -104,6 +104,7 @@ fn command(source: &mut Source<'_>, history: &EffectHistory) -> Kind {
             wf_run_id: some_run(source),
             thread_run_number,
             skip_current_node: source.one_in(2),
+            ..Default::default()
         }),
         14 => Kind::DeleteWfRun(pb::DeleteWfRunRequest { id: some_run(source) }),
         _ => rare_command(source, history),

@@ -49,6 +49,9 @@ pub fn put_definition<'py>(
         "PutTaskDef" => {
             encode_checked(py, rpc, request, |request| check::put_task_def(request, &definitions(), now_ms))
         }
+        "ReplaceTaskDef" => {
+            encode_checked(py, rpc, request, |request| check::new_task_def(request, &definitions(), now_ms))
+        }
         "TaskDefSchema" => encode_checked(py, rpc, request, |schema: lh_machine::admin::TaskDefSchema| {
             let unreadable = |reason| lh_machine::Rejection::invalid(format!("The schema cannot be read: {reason}"));
             lh_machine::schema::Schemas::parse(&schema.json).map(|_| schema).map_err(unreadable)

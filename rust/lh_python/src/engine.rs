@@ -338,16 +338,23 @@ impl Engine {
         self.request(py, |engine| engine.propose(shard, commands, Duration::from_millis(timeout_ms)))
     }
 
-    #[pyo3(signature = (shard, tenant, wf_run_id, timeout_ms, /))]
-    fn run_history(
+    #[pyo3(signature = (shard, tenant, rpc, request, timeout_ms, /))]
+    fn read_run(
         &self,
         py: Python<'_>,
         shard: u32,
         tenant: String,
-        wf_run_id: &[u8],
+        rpc: &str,
+        request: &[u8],
         timeout_ms: u64,
     ) -> PyResult<Option<Vec<u8>>> {
-        let read = Read::History(Message::decode(wf_run_id).map_err(|error| PyValueError::new_err(error.to_string()))?);
+        let read = match rpc {
+            "GetWfRunHistory" => Message::decode(request).map(Read::History),
+            "GetTaskRun" => Message::decode(request).map(Read::TaskRun),
+            "ListNodeRuns" => Message::decode(request).map(Read::NodeRuns),
+            _ => return Err(PyValueError::new_err(format!("{rpc} is no read of a run"))),
+        };
+        let read = read.map_err(|error| PyValueError::new_err(error.to_string()))?;
         self.request(py, |engine| engine.read(shard, tenant, read, Duration::from_millis(timeout_ms)))
     }
 

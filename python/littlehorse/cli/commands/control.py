@@ -11,10 +11,13 @@ from littlehorse.cli.display.run_status import run_status
 from littlehorse.cli.display.wait_reasons import current_reasons, obstacle
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.get_kinds import correlated_event_id
+from littlehorse.cli.input.questions import agrees, can_ask
 from littlehorse.cli.input.values import parse_wf_run_id
 from littlehorse.cli.lookup import find, if_permitted
 from littlehorse.cli.parser import add_command, whole_number
-from littlehorse.connection.admin.admin_pb2 import CancelWfRunRequest
+from littlehorse.client.errors import Conflict
+from littlehorse.client.repairs import execute_rescue, pending_cleanup, skipped_cleanup, staying_runs
+from littlehorse.connection.admin.admin_pb2 import CancelWfRunRequest, RescuePlan
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -35,10 +38,11 @@ from littlehorse.model import (
     WfRunIdList,
 )
 from littlehorse.runs.display.spelling import word
+from littlehorse.runs.display.terminal import one_line
 from littlehorse.runs.story import describe_run, fetch_current_steps
 from littlehorse.runs.story.outcome import cancellation_of
-from littlehorse.runs.story.rescue_target import planned_request, refusal_of_request, rescue_further, rescue_plan
-from littlehorse.runs.story.run_data import fetch_program, find_run
+from littlehorse.runs.story.rescue_target import planned_request, refusal_of_request, rescue_plan
+from littlehorse.runs.story.run_data import find_run
 from littlehorse.runs.story.wait_reasons import tasks_with_workers
 from littlehorse.text.run_ids import run_name
 
@@ -58,7 +62,9 @@ def add_cancel_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--reason", default="", metavar="TEXT", help="the reason, which is kept in the history of the run"
     )
-    parser.add_argument("--force", action="store_true", help="do not run the `finally` blocks of a Python workflow")
+    blocks = parser.add_mutually_exclusive_group()
+    blocks.add_argument("--force", action="store_true", help="do not run the `finally` blocks of a Python workflow")
+    blocks.add_argument("--cleanup", action="store_true", help="also run the pending `finally` blocks of a failed run")
 
 
 def add_rescue_arguments(parser: argparse.ArgumentParser) -> None:
@@ -70,7 +76,12 @@ def add_rescue_arguments(parser: argparse.ArgumentParser) -> None:
         help="continue after the failed step of this thread instead of retrying it, even if it waits for a child",
     )
     parser.add_argument(
-        "--force", action="store_true", help="rescue a run of the builder although a failure handler has executed steps"
+        "--force",
+        action="store_true",
+        help="even if the run has executed steps since its failure, or has raised an exception of its own for it",
+    )
+    parser.add_argument(
+        "--migrate", action="store_true", help="continue with the latest version: its code, timeouts and retries"
     )
 
 
@@ -138,20 +149,33 @@ def _stopped_threads(run: WfRun) -> list[int]:
 def cancel(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls CancelWfRun, and says whether a worker still has a task of the run."""
     request = CancelWfRunRequest(
-        wf_run_id=parse_wf_run_id(arguments.wf_run), reason=arguments.reason, force=arguments.force
+        wf_run_id=parse_wf_run_id(arguments.wf_run),
+        reason=arguments.reason,
+        force=arguments.force,
+        cleanup=arguments.cleanup,
     )
     before = if_permitted(lambda: find_run(connection.call, request.wf_run_id), otherwise=None)
+    has_failed = before is not None and before.status == ERROR
+    pending = pending_cleanup(connection.call, request.wf_run_id) if has_failed and not request.cleanup else []
+    if pending and not request.force:
+        request.cleanup = _wants_cleanup(pending)
     reply: WfRun = connection.call_admin("CancelWfRun", request)
     notes = [f"Next: lh runs describe {arguments.wf_run}"]
     if reply.status != EXCEPTION:
         notes[:0] = ["The run will end after its `finally` blocks. With --force, it ends immediately."]
-    elif before is not None and before.status == ERROR and fetch_program(connection.call, reply.wf_spec_id):
-        notes[:0] = ["The run had failed, so the `finally` blocks of its paused branches were not executed."]
+    elif pending and not request.cleanup:
+        notes[:0] = [f"{skipped_cleanup(pending)} For other runs, pass --cleanup to execute them."]
     if arguments.output != "json":
         notes[:0] = if_permitted(lambda: _work_of_children(connection, reply.id), otherwise=list[str]())
     return CommandResult(
         reply, run_status(connection, reply, arguments.output, obstacle(connection, reply, arguments)), "\n".join(notes)
     )
+
+
+def _wants_cleanup(pending: list[str]) -> bool:
+    """Asks the user at a terminal whether to execute the pending `finally` blocks of a failed run."""
+    blocks = one_line(", ".join(pending))
+    return can_ask() and agrees(f"The run has failed with pending `finally` blocks: {blocks}. Execute them?")
 
 
 def _work_of_children(connection: Connection, wf_run_id: WfRunId) -> list[str]:
@@ -182,7 +206,9 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     request = RescueThreadRunRequest(
         wf_run_id=wf_run_id, thread_run_number=arguments.thread, skip_current_node=arguments.skip
     )
-    plan = if_permitted(lambda: rescue_plan(connection.call, wf_run_id), otherwise=None)
+    plan = if_permitted(lambda: rescue_plan(connection.call, wf_run_id, force=arguments.force), otherwise=None)
+    if arguments.migrate and (plan is None or arguments.thread):
+        raise CliError("--migrate needs the right to read the run, and excludes --thread.")
     refusal = "" if plan is None or arguments.force else refusal_of_request(plan, request)
     if refusal and not _is_handler(connection, request):
         raise CliError(refusal)
@@ -196,11 +222,15 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
             is_own = origin.wf_run_id == wf_run_id
             where = f"thread {origin.thread_run_number}" if is_own else f"child run {run_name(origin.wf_run_id)}"
             note = f"The step of thread 0 was skipped. The failure began in {where}, which remains failed\n{note}"
-    reply: WfRun = connection.call("RescueThreadRun", request)
-    if plan is not None and not arguments.skip:
-        rescue_further(connection.call, plan)
-    if request.wf_run_id != wf_run_id or (plan is not None and plan.further):
+    plan = plan or RescuePlan()
+    try:
+        reply = execute_rescue(connection.call, plan, request, force=arguments.force, migrate=arguments.migrate)
+    except Conflict as error:
+        raise CliError(error.message) from error
+    if request.wf_run_id != wf_run_id or plan.further or arguments.migrate:
         reply = connection.call("GetWfRun", wf_run_id)
+    if not arguments.migrate and (versions := staying_runs(plan)):
+        note = f"{versions} If it fails again: lh runs rescue {arguments.wf_run} --migrate\n{note}"
     return CommandResult(
         reply, run_status(connection, reply, arguments.output, obstacle(connection, reply, arguments)), note
     )

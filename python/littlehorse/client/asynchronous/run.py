@@ -29,6 +29,7 @@ from littlehorse.client.following import Progress, StepChange
 from littlehorse.client.keys import Key, new_id
 from littlehorse.client.migration import fetch_migration, version_text
 from littlehorse.client.other_versions import record_type
+from littlehorse.client.repairs import cancel_run, rescue_run
 from littlehorse.client.values import moment, read, to_request_value
 from littlehorse.client.waiting import (
     AWAIT_SECONDS_MAX,
@@ -78,7 +79,6 @@ from littlehorse.runs.story.corrections import report_correction, report_rerun
 from littlehorse.runs.story.declared_variables import declared_variables
 from littlehorse.runs.story.failure_trace import failure_traceback
 from littlehorse.runs.story.find_step import find_step
-from littlehorse.runs.story.rescue_target import planned_request, refusal_of_request, rescue_further, rescue_plan
 from littlehorse.runs.story.run_data import fetch_failed_steps, fetch_history
 from littlehorse.runs.story.wait_reasons import handled_events
 from littlehorse.text.run_ids import run_name
@@ -408,7 +408,7 @@ class AsyncRun(Generic[R]):
         request = ResumeWfRunRequest(wf_run_id=self.wf_run_id)
         await self._connection.call(self._connection.rpcs.ResumeWfRun, request)
 
-    async def cancel(self, reason: str = "", *, force: bool = False) -> None:
+    async def cancel(self, reason: str = "", *, force: bool = False, cleanup: bool = False) -> None:
         """Ends the run and its child runs permanently, keeping the history. A second call has no effect.
 
         The run ends with the exception `cancelled`, which none of its handlers catches. A Python workflow first runs
@@ -418,9 +418,10 @@ class AsyncRun(Generic[R]):
         Args:
             reason: An explanation, which `explain` and the history show; at most 1,000 bytes.
             force: Ends the run at once, skipping the `finally` blocks or whatever remains of them.
+            cleanup: Also executes the pending `finally` blocks of a failed run. By default, a warning names them.
         """
-        request = CancelWfRunRequest(wf_run_id=self.wf_run_id, reason=reason, force=force)
-        await self._connection.fetch_with(lambda call: call("CancelWfRun", request))
+        request = CancelWfRunRequest(wf_run_id=self.wf_run_id, reason=reason, force=force, cleanup=cleanup)
+        await self._connection.fetch_with(partial(cancel_run, request=request))
 
     async def delete(self) -> None:
         """Deletes the run with its history, whatever its status. Has no effect if it does not exist.
@@ -429,7 +430,7 @@ class AsyncRun(Generic[R]):
         """
         await self._connection.call(self._connection.rpcs.DeleteWfRun, DeleteWfRunRequest(id=self.wf_run_id))
 
-    async def rescue(self, *, skip: bool = False, force: bool = False) -> None:
+    async def rescue(self, *, skip: bool = False, force: bool = False, migrate: bool = False) -> None:
         """Retries the failed step of a run, once you have fixed the cause. All results so far are kept.
 
         The step may belong to a child thread or a child run; those that wait for it continue, too. Raises Conflict if
@@ -437,15 +438,12 @@ class AsyncRun(Generic[R]):
 
         Args:
             skip: Whether to continue after the failed step instead. In `gather` and `each`, its result is None.
-            force: Whether to ignore the steps of failure handlers. It has no effect on a Python workflow.
+            force: Whether to rescue it despite those steps, or an exception that it has raised because of an error.
+            migrate: Whether to continue with the latest version. Raises Conflict if the run cannot move.
         """
-        plan = await self._connection.fetch_with(partial(rescue_plan, wf_run_id=self.wf_run_id))
-        request = planned_request(plan, skip)
-        if not force and (refusal := refusal_of_request(plan, request)):
-            raise Conflict(refusal)
-        await self._connection.call(self._connection.rpcs.RescueThreadRun, request)
-        if plan.further and not skip:
-            await self._connection.fetch_with(partial(rescue_further, plan=plan))
+        await self._connection.fetch_with(
+            partial(rescue_run, id=self.wf_run_id, skip=skip, force=force, migrate=migrate)
+        )
 
     async def set_variable(self, name: str, value: Any) -> tuple[str, ...]:
         """Corrects a variable of a run that has failed, was stopped or is running.

@@ -8,6 +8,7 @@ import logging
 import math
 from asyncio import CancelledError
 from collections.abc import Collection, Iterator, Sequence
+from pathlib import PurePath
 from types import MethodType, NoneType
 from typing import Any
 
@@ -33,6 +34,9 @@ _CLOCK_STEP = 0.001
 
 _TIMEOUT_MAX = 1e10
 """Duration from which a timer limits nothing, in seconds. Its end may have no timestamp."""
+
+_ASYNCIO_MANAGERS = frozenset(("_Acquirable", "TaskGroup", "Timeout"))
+"""The context managers of `library/` whose exit changes nothing outside the run."""
 
 _log = logging.getLogger("littlehorse.workflow")
 
@@ -76,11 +80,23 @@ def _renew(timer: Operation, passed: float = 0) -> None:
     touch(timer).detail = scope.now - passed + due - began, scope.now - passed
 
 
+def _exit_methods(frame: Frame) -> list[MethodType]:
+    """Returns the `__exit__` and `__aexit__` methods that the `with` statements of a frame hold."""
+    hidden = (cell for name, cell in frame.cells().items() if name.startswith("_t"))
+    values = (value for cell in hidden for value in gc.get_referents(cell))
+    return [value for value in values if isinstance(value, MethodType)]
+
+
 def _may_handle(frame: Frame) -> bool:
     """Returns whether a frame is in a `try`, or in a `with` of anything but a lock. Each `with` has two blocks."""
-    exits = (it for name, cell in frame.cells().items() if name.startswith("_t") for it in gc.get_referents(cell))
-    locks = sum(isinstance(it, MethodType) and it.__qualname__ == "_Acquirable.__aexit__" for it in exits)
+    locks = sum(method.__qualname__ == "_Acquirable.__aexit__" for method in _exit_methods(frame))
     return len(frame.blocks) > 2 * locks
+
+
+def _has_cleanup(frame: Frame) -> bool:
+    """Returns whether a frame is in a `try` with `finally`, in a handler, or in a `with` other than one of asyncio."""
+    of_asyncio = sum(method.__qualname__.partition(".")[0] in _ASYNCIO_MANAGERS for method in _exit_methods(frame))
+    return sum(kind != "except" for kind, _ in frame.blocks) > of_asyncio
 
 
 def _is_of_timeout(error: BaseException) -> bool:
@@ -262,6 +278,18 @@ class Repairs:
         failure.has_rivals = is_rivalled or "has_rivals" in self._notes
         if is_rivalled:
             failure.timeout_ms = self._notes.get("timeout_ms", 0)
+        failure.pending_cleanup.extend(self._pending_cleanup())
+
+    def _pending_cleanup(self) -> list[str]:
+        """Returns where other branches wait inside a `try` with `finally`, or inside a `with` (03/E-2421)."""
+        places: dict[str, None] = {}
+        for task in self._loop.tasks.values():
+            for frame in frames_of(task):
+                code = frame.step.__code__
+                if self._program.site(frame).get("place") is not None and _has_cleanup(frame):
+                    line = self._program.line(code, frame.pc or 0)
+                    places[f"{code.co_name} ({PurePath(code.co_filename).name}:{line})"] = None
+        return list(places)
 
     def still_postponed(self) -> list[int]:
         """Returns the failures that the workflow must not get yet, and records them with the state."""

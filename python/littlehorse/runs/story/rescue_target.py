@@ -5,22 +5,81 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
-from littlehorse.connection.admin.admin_pb2 import RescuePlan, WfRunHistory
+from littlehorse.connection.admin.admin_pb2 import OutdatedRun, RescueOptions, RescuePlan, WfRunHistory
 from littlehorse.connection.reads import UNIMPLEMENTED, ignoring
-from littlehorse.model import ERROR, RescueThreadRunRequest, WfRun, WfRunId
+from littlehorse.model import (
+    ERROR,
+    ApplyWorkflowMigrationPlanRequest,
+    RescueThreadRunRequest,
+    WfRun,
+    WfRunId,
+    WfSpecId,
+    WorkflowMigrationPlanId,
+)
+from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.story.outcome import outcome_of
+from littlehorse.runs.story.repeated_steps import counted_titles
 from littlehorse.runs.story.run_data import Call, find_run, list_node_runs
 from littlehorse.text.run_ids import run_id_of
 
 
-def rescue_plan(call: Call, wf_run_id: WfRunId) -> RescuePlan:
+def rescue_plan(call: Call, wf_run_id: WfRunId, *, force: bool = False) -> RescuePlan:
     """Returns how a run is rescued, or why it must not be (03/E-1200). An older server gives no reasons."""
     with ignoring(UNIMPLEMENTED):
-        history: WfRunHistory = call("GetWfRunHistory", wf_run_id)
-        if history.HasField("rescue"):
-            return history.rescue
+        if (plan := plan_in(call("GetWfRunHistory", wf_run_id), force=force)) is not None:
+            return plan
     run, thread = rescue_target(call, wf_run_id)
     return RescuePlan(wf_run_id=run, thread_run_number=thread, origin_wf_run_id=run, origin_thread_run_number=thread)
+
+
+def plan_in(history: WfRunHistory, *, force: bool = False) -> RescuePlan | None:
+    """Returns the plan in the history of a run, if it has any. A refusal says whether `force` would help."""
+    if not history.HasField("forced_rescue"):
+        return history.rescue if history.HasField("rescue") else None
+    if force:
+        return history.forced_rescue
+    plan = RescuePlan()
+    plan.CopyFrom(history.rescue if history.HasField("rescue") else history.forced_rescue)
+    plan.reason = RescuePlan.LATER_STEPS
+    plan.forbids_skip |= not history.HasField("rescue")
+    plan.refusal = _advice_to_force(history)
+    return plan
+
+
+def _advice_to_force(history: WfRunHistory) -> str:
+    """Returns why a run is only rescued with force, and what the operator must confirm."""
+    failed = node_title(history.forced_rescue.node_name)
+    steps = history.forced_rescue.later_steps or history.rescue.later_steps
+    if not history.HasField("rescue"):
+        after = f", after it had begun {counted_titles(steps)}" if steps else ""
+        reaction = f"The workflow has turned the error of {failed} into an exception of its own{after}."
+    else:
+        titles = counted_titles(steps)
+        reaction = f"Since its failure, the workflow has begun or cancelled {titles}, which a rescue cannot undo."
+    if not steps:
+        return f"{reaction} If you force the rescue, {failed} is retried with its idempotency key."
+    return (
+        f"{reaction} If that has undone nothing that the run still needs, force the rescue: {failed} keeps its "
+        "idempotency key, and completed steps are not repeated. Otherwise start a rerun from the first step that was "
+        f"undone. Its tasks get new keys, so check first whether {failed} has had its effect."
+    )
+
+
+def with_options(request: RescueThreadRunRequest, *, force: bool, migrate: bool) -> RescueThreadRunRequest:
+    """Returns a request with the choices that the contract lacks. Older servers ignore them."""
+    options = RescueOptions(is_forced=force, uses_latest=migrate)
+    return RescueThreadRunRequest.FromString(request.SerializeToString() + options.SerializeToString())
+
+
+def plan_name(old: WfSpecId, new: WfSpecId) -> str:
+    """Returns the name under which the migration plan between two versions is stored."""
+    return f"{old.name}-{old.major_version}.{old.revision}-to-{new.major_version}.{new.revision}"
+
+
+def plan_request(run: OutdatedRun) -> ApplyWorkflowMigrationPlanRequest:
+    """Returns the request that has a run move to the latest version."""
+    plan = WorkflowMigrationPlanId(name=plan_name(run.wf_spec_id, run.latest))
+    return ApplyWorkflowMigrationPlanRequest(id=plan, wfRun_id=run.wf_run_id)
 
 
 def planned_request(plan: RescuePlan, skips: bool) -> RescueThreadRunRequest:
@@ -31,10 +90,10 @@ def planned_request(plan: RescuePlan, skips: bool) -> RescueThreadRunRequest:
     return RescueThreadRunRequest(wf_run_id=run, thread_run_number=thread, skip_current_node=True)
 
 
-def rescue_further(call: Call, plan: RescuePlan) -> None:
+def rescue_further(call: Call, plan: RescuePlan, *, migrate: bool = False) -> None:
     """Rescues the other failed children and threads of a run whose failed step has just been retried."""
     for request in further_requests(plan.further, partial(rescue_plan, call)):
-        call("RescueThreadRun", request)
+        call("RescueThreadRun", with_options(request, force=False, migrate=migrate))
 
 
 def further_requests(

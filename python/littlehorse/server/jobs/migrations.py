@@ -94,7 +94,7 @@ def refusal_of(wf_run: WfRun, route: MigrationRoute | None) -> str | None:
     """Returns why a run cannot accept a plan at present, and what would change that."""
     if wf_run.status == ERROR and not (route and is_resumable(route.old)):
         return "it has failed: rescue it, then migrate it"
-    if wf_run.HasField("workflow_migration_plan_id"):
+    if wf_run.HasField("workflow_migration_plan_id") and not (route and is_resumable(route.old)):
         return f"it still follows the plan {wf_run.workflow_migration_plan_id.name}"
     return None
 

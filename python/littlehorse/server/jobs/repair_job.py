@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
@@ -25,10 +25,11 @@ from littlehorse.model import (
     WfSpecId,
 )
 from littlehorse.runs.fallback.names import node_title
-from littlehorse.runs.story.outcome import root_failure
+from littlehorse.runs.story.outcome import outcome_of, root_failure
 from littlehorse.server.definitions import StoredDefinition
 from littlehorse.server.jobs.failures import FailurePoint, failure_of, has_failed_with, is_stopped
 from littlehorse.server.jobs.migrations import result_of_migration
+from littlehorse.server.jobs.touched_runs import TaskSelection
 from littlehorse.server.search.run_index import RunWithNodes
 from littlehorse.text.run_ids import run_name
 
@@ -36,6 +37,8 @@ from littlehorse.text.run_ids import run_name
 # stay there, and the others get an entry of their own.
 RESULTS_MAX = 100
 LATEST_RESULTS = 50
+# Number of the runs that a preview names.
+PREVIEWED_RUNS = 20
 # Maximum length of an error in a result.
 TEXT_LENGTH_MAX = 300
 
@@ -61,6 +64,24 @@ FURTHER_STATUSES: dict[str, tuple[LHStatus, ...]] = {
 }
 ENDED = (COMPLETED, HALTED, ERROR, EXCEPTION)
 CANCELLABLE = (STARTING, RUNNING, HALTED, ERROR)
+
+
+@dataclass(slots=True)
+class Preview:
+    """What a repair would do. It has the fields of a `RepairPreview`."""
+
+    is_complete: bool = False
+    runs: int = 0
+    repeats: dict[str, int] = field(default_factory=dict)
+    first_runs: list[str] = field(default_factory=list)
+
+    def add(self, run: str, repeated: Iterable[str]) -> None:
+        """Counts a run, and the titles of the steps that its rerun would repeat."""
+        self.runs += 1
+        if len(self.first_runs) < PREVIEWED_RUNS:
+            self.first_runs.append(run)
+        for title in set(repeated):
+            self.repeats[title] = self.repeats.get(title, 0) + 1
 
 
 @dataclass(slots=True)
@@ -100,7 +121,7 @@ class RepairJob:
     step: str = ""
     variables: dict[str, Any] = field(default_factory=dict)
     principal: str = ""
-    # For `rerun`: whether it may repeat completed work (03/E-1570).
+    # For `rerun`: whether it may repeat completed work (03/E-1570). For `rescue`: whether it is forced (03/E-2402).
     force: bool = False
     # For `migrate`: the number of `good` runs that still had threads on the old version.
     pending: int = 0
@@ -108,12 +129,21 @@ class RepairJob:
     rescues: bool = False
     # An operator has ended it before it had examined all runs.
     is_ended_early: bool = False
+    # For `rescue`: whether runs move to the latest version.
+    migrates: bool = False
+    # For `cancel`: whether failed runs execute their pending `finally` blocks.
+    cleanup: bool = False
+    task: TaskSelection | None = None
+    preview: Preview | None = None
 
     @classmethod
     def from_json(cls, stored: StoredDefinition) -> RepairJob:
         """Reads what `to_json` has written."""
         content = json.loads(stored.value)
         content["results"] = content.pop("told", [])
+        for name, part in (("task", TaskSelection), ("preview", Preview)):
+            if name in content:
+                content[name] = part(**content[name])
         return cls(**(content | {"watched": [FailurePoint(**watched) for watched in content["watched"]]}))
 
     def to_json(self) -> bytes:
@@ -130,6 +160,10 @@ class RepairJob:
             "pending",
             "rescues",
             "is_ended_early",
+            "migrates",
+            "cleanup",
+            "task",
+            "preview",
         )
         content = {name: value for name, value in asdict(self).items() if name not in optional or value}
         content["told"] = content.pop("results")
@@ -149,9 +183,18 @@ class RepairJob:
 
     def statuses(self) -> tuple[LHStatus, ...]:
         """Returns the statuses of the runs that the repair examines."""
+        if self.does == RESCUE and self.search.get("status") == "EXCEPTION":
+            return (EXCEPTION,)
         if self.runs and STATUS_BY_ACTION[self.does] is None:
             return CANCELLABLE if self.does == CANCEL else ENDED
+        if self.does == RESCUE and self.force:
+            return ERROR, EXCEPTION
         return self.search_request().status, *FURTHER_STATUSES.get(self.does, ())
+
+    @property
+    def open_preview(self) -> Preview | None:
+        """Its preview, while that has not examined all runs."""
+        return None if self.preview is None or self.preview.is_complete else self.preview
 
     def record_result(self, run: str, result: str, text: str = "") -> None:
         """Records the result of a run: `good`, `same`, `other`, `refused`, or `pending`, which is a kind of `good`."""
@@ -202,6 +245,9 @@ class RepairJob:
         if self.ended_since_ms and wf_run.end_time.ToMilliseconds() < self.ended_since_ms:
             return None
         failure = failure_of(wf_run, nodes)
+        original = outcome_of(wf_run, nodes).original
+        if self.does == RESCUE and wf_run.status == EXCEPTION and not original.wraps_error:
+            return None
         if failure is None:
             is_eligible = self.does != RESCUE and not self.failure and not self.cause
             has_node = not self.node or any(self._is_node(node.node_name) for node in nodes)
@@ -209,7 +255,11 @@ class RepairJob:
         if self.failure not in ("", failure.failure):
             return None
         root = root_failure(wf_run, nodes) if self.node and not self._is_node(failure.node) else None
-        if self.node and not self._is_node(failure.node) and self.node != (root and root.title):
+        if (
+            self.node
+            and not self._is_node(failure.node)
+            and self.node not in (root and root.title, original.earlier_step)
+        ):
             return None
         return failure if not self.cause or has_failed_with(self.cause, (wf_run, nodes)) else None
 

@@ -15,21 +15,22 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
-from littlehorse.connection.admin.admin_pb2 import RescuePlan, WfRunHistory
+from littlehorse.connection.admin.admin_pb2 import RescuePlan
 from littlehorse.model import (
     ERROR,
     EXCEPTION,
     ApplyWorkflowMigrationPlanRequest,
     DeleteWfRunRequest,
     LHStatus,
-    RescueThreadRunRequest,
+    NodeRun,
     ResumeWfRunRequest,
     StopWfRunRequest,
+    WfRun,
     WfRunId,
     WorkflowMigrationPlanId,
 )
-from littlehorse.runs.fallback.names import is_python, with_titles
-from littlehorse.runs.story.rescue_target import further_requests, planned_request, refusal_of_request
+from littlehorse.runs.fallback.names import is_python, node_title, with_titles
+from littlehorse.runs.story.repeated_steps import repeated_steps
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
 from littlehorse.server.internal.command_pb2 import CancelWfRun, Command
@@ -51,12 +52,23 @@ from littlehorse.server.jobs.repair_job import (
     STOP,
     STOPPED,
     TRIAL,
+    Preview,
     RepairJob,
     result_of,
     shorten,
 )
-from littlehorse.server.jobs.reruns import is_repetition, new_run_id, relatives_of, rerun_command, result_of_rerun
+from littlehorse.server.jobs.reruns import (
+    is_repetition,
+    latest_step,
+    new_run_id,
+    relatives_of,
+    rerun_command,
+    result_of_rerun,
+)
+from littlehorse.server.jobs.rescues import Rescue, plan_of
 from littlehorse.server.jobs.retried_steps import RetriedSteps
+from littlehorse.server.jobs.run_reads import RunReads
+from littlehorse.server.jobs.touched_runs import TouchedRuns
 from littlehorse.server.search.definition_lookup import resolve
 from littlehorse.server.search.run_index import RunIndex, RunWithNodes, decode, open_index
 from littlehorse.server.search.store_views import refuse_if_stopped
@@ -87,17 +99,16 @@ class PlannedAction:
     # Position of the previous run, from which the repair continues if this command is not accepted.
     after: tuple[int, str]
     failure: FailurePoint
-    command: Command
-    # For `migrate`: the new steps that the run does not execute.
-    omitted: str = ""
+    # None for `rescue`.
+    command: Command | None
+    # For `migrate`: the new steps that the run does not execute. For `rerun`: the step that a task has selected.
+    note: str = ""
     # The reason why the command is not submitted.
     refusal: str | None = None
     # Whether a rejection names steps by their titles, as those of a Python workflow are.
     has_titles: bool = False
-    # For `migrate`: the rescue that follows.
-    then: Command | None = None
-    # The other failed children that a rescue continues.
-    further: tuple[WfRunId, ...] = ()
+    # The rescue that follows the command.
+    rescue: Rescue | None = None
 
 
 class RepairRunner:
@@ -106,10 +117,13 @@ class RepairRunner:
     def __init__(self, services: Services) -> None:
         self._services = services
         self._retries = JobRetries()
+        # The selections of the active repairs that have a task, by the ids of these.
+        self._touched: dict[str, TouchedRuns] = {}
 
     def step(self) -> float | None:
         """Advances every active repair. Returns the seconds to pause, None if there is none."""
         found = list(self._active())
+        self._touched = {repair.id: self._touched[repair.id] for _, _, repair in found if repair.id in self._touched}
         if found:
             # A repair takes the runs of all shards in one order, so it would skip those of a stopped one for good.
             refuse_if_stopped(self._services.stopped_shards(), "Repairs wait")
@@ -122,6 +136,12 @@ class RepairRunner:
 
     def _run_step(self, tenant: str, stored: StoredDefinition, repair: RepairJob) -> None:
         with open_index(self._services, tenant, is_exact=False) as index:
+            if not self._has_selection(index, repair):
+                return
+            if repair.open_preview is not None:
+                self._continue_preview(index, repair, repair.open_preview)
+                self._save(tenant, stored, repair)
+                return
             self._check_in_progress(index, repair)
             planned = self._plan_next(index, repair)
             if repair.state == AWAITING_DECISION and not self._is_any_left(index, repair):
@@ -136,6 +156,37 @@ class RepairRunner:
                 self._execute(tenant, repair, planned)
         finally:
             self._save(tenant, stored, repair)
+
+    def _has_selection(self, index: RunIndex, repair: RepairJob) -> bool:
+        """Collects the runs that the task of a repair has touched. Returns whether all are known, or it has no task."""
+        if repair.task is None:
+            return True
+        if repair.id not in self._touched:
+            self._touched[repair.id] = TouchedRuns(repair.wf_spec, repair.task, repair.created_ms)
+        return self._touched[repair.id].collect(index, RunReads(self._services, index.tenant))
+
+    def _continue_preview(self, index: RunIndex, repair: RepairJob, preview: Preview) -> None:
+        """Counts further runs. After the last one, the repair waits for a decision, unless it has got one."""
+        for examined, (position, failure, row) in enumerate(self._candidates(index, repair), start=1):
+            repair.last_ms, repair.last_id = position.time_ms, position.id.decode()
+            if failure is not None and row is not None:
+                preview.add(failure.run, self._repeated_titles(index, repair, row[0].id))
+            if examined == SCANNED_MAX:
+                return
+        preview.is_complete = True
+        repair.restart()
+        if repair.state == TRIAL:
+            repair.state = AWAITING_DECISION if preview.runs else DONE
+
+    def _repeated_titles(self, index: RunIndex, repair: RepairJob, id: WfRunId) -> list[str]:
+        """Returns the later steps that the rerun of a run would execute again."""
+        nodes = RunReads(self._services, index.tenant).node_runs(id) if repair.does == RERUN else []
+        if (step := self._first_step(repair, id, nodes) if nodes else None) is None:
+            return []
+        return [node_title(name) for name in repeated_steps(nodes, step.id.thread_run_number, step.id.position)]
+
+    def _first_step(self, repair: RepairJob, id: WfRunId, nodes: list[NodeRun]) -> NodeRun | None:
+        return latest_step(nodes, repair.step) if repair.step else self._touched[repair.id].first_step(id, nodes)
 
     def _active(self) -> Iterator[tuple[str, StoredDefinition, RepairJob]]:
         for tenant, stored in self._services.definitions.in_all_tenants(Kind.REPAIR):
@@ -155,9 +206,11 @@ class RepairRunner:
                 result = result_without_move(row, refusal, self._services.clock_ms())
             elif repair.does == RERUN:
                 new_id = new_run_id(self._services.keys, index.tenant, repair.id, before.run)
-                result = result_of_rerun(before, repair.step, new_id, index.find_run(run_id_of(new_id)))
+                result = result_of_rerun(before, repair.step or before.text, new_id, index.find_run(run_id_of(new_id)))
             else:
                 result = result_of(repair, before, row, retried.is_open)
+            if result is not None and repair.migrates and row is not None:
+                result = _with_refused_move(result, retried.record(row[0].id).history.migration_refusal)
             if result is None:
                 repair.watched.append(before)
             else:
@@ -175,9 +228,7 @@ class RepairRunner:
             previous = repair.last_ms, repair.last_id
             repair.last_ms, repair.last_id = position.time_ms, position.id.decode()
             if failure is not None and row is not None:
-                action = PlannedAction(previous, failure, self._command(index, repair, failure, row))
-                if row[0].status == ERROR and (repair.does == RESCUE or repair.rescues):
-                    action = self._with_rescue(index.tenant, repair, action, row[0].id)
+                action = self._action(index, repair, PlannedAction(previous, failure, None), row[0])
                 planned.append(_for_migration(action, route, row) if repair.does == MIGRATE else action)
             elif repair.runs:
                 now = "not there any more" if row is None else LHStatus.Name(row[0].status)
@@ -191,20 +242,6 @@ class RepairRunner:
             else:
                 repair.state = DONE
         return planned
-
-    def _rescue_plan(self, tenant: str, id: WfRunId) -> RescuePlan:
-        """Returns the plan of a run. Without one, the command for its thread 0 says what has happened to it."""
-        shard = next(shards_of_tree(self._services, tenant, id))
-        found = self._services.engine.run_history(shard, tenant, id.SerializeToString(), STEP_TIMEOUT_MS)
-        history = WfRunHistory.FromString(found or b"")
-        return history.rescue if history.HasField("rescue") else RescuePlan(wf_run_id=id, origin_wf_run_id=id)
-
-    def _with_rescue(self, tenant: str, repair: RepairJob, action: PlannedAction, id: WfRunId) -> PlannedAction:
-        """Adds the rescue of a run to an action, or the reason against it."""
-        request = planned_request(plan := self._rescue_plan(tenant, id), repair.skips)
-        command, further = _rescue_command(tenant, request), () if repair.skips else tuple(plan.further)
-        action = replace(action, refusal=refusal_of_request(plan, request) or None, further=further)
-        return replace(action, command=command) if repair.does == RESCUE else replace(action, then=command)
 
     def _is_any_left(self, index: RunIndex, repair: RepairJob) -> bool:
         """Returns whether another run matches, or may match because too many runs would have to be examined."""
@@ -221,12 +258,22 @@ class RepairRunner:
             yield from self._named_candidates(index, repair)
             return
         last = Position(repair.last_ms, repair.last_id.encode())
-        for position, failure, row in self._search(index, repair, last):
+        found = self._search(index, repair, last) if repair.task is None else self._touched_runs(index, repair, last)
+        for position, failure, row in found:
             if position != last:
                 is_covered = failure is not None and repair.does == RERUN and self._is_covered(index, repair, position)
                 if failure is not None and row is not None and repair.does == RESCUE:
-                    is_covered = self._rescue_plan(index.tenant, row[0].id).reason == RescuePlan.TAKEN_OVER
+                    is_covered = self._is_taken_over(index, row[0].id)
                 yield position, None if is_covered else failure, row
+
+    def _is_taken_over(self, index: RunIndex, id: WfRunId) -> bool:
+        return plan_of(RunReads(self._services, index.tenant), id).reason == RescuePlan.TAKEN_OVER
+
+    def _touched_runs(self, index: RunIndex, repair: RepairJob, last: Position) -> Iterator[Candidate]:
+        """Yields the runs after `last` that have the task of a repair."""
+        for position in self._touched[repair.id].after(last):
+            found = next(self._search(index, repair, position), None)
+            yield found if found is not None and found[0] == position else (position, None, None)
 
     def _search(self, index: RunIndex, repair: RepairJob, start: Position) -> Iterator[Candidate]:
         """Yields the runs from `start` on, in one order for all statuses: none is missed because its status changes."""
@@ -270,7 +317,8 @@ class RepairRunner:
                 continue
             other = Position(row[0].start_time.ToMilliseconds(), run.encode())
             if other < position:
-                found = next(self._search(index, repair, other), None)
+                is_touched = repair.task is None or run in self._touched[repair.id].first_tasks
+                found = next(self._search(index, repair, other), None) if is_touched else None
                 if found is not None and found[0] == other and found[1] is not None:
                     return True
             elif selects_failed and row[0].status not in (ERROR, EXCEPTION):
@@ -285,41 +333,61 @@ class RepairRunner:
                 row = index.find_run(run_id_of(run))
                 yield Position(number, run.encode()), None if row is None else repair.matching_failure(*row), row
 
-    def _command(self, index: RunIndex, repair: RepairJob, failure: FailurePoint, row: RunWithNodes) -> Command:
-        """Returns the command for a run, which applies only if the run still has its present status."""
-        id = row[0].id
+    def _action(self, index: RunIndex, repair: RepairJob, action: PlannedAction, run: WfRun) -> PlannedAction:
+        """Adds the commands for a run, which apply only if the run still has its present status."""
+        reads = RunReads(self._services, index.tenant)
+        if repair.does == RESCUE or (repair.rescues and run.status == ERROR):
+            rescue = Rescue(index.tenant, repair, run, plan_of(reads, run.id, force=repair.force))
+            action = replace(action, rescue=rescue, refusal=rescue.refusal or None)
+        if repair.does == RESCUE:
+            return action
         commands: dict[str, Any] = {
-            RESCUE: {},  # `_with_rescue` replaces it
-            RESUME: {"resume_wf_run": ResumeWfRunRequest(wf_run_id=id)},
-            STOP: {"stop_wf_run": StopWfRunRequest(wf_run_id=id)},
-            CANCEL: {"cancel_wf_run": CancelWfRun(wf_run_id=id, reason=f"repair {repair.id}")},
-            DELETE: {"delete_wf_run": DeleteWfRunRequest(id=id)},
+            RESUME: {"resume_wf_run": ResumeWfRunRequest(wf_run_id=run.id)},
+            STOP: {"stop_wf_run": StopWfRunRequest(wf_run_id=run.id)},
+            CANCEL: {"cancel_wf_run": CancelWfRun(
+                wf_run_id=run.id, reason=f"repair {repair.id}", cleanup=repair.cleanup
+            )},
+            DELETE: {"delete_wf_run": DeleteWfRunRequest(id=run.id)},
             MIGRATE: {"apply_migration_plan": ApplyWorkflowMigrationPlanRequest(
-                id=WorkflowMigrationPlanId(name=repair.plan), wfRun_id=id
+                id=WorkflowMigrationPlanId(name=repair.plan), wfRun_id=run.id
             )},
         }  # fmt: skip
         if repair.does == RERUN:
-            new_id = new_run_id(self._services.keys, index.tenant, repair.id, failure.run)
-            commands[RERUN] = {"rerun_wf_run": rerun_command(id, new_id, repair)}
-        return conditional_command(index.tenant, id, row[0].status, **commands[repair.does])
+            step = None if repair.step else self._first_step(repair, run.id, reads.node_runs(run.id))
+            if not repair.step and step is None:
+                return replace(action, refusal="it no longer has the selected task")
+            new_id = new_run_id(self._services.keys, index.tenant, repair.id, action.failure.run)
+            commands[RERUN] = {"rerun_wf_run": rerun_command(run.id, new_id, repair, step)}
+            action = replace(action, note=step.node_name if step else "")
+        return replace(action, command=conditional_command(index.tenant, run.id, run.status, **commands[repair.does]))
+
+    def _apply(self, tenant: str, repair: RepairJob, action: PlannedAction) -> str | None:
+        """Submits the commands of an action, and returns the first rejection that counts."""
+        if action.command is not None:
+            rejection = self._submit(tenant, repair, action.command)
+            if rejection is not None and not is_repetition(rejection, action.command):
+                return rejection
+        if action.rescue is None:
+            return None
+        id = action.rescue.run.id
+        for command in action.rescue.required_commands():
+            if (rejection := self._propose(tenant, id, command)) is not None:
+                return with_titles(rejection)
+        for command in action.rescue.further_commands(RunReads(self._services, tenant)):
+            self._propose(tenant, id, command)
+        return None
 
     def _execute(self, tenant: str, repair: RepairJob, planned: list[PlannedAction]) -> None:
         """Submits the commands. Raises RpcError if a shard is unavailable: the next step continues with its run."""
         for action in planned:
             try:
-                rejection = action.refusal or self._submit(tenant, repair, action.command)
-                if rejection is None and action.then is not None:
-                    rejection = self._submit(tenant, replace(repair, does=RESCUE), action.then)
-                children = action.further if rejection is None else ()
-                for request in further_requests(children, partial(self._rescue_plan, tenant)):
-                    # A child that is refused stays failed, and so the run fails again.
-                    self._submit(tenant, replace(repair, does=RESCUE), _rescue_command(tenant, request))
+                rejection = action.refusal or self._apply(tenant, repair, action)
             except Exception:
                 repair.last_ms, repair.last_id = action.after
                 raise
-            if rejection is None or is_repetition(rejection, action.command):
+            if rejection is None:
                 # The text of the error is also in the run.
-                repair.watched.append(replace(action.failure, text=action.omitted))
+                repair.watched.append(replace(action.failure, text=action.note))
             else:
                 repair.record_result(
                     action.failure.run, "refused", with_titles(rejection) if action.has_titles else rejection
@@ -329,13 +397,16 @@ class RepairRunner:
     def _submit(self, tenant: str, repair: RepairJob, command: Command) -> str | None:
         """Returns the rejection of a command. It is repeated once if the run has changed to another selected status."""
         condition = command.conditional_command
-        shard = next(shards_of_tree(self._services, tenant, condition.wf_run_id))
-        rejection = self._services.engine.propose(shard, [command.SerializeToString()], STEP_TIMEOUT_MS)[0]
+        rejection = self._propose(tenant, condition.wf_run_id, command)
         for status in repair.statuses() if repair.does in FURTHER_STATUSES else ():
             if rejection == f"WfRun {run_name(condition.wf_run_id)} is {LHStatus.Name(status)} now.":
                 condition.status = status
-                return self._services.engine.propose(shard, [command.SerializeToString()], STEP_TIMEOUT_MS)[0]
+                return self._propose(tenant, condition.wf_run_id, command)
         return rejection
+
+    def _propose(self, tenant: str, run: WfRunId, command: Command) -> str | None:
+        shard = next(shards_of_tree(self._services, tenant, run))
+        return self._services.engine.propose(shard, [command.SerializeToString()], STEP_TIMEOUT_MS)[0]
 
     def _save(self, tenant: str, stored: StoredDefinition, repair: RepairJob) -> None:
         earlier = repair.take_earlier_results()
@@ -368,8 +439,9 @@ class RepairRunner:
         self._services.definitions.change_unread(evaluate)
 
 
-def _rescue_command(tenant: str, request: RescueThreadRunRequest) -> Command:
-    return conditional_command(tenant, request.wf_run_id, ERROR, rescue_thread_run=request)
+def _with_refused_move(result: tuple[str, str], refusal: str) -> tuple[str, str]:
+    """Adds to the result of a rescue that a worker has refused to move the run."""
+    return (result[0], f"it has stayed on its version. {refusal}") if refusal else result
 
 
 def _for_migration(action: PlannedAction, route: MigrationRoute | None, row: RunWithNodes) -> PlannedAction:
@@ -378,4 +450,4 @@ def _for_migration(action: PlannedAction, route: MigrationRoute | None, row: Run
     if refusal := refusal_of(row[0], route) or (route and route.dead_end(row)):
         return replace(action, refusal=refusal)
     omitted = "" if route is None else ", ".join(route.omitted_steps(row))
-    return replace(action, omitted=shorten(with_titles(omitted) if action.has_titles else omitted))
+    return replace(action, note=shorten(with_titles(omitted) if action.has_titles else omitted))

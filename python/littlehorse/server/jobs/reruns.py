@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 
 from google.protobuf.json_format import ParseDict
 
-from littlehorse.model import COMPLETED, ERROR, EXCEPTION, STARTING, LHStatus, VariableValue, WfRunId
+from littlehorse.model import COMPLETED, ERROR, EXCEPTION, STARTING, LHStatus, NodeRun, VariableValue, WfRunId
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.server.cluster.placement.slot_plan import SLOTS
 from littlehorse.server.engine_port import KeyLayout
@@ -50,17 +50,25 @@ def relatives_of(run: str, links: Callable[[str], tuple[str | None, list[str]]])
         pending += reruns
 
 
-def rerun_command(id: WfRunId, new_id: str, repair: RepairJob) -> RerunWfRun:
-    """Returns the command that reruns a WfRun from the step of a repair."""
+def rerun_command(id: WfRunId, new_id: str, repair: RepairJob, step: NodeRun | None) -> RerunWfRun:
+    """Returns the command that reruns a WfRun from the step that a repair names, or else from this one."""
     values = {name: ParseDict(value, VariableValue()) for name, value in repair.variables.items()}
     return RerunWfRun(
         wf_run_id=id,
         id=new_id,
         node_name=repair.step,
+        thread_run_number=0 if step is None else step.id.thread_run_number,
+        position=0 if step is None else step.id.position,
         variables=values,
         principal=repair.principal,
         avoids_repeats=not repair.force,
     )
+
+
+def latest_step(nodes: list[NodeRun], name: str) -> NodeRun | None:
+    """Returns the latest step with a name or a title."""
+    named = (node for node in nodes if name in (node.node_name, node_title(node.node_name)))
+    return max(named, key=lambda node: (node.arrival_time.ToNanoseconds(), node.id.position), default=None)
 
 
 def is_repetition(rejection: str, command: Command) -> bool:

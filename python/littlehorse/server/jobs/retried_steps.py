@@ -65,7 +65,7 @@ def _since_rescue(latest_first: Iterable[NodeRun]) -> list[NodeRun]:
     """Returns the steps after the failure that has ended a thread, the retried one first; none if there was none."""
     steps: list[NodeRun] = []
     for node in latest_first:
-        if node.status == ERROR and node.failures and not node.failures[-1].was_properly_handled:
+        if node.status in (ERROR, EXCEPTION) and node.failures and not node.failures[-1].was_properly_handled:
             return steps[::-1]
         steps.append(node)
     return []

@@ -39,9 +39,13 @@ from littlehorse.server.jobs.repair_job import (
     RESULTS_MAX,
     STATUS_BY_ACTION,
     TRIAL,
+    Preview,
     RepairJob,
 )
+from littlehorse.server.jobs.task_conditions import TaskCondition
+from littlehorse.server.jobs.touched_runs import TaskSelection
 from littlehorse.server.rpc.definitions import migration_plan
+from littlehorse.server.rpc.definitions.store_definition import require_upgraded_members
 from littlehorse.server.rpc.principal import expect_grant
 from littlehorse.server.search.masked_variables import require_unmasked_access
 from littlehorse.server.search.run_index import open_index
@@ -61,6 +65,16 @@ DONE_KEPT = 100
 OPEN_MAX = 100
 # Each step writes the whole repair.
 BYTES_MAX = 16 << 10
+# First machine version with forced rescues and cleanups (`has_repair_choices` in version/).
+CHOICES_SINCE = 18
+
+_ACTIONS_OF_FIELDS = {
+    "step": (RERUN,),
+    "variables": (RERUN,),
+    "force": (RERUN, RESCUE),
+    "migrates": (RESCUE,),
+    "cleanup": (CANCEL,),
+}
 
 
 def create(services: Services, call: Call, request: CreateRepairRequest) -> Repair:
@@ -77,8 +91,7 @@ def create(services: Services, call: Call, request: CreateRepairRequest) -> Repa
     does = request.does or RESCUE
     if does not in STATUS_BY_ACTION:
         raise invalid(f"does must be one of {', '.join(STATUS_BY_ACTION)}, but is {does[:50]!r}.")
-    if bool(request.step) != (does == RERUN) or ((request.variables or request.force) and does != RERUN):
-        raise invalid("step must be given for rerun, and step, variables and force for nothing else.")
+    _check_choices(services, request, does)
     repair = RepairJob(
         id=uuid.uuid4().hex,
         created_ms=services.clock_ms(),
@@ -99,6 +112,10 @@ def create(services: Services, call: Call, request: CreateRepairRequest) -> Repa
         force=request.force,
         variables={name: MessageToDict(value) for name, value in request.variables.items()},
         principal=call.principal if does == RERUN else "",
+        migrates=request.migrates,
+        cleanup=request.cleanup,
+        task=_task(request),
+        preview=Preview() if request.previews else None,
     )
     if len(repair.to_json()) > BYTES_MAX:
         raise invalid("The filters are too long.")
@@ -174,6 +191,32 @@ def list_all(services: Services, call: Call, request: ListRepairsRequest) -> Lis
     return ListRepairsResponse(repairs=map(_to_message, sorted(repairs, key=lambda it: -it.created_ms)))
 
 
+def _check_choices(services: Services, request: CreateRepairRequest, does: str) -> None:
+    """Rejects fields that do not belong to the action, and those that an earlier release could not continue with."""
+    if does == RERUN and not (request.step or request.HasField("task")):
+        raise invalid("step must be given for rerun, unless a task selects the runs.")
+    for name, actions in _ACTIONS_OF_FIELDS.items():
+        if getattr(request, name) and does not in actions:
+            raise invalid(f"{name} can be given for {' and '.join(actions)}, and for nothing else.")
+    is_forced_rescue = request.force and does == RESCUE
+    if is_forced_rescue or request.migrates or request.cleanup or request.previews or request.HasField("task"):
+        require_upgraded_members(services, CHOICES_SINCE, "This repair cannot be created")
+
+
+def _task(request: CreateRepairRequest) -> TaskSelection | None:
+    if not request.HasField("task"):
+        return None
+    task = request.task
+    if not task.name or min(task.since_ms, task.until_ms) < 0:
+        raise invalid("task needs a name, and times after 1970.")
+    for condition in task.where:
+        try:
+            TaskCondition.parse(condition)
+        except ValueError as error:
+            raise invalid(f"{error}.") from error
+    return TaskSelection(task.name, task.since_ms, task.until_ms, list(task.where))
+
+
 def _select_old_version(services: Services, call: Call, request: CreateRepairRequest) -> None:
     """Adds the version from which the plan migrates to the filters. Raises NOT_FOUND if there is no such plan."""
     if request.runs:
@@ -190,6 +233,8 @@ def _runs(request: CreateRepairRequest) -> list[str]:
         return []
     if request.node or request.failure or request.cause or request.ended_since_ms or request.search.ListFields():
         raise invalid("runs cannot be given together with search, node, failure or cause.")
+    if request.HasField("task") or request.previews:
+        raise invalid("runs cannot be given together with task or previews.")
     names = list(dict.fromkeys(run.strip() for run in request.runs))
     if not all(map(is_run_name, names)):
         raise invalid("runs must be ids of runs.")
@@ -242,8 +287,10 @@ def _to_message(repair: RepairJob) -> Repair:
     for match in search.variable_filters:
         match.ClearField("value")
     fields = asdict(repair) | {"search": search, "variables": sorted(repair.variables)}
-    del fields["parts"], fields["principal"], fields["rescues"], fields["force"]
-    fields |= {"pending": repair.pending or None, "is_ended_early": repair.is_ended_early or None}
+    del fields["parts"], fields["principal"], fields["rescues"]
+    fields |= {name: fields[name] or None for name in ("pending", "is_ended_early", "force", "migrates", "cleanup")}
+    if repair.task is not None:
+        del fields["task"]["where"]
     return Repair(**fields)
 
 

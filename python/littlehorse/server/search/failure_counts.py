@@ -73,6 +73,8 @@ class Failure:
     """The cause of the child run whose failure it has passed on."""
     is_taken_over: bool = False
     """Whether a rerun has taken its place, so that it needs no repair."""
+    wraps_error: bool = False
+    """Whether it is a business exception that a technical error has caused (03/E-2404)."""
 
 
 @dataclass(slots=True)
@@ -291,7 +293,8 @@ def _failure(services: DataServices, index: RunIndex, shard: int, wf_spec: str, 
         if found is None or (root := root_failure(*found)) is None:
             break
         original, child, below = root.original_cause_id or root.cause_id, root.outcome.child, root
-    return Failure(hash(record), cause, run_name(run.id), ended, failure.text, *places, original, bool(outcome.rerun))
+    flags = bool(outcome.rerun), outcome.original.wraps_error
+    return Failure(hash(record), cause, run_name(run.id), ended, failure.text, *places, original, *flags)
 
 
 def _positions(run: WfRun, nodes: Iterable[NodeRun]) -> tuple[ThreadPosition, ...]:

@@ -1,4 +1,4 @@
-"""Serves the status, result, steps and cancellation of a run, and searches for runs."""
+"""Serves the status, result, steps, cancellation and rescue of a run, and searches for runs."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ from littlehorse.client.catalog.descriptions import outcome, summary, time_text
 from littlehorse.client.catalog.schemas import jsonable
 from littlehorse.client.errors import InvalidRequest, NotFound
 from littlehorse.client.failures import failure_of
+from littlehorse.client.repairs import rescue_run
 from littlehorse.client.run_events import ENDED_ID, STREAM_HEADERS, event_stream
 from littlehorse.client.waiting import ENDS, poll_delay
 from littlehorse.connection.admin.admin_pb2 import CancelWfRunRequest
@@ -143,6 +144,12 @@ async def _cancel(call: Call) -> Response:
     return json_response(summary(await call.connection.call_admin("CancelWfRun", request)))
 
 
+async def _rescue(call: Call) -> Response:
+    id = await call.run_id()
+    await call.connection.fetch_with(partial(rescue_run, id=id, **await call.fields()))
+    return json_response(summary(await call.connection.call(call.connection.rpcs.GetWfRun, id)))
+
+
 async def _search(call: Call) -> Response:
     query, connection = call.query, call.connection
 
@@ -253,6 +260,22 @@ OPERATIONS = [
             {
                 "reason": {"type": "string", "maxLength": 250},
                 "force": schemas.described(schemas.BOOLEAN, "Ends the run without its `finally` blocks"),
+                "cleanup": schemas.described(schemas.BOOLEAN, "Also executes the pending blocks of a failed run"),
+            }
+        ),
+    ),
+    Operation(
+        "POST",
+        "/runs/{run}/rescue",
+        "rescue_run",
+        "Retry the step at which a run has failed; 409 with the reason if that is refused",
+        _rescue,
+        {200: ("The run", _RUN)},
+        body=record_schema(
+            {
+                "skip": schemas.described(schemas.BOOLEAN, "Continues after the failed step instead"),
+                "force": schemas.described(schemas.BOOLEAN, "Even if the run has reacted to its failure"),
+                "migrate": schemas.described(schemas.BOOLEAN, "Continues with the latest version of the workflow"),
             }
         ),
     ),

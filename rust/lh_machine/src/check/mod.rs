@@ -41,7 +41,7 @@ pub use event_def::{put_external_event_def, put_workflow_event_def};
 pub use migration_plan::put_workflow_migration_plan;
 pub use name::{NAME_BYTES_MAX, is_name};
 pub use struct_def::{put_struct_def, validate_struct_def_evolution};
-pub use task_def::{put_task_def, required_inputs};
+pub use task_def::{new_task_def, put_task_def, required_inputs};
 pub use types::MAX_DEPTH;
 pub use user_task_def::put_user_task_def;
 pub use wf_spec::put_wf_spec;

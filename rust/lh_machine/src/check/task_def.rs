@@ -14,19 +14,9 @@ pub fn put_task_def(
     definitions: &dyn DefinitionLookup,
     now_ms: i64,
 ) -> Result<pb::TaskDef, Rejection> {
-    name::require("PutTaskDefRequest", &request.name)?;
-    let requested = pb::TaskDef {
-        id: Some(pb::TaskDefId { name: request.name.clone() }),
-        input_vars: request.input_vars,
-        created_at: Some(timestamp(now_ms)),
-        return_type: Some(request.return_type.unwrap_or_default()),
-        description: request.description,
-    };
-    let mut normal = requested.clone();
-    normalize(&mut normal, definitions)
-        .map_err(|reason| Rejection::invalid(format!("PutTaskDefRequest is invalid: {reason}")))?;
+    let normal = new_task_def(request.clone(), definitions, now_ms)?;
     let Some(stored) = definitions.task_def(&request.name) else { return Ok(normal) };
-    let mut pinned = with_pins_of(requested, &stored);
+    let mut pinned = with_pins_of(requested(request.clone(), now_ms), &stored);
     // Added inputs have no pins to adopt.
     pinned.input_vars.truncate(stored.input_vars.len());
     pinned.input_vars.extend(normal.input_vars.iter().skip(stored.input_vars.len()).cloned());
@@ -35,6 +25,32 @@ pub fn put_task_def(
     }
     let message = format!("TaskDef [{}] already exists and is immutable.", request.name);
     Err(Rejection::new(RejectionCode::AlreadyExists, message))
+}
+
+/// Checks a TaskDef as if none had its name, so that it can replace one (E-2440).
+///
+/// # Errors
+/// `INVALID_ARGUMENT` for an invalid name or type.
+pub fn new_task_def(
+    request: pb::PutTaskDefRequest,
+    definitions: &dyn DefinitionLookup,
+    now_ms: i64,
+) -> Result<pb::TaskDef, Rejection> {
+    name::require("PutTaskDefRequest", &request.name)?;
+    let mut task_def = requested(request, now_ms);
+    normalize(&mut task_def, definitions)
+        .map_err(|reason| Rejection::invalid(format!("PutTaskDefRequest is invalid: {reason}")))?;
+    Ok(task_def)
+}
+
+fn requested(request: pb::PutTaskDefRequest, now_ms: i64) -> pb::TaskDef {
+    pb::TaskDef {
+        id: Some(pb::TaskDefId { name: request.name }),
+        input_vars: request.input_vars,
+        created_at: Some(timestamp(now_ms)),
+        return_type: Some(request.return_type.unwrap_or_default()),
+        description: request.description,
+    }
 }
 
 fn normalize(task_def: &mut pb::TaskDef, definitions: &dyn DefinitionLookup) -> Result<(), Reason> {

@@ -8,7 +8,7 @@ use prost::Message;
 use super::thread::{self, Output};
 use super::view::{WfSpecView, declarations};
 use super::{DefinitionLookup, Reason};
-use crate::{extensions, pb, value};
+use crate::{extensions, pb, schema::entrances::JOB_VARIABLE, value};
 
 /// Returns the frozen variables of `spec` as the successor of `latest` (V-6), ordered by name.
 ///
@@ -35,7 +35,9 @@ pub(super) fn frozen(spec: &pb::WfSpec, latest: Option<&pb::WfSpec>) -> Result<V
             is_equal_except_version(&pb::TypeDefinition { masked, ..other.clone() }, &expected)
                 || (extensions::is_resumable(spec) || is_of_jobs) && are_numbers(other, &expected)
         };
-        if !declared.iter().any(is_kept) {
+        // Our deployments check whether anything still needs the old type (02/E-2441).
+        let may_retype = extensions::is_resumable(spec) || is_of_jobs && types.contains_key(JOB_VARIABLE);
+        if !declared.iter().any(is_kept) && !may_retype {
             let name = &variable.name;
             return Err(format!("frozen Variable {name} must be of type {}", value::types::name(&expected)));
         }

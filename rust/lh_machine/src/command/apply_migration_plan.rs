@@ -41,8 +41,8 @@ impl CommandBehavior for pb::ApplyWorkflowMigrationPlanRequest {
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         let id = self.wf_run_id.as_ref().ok_or_else(|| Rejection::invalid("Missing required field wfRun_id."))?;
         let missing = || Rejection::missing("WfRun", &key::path(id).join("_"));
-        let migration = check(state, tenant, id, self)?;
         let (run_key, version) = (key::run(tenant, id), MachineVersion::from_stamp(stamp));
+        let migration = check(state, tenant, id, self, version)?;
         if version.preserves_migrated_runs() {
             let run = state.run(&run_key).ok_or_else(missing)?;
             check_past(state, run, (self, &migration), version)?;
@@ -75,6 +75,13 @@ fn attach(
 ) {
     if migration.plan.old_wf_spec.as_ref() == Some(&migration.destination.id) {
         return;
+    }
+    if run.spec.is_resumable && version.has_repair_choices() {
+        let latest = state.definitions.wf_spec(&run.tenant, &run.spec.id.name, None, None);
+        run.history.latest_at_plan = latest.map(|latest| Box::new(latest.id.clone()));
+        if run.wf_run.workflow_migration_plan_id.is_some() {
+            activation::control::discard_result(run);
+        }
     }
     run.wf_run.workflow_migration_plan_id.clone_from(&request.id);
     run.wf_run.migration_variables.clone_from(&request.migration_vars_by_thread);
@@ -124,17 +131,25 @@ fn check(
     tenant: &str,
     id: &pb::WfRunId,
     request: &pb::ApplyWorkflowMigrationPlanRequest,
+    version: MachineVersion,
 ) -> Result<Migration, Rejection> {
     let id_text = key::path(id).join("_");
     let run = state.run(&key::run(tenant, id)).filter(|run| !run.is_being_deleted());
     let run = run.ok_or_else(|| Rejection::missing("WfRun", &id_text))?;
-    if run.is_terminal() && !(run.spec.is_resumable && run.wf_run.status() == LhStatus::Error) {
+    // A run with activations moves when it is rescued, and a later plan replaces one that it waits for (03/E-2411).
+    let is_replanned = run.spec.is_resumable && version.has_repair_choices();
+    let is_rescuable = match run.wf_run.status() {
+        LhStatus::Error => run.spec.is_resumable,
+        LhStatus::Exception => is_replanned && activation::forced::reopen(run).is_some(),
+        _ => false,
+    };
+    if run.is_terminal() && !is_rescuable {
         return Err(failed_precondition(format!(
             "WfRun {id_text} has ended: it is {}.",
             run.wf_run.status().as_str_name()
         )));
     }
-    if run.wf_run.workflow_migration_plan_id.is_some() {
+    if run.wf_run.workflow_migration_plan_id.is_some() && !is_replanned {
         return Err(failed_precondition("A migration is already in progress"));
     }
     let name = request.id.as_ref().map_or("", |id| &id.name);

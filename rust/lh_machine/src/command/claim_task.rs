@@ -227,7 +227,7 @@ fn claim(
     attempt.task_worker_version = Some(command.task_worker_version.clone().unwrap_or_default());
     task_run.set_status(TaskStatus::TaskRunning);
     let mut task = crate::node::task::scheduled_task(task_run);
-    task.replaced = crate::node::task_rescue::replaced_text(state);
+    crate::node::task_rescue::add_replaced(&mut task, state);
     let due_ms = now_ms.saturating_add(i64::from(task_run.timeout_seconds) * 1000);
     let checkpoints = task_run.total_checkpoints;
     let kind = deadline::TaskTimeout { attempt_number: entry.attempt_number, checkpoints, reminder: entry.reminder };

@@ -237,8 +237,9 @@ fn record_result(
     {
         // A result that contradicts its annotation is retried like an exception (03/E-1245).
         let name = task::task_def_name(task_run);
+        let schemas = (spec.schemas(), context.definitions.task_schemas(&tenant, name));
         let accepted =
-            entrances::task_result(spec.schemas(), name, output, (return_type, &definitions), context.machine_version)
+            entrances::task_result(schemas, name, output, (return_type, &definitions), context.machine_version)
                 .map_err(|message| (TaskStatus::TaskFailed, message))
                 .and_then(|output| {
                     value::ingress::task_output(return_type, output, &definitions)

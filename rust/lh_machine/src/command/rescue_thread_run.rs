@@ -1,6 +1,7 @@
 //! Executes RescueThreadRun: a thread that ended in ERROR retries its node, or
 //! continues after it (spec 03 section 8.1).
 
+mod forced;
 pub(crate) mod targets;
 
 use super::stop_wf_run;
@@ -33,29 +34,47 @@ impl CommandBehavior for pb::RescueThreadRunRequest {
     fn records(&self, state: &State, tenant: &str, _claims_before: usize) -> Vec<Vec<u8>> {
         let id = self.wf_run_id.as_ref();
         match id.and_then(|id| state.run(&key::run(tenant, id))) {
-            Some(run) if run.spec.is_resumable && !self.skip_current_node => family_records(state, tenant, id),
+            Some(run) if run.spec.is_resumable && (!self.skip_current_node || self.is_forced) => {
+                family_records(state, tenant, id)
+            }
             _ => ancestor_records(tenant, id),
         }
     }
 
-    /// Rescues the thread, or the failed children for which a run with activations would wait in vain (03/E-1202).
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
-        let run = stop_wf_run::take_to_continue(state, tenant, self.wf_run_id.as_ref(), self.thread_run_number)?;
-        let (id, skip_current_node) = (run.id(), self.skip_current_node);
-        let is_whole = !skip_current_node && activation::rescue::applies(&run) && check(&run, 0).is_ok();
-        let mut threads = if is_whole { targets::all(state, &run) } else { vec![(id.clone(), self.thread_run_number)] };
-        state.return_run(run);
-        let (first, thread_run_number) = threads.remove(0);
-        let rescued = RescuedThread { thread_run_number, skip_current_node, ..Default::default() };
-        execute(state, stamp, (tenant, &first), &rescued, effects)?;
-        for (further, thread_run_number) in threads {
-            // A child that cannot be rescued stays failed, and its parent gets that failure.
-            let rescued = RescuedThread { thread_run_number, ..Default::default() };
-            drop(execute(state, stamp, (tenant, &further), &rescued, effects));
-        }
-        let shown = state.run(&key::run(tenant, &id)).map(|run| public_wf_run(run, MachineVersion::from_stamp(stamp)));
-        Ok(Reply::WfRun(Box::new(shown.unwrap_or_default())))
+        let is_forced = self.is_forced && MachineVersion::from_stamp(stamp).has_repair_choices();
+        let forced_run = self.wf_run_id.as_ref().filter(|_| is_forced);
+        let reopened = forced_run.map(|id| forced::reopen_tree(state, tenant, id)).transpose()?;
+        let reply = rescue_all(self, state, stamp, tenant, effects);
+        forced::close_unrescued(state, reopened.unwrap_or_default());
+        reply
     }
+}
+
+/// Rescues the thread, or the failed children for which a run with activations would wait in vain (03/E-1202).
+fn rescue_all(
+    request: &pb::RescueThreadRunRequest,
+    state: &mut State,
+    stamp: &Stamp,
+    tenant: &str,
+    effects: &mut Effects,
+) -> Result<Reply, Rejection> {
+    let run = stop_wf_run::take_to_continue(state, tenant, request.wf_run_id.as_ref(), request.thread_run_number)?;
+    let (id, skip_current_node) = (run.id(), request.skip_current_node);
+    let uses_latest = request.uses_latest && MachineVersion::from_stamp(stamp).has_repair_choices();
+    let is_whole = !skip_current_node && activation::rescue::applies(&run) && check(&run, 0).is_ok();
+    let mut threads = if is_whole { targets::all(state, &run) } else { vec![(id.clone(), request.thread_run_number)] };
+    state.return_run(run);
+    let (first, thread_run_number) = threads.remove(0);
+    let rescued = RescuedThread { thread_run_number, skip_current_node, uses_latest, ..Default::default() };
+    execute(state, stamp, (tenant, &first), &rescued, effects)?;
+    for (further, thread_run_number) in threads {
+        // A child that cannot be rescued stays failed, and its parent gets that failure.
+        let rescued = RescuedThread { thread_run_number, uses_latest, ..Default::default() };
+        drop(execute(state, stamp, (tenant, &further), &rescued, effects));
+    }
+    let shown = state.run(&key::run(tenant, &id)).map(|run| public_wf_run(run, MachineVersion::from_stamp(stamp)));
+    Ok(Reply::WfRun(Box::new(shown.unwrap_or_default())))
 }
 
 /// Checks the rescue of a thread in the order of 03/E-730, then changes a copy of its run, so that a failed rescue has
@@ -269,6 +288,9 @@ fn rescue_copy(
                 task_rescue::replace(&mut rescued, thread, failed);
             }
         }
+        if context.machine_version.has_repair_choices() && !(skip && thread == number) {
+            task_rescue::take_latest_options(&mut rescued, thread, request.uses_latest, context);
+        }
         // A thread below a halted one may have started threads on its arrival.
         let is_halting = rescued.thread(thread).is_some_and(|thread| thread.status() == LhStatus::Halting);
         if is_halting && context.machine_version.withdraws_attempts() {
@@ -383,7 +405,7 @@ fn has_raised_again(run: &Run, parent: &pb::ThreadRun, child: i32) -> bool {
 /// Its failed interrupt and failure handlers count as handled: their failures ended the thread, which the rescue
 /// reverts. Otherwise EXIT would treat them as failed children (03/E-430), and no rescue could ever lead to COMPLETED.
 /// The specification does not define this. To retry a handler, rescue the handler itself first.
-fn revive(run: &mut Run, number: i32) {
+pub(crate) fn revive(run: &mut Run, number: i32) {
     let raised_child = origin(run, number).and_then(|origin| origin.child);
     let Some(thread) = run.thread_mut(number) else { return };
     thread.handled_failed_children.retain(|child| Some(*child) != raised_child);

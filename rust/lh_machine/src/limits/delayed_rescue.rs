@@ -37,7 +37,7 @@ pub fn delay(run: &Run, rescued: &RescuedThread, context: &mut Context<'_>) -> R
     let mut runs = vec![(Box::new(run.clone()), RescuedThread { is_alone: true, ..rescued.clone() })];
     for (ancestor, thread_run_number) in ancestors {
         let child_id = runs.last().map(|(child, _)| child.id().id).unwrap_or_default();
-        let rescued = RescuedThread { thread_run_number, skip_current_node: false, is_alone: true, child_id };
+        let rescued = RescuedThread { thread_run_number, is_alone: true, child_id, ..Default::default() };
         runs.push((Box::new(ancestor.clone()), rescued));
     }
     let mut above: Option<Box<Run>> = None;

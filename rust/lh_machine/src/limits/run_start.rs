@@ -290,7 +290,13 @@ fn end(state: &mut State, stamp: &Stamp, mut run: Box<Run>, failure: Failure, ef
     let (tenant, id) = (run.tenant.clone(), run.id());
     if failure.failure_name == REPLACED && MachineVersion::from_stamp(stamp).cancels_replaced_runs() {
         state.return_run(run);
-        return cancellation::cancel_tree(state, stamp, (&tenant, &id), (failure, false), effects);
+        return cancellation::cancel_tree(
+            state,
+            stamp,
+            (&tenant, &id),
+            (failure, cancellation::Cleanup::OfOpenRuns),
+            effects,
+        );
     }
     let mut context = state.context_with_ancestors(&tenant, &id, stamp, effects);
     if let Some(node_ref) = run.current_node_ref(MAIN_THREAD) {

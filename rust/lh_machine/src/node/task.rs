@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// Timeout of a TaskNode whose `timeout_seconds` is 0 (04/TW-53).
-const TIMEOUT_SECONDS_DEFAULT: i32 = 60;
+pub(super) const TIMEOUT_SECONDS_DEFAULT: i32 = 60;
 
 /// Resolves the TaskDef, evaluates the inputs, creates the TaskRun and queues attempt 0 (04/TW-7..10).
 pub(super) fn arrive(

@@ -26,10 +26,10 @@ pub(super) fn history(
     fetched: &FetchedRecords,
 ) -> Result<Vec<u8>, ReadInterrupt> {
     let (mut found, status) = stored_history(state, tenant, id, fetched)?;
-    if has_plan && status == pb::LhStatus::Error {
-        found.rescue = rescue_plan::plan(state, tenant, id, fetched)?;
-    } else if !matches!(status, pb::LhStatus::Error | pb::LhStatus::Exception) {
+    if !matches!(status, pb::LhStatus::Error | pb::LhStatus::Exception) {
         found.taken_over_by = None;
+    } else if has_plan {
+        (found.rescue, found.forced_rescue) = rescue_plan::plans(state, tenant, id, fetched)?;
     }
     Ok(found.encode_to_vec())
 }
@@ -105,6 +105,7 @@ fn public_history<'a>(
         position: origin.position,
         node_name: origin.node_name.clone(),
     });
+    let failure = history.activations.as_ref().and_then(|activations| activations.failure.as_ref());
     admin::WfRunHistory {
         corrections: corrections.collect(),
         origin,
@@ -115,6 +116,8 @@ fn public_history<'a>(
         trace_id: history.trace.as_deref().map(trace::trace_id_text).unwrap_or_default(),
         trace_url: String::new(),
         rescue: None,
+        forced_rescue: None,
+        pending_cleanup: failure.map(|failure| failure.pending_cleanup.clone()).unwrap_or_default(),
         scheduled: history.scheduled.as_deref().cloned(),
         taken_over_by: taken_over_by(history).cloned(),
         key: history.key.clone(),

@@ -3,13 +3,15 @@
 //! It makes the checks of the command, and further ones for runs without activations, whose rescue the contract allows
 //! even if it is not exact.
 
+use std::collections::VecDeque;
+
 use super::{
     FetchedRecords, ReadInterrupt,
     view::{corrupt, latest_value, nodes_at, with_any_run},
 };
 use crate::{
     Rejection, State,
-    admin::{RescuePlan, rescue_plan::Reason},
+    admin::{OutdatedRun, RescuePlan, rescue_plan::Reason},
     command::rescue_thread_run::{self as command, targets},
     extensions::{COMPUTING_TASK, PYTHON_RULES, title_of},
     internal::{NodeRecord, VariableBefore},
@@ -18,13 +20,16 @@ use crate::{
     run::{
         NodeRunRef, Run, VariableRef,
         activation::{
+            forced,
             later_nodes::{self, LATER_NODES_MAX},
             rescue,
         },
         encoding::record,
         history,
+        migration::whole,
         related_runs::RelatedRuns,
     },
+    schema::entrances::task_of_jobs,
     value,
 };
 
@@ -34,16 +39,28 @@ const HANDLING_NODE_RUNS_MAX: usize = 200;
 /// Maximum number of other failed children of a run that are read for a plan. The rest need another rescue.
 const FURTHER_MAX: usize = 256;
 
-/// Returns the plan of a run; `None` unless it is in ERROR.
-pub(super) fn plan(
+/// Returns the plan of a run in ERROR, and that of a forced rescue if only that can continue the run (03/E-2405).
+pub(super) fn plans(
     state: &State,
     tenant: &str,
     id: &pb::WfRunId,
     fetched: &FetchedRecords,
-) -> Result<Option<RescuePlan>, ReadInterrupt> {
-    let reader = PlanReader { state, tenant, fetched };
+) -> Result<(Option<RescuePlan>, Option<RescuePlan>), ReadInterrupt> {
+    let ordinary = plan(&PlanReader { state, tenant, fetched, is_forced: false }, id)?;
+    if ordinary.as_ref().is_some_and(|plan| plan.reason() != Reason::LaterSteps) {
+        return Ok((ordinary, None));
+    }
+    let forced = plan(&PlanReader { state, tenant, fetched, is_forced: true }, id)?;
+    Ok((ordinary, forced.filter(|plan| plan.reason() == Reason::Possible)))
+}
+
+/// Returns the plan of a run; `None` unless it is in ERROR, or a forced rescue takes it for that.
+fn plan(reader: &PlanReader<'_>, id: &pb::WfRunId) -> Result<Option<RescuePlan>, ReadInterrupt> {
     let Some(mut run) = reader.failed_run(id)? else { return Ok(None) };
     reader.fetch_line(&run)?;
+    let continued = reader.continued_runs(&run)?;
+    let outdated = continued.iter().filter_map(|run| outdated(reader.state, run)).collect();
+    let later_work: Vec<String> = continued.iter().flat_map(forced::later_work).cloned().collect();
     let mut above = RelatedRuns::default();
     for id in std::iter::successors(id.parent_wf_run_id.as_deref(), |id| id.parent_wf_run_id.as_deref()) {
         reader.run(id)?.into_iter().for_each(|ancestor| above.add_ancestor(ancestor));
@@ -82,8 +99,23 @@ pub(super) fn plan(
         origin_thread_run_number: thread,
         node_name: failed.node_name,
         further,
+        outdated,
+        later_steps: if reader.is_forced { later_work } else { plan.later_steps },
         ..plan
     }))
+}
+
+/// Describes a run unless it has the latest version of its workflow.
+fn outdated(state: &State, run: &Run) -> Option<OutdatedRun> {
+    let latest = state.definitions.wf_spec(&run.tenant, &run.spec.id.name, None, None)?;
+    // The rescue of a job always has the present options of its task.
+    (latest.id != run.spec.id && task_of_jobs(&run.spec).is_none()).then(|| OutdatedRun {
+        wf_run_id: Some(run.id()),
+        wf_spec_id: Some(run.spec.id.clone()),
+        latest: Some(latest.id.clone()),
+        is_moving: whole::pending(run).is_some_and(|migration| migration.destination.id == latest.id),
+        is_resumable: run.spec.is_resumable,
+    })
 }
 
 fn refused(reason: Reason, refusal: String) -> RescuePlan {
@@ -137,6 +169,8 @@ struct PlanReader<'a> {
     state: &'a State,
     tenant: &'a str,
     fetched: &'a FetchedRecords,
+    /// Failed runs are read as a forced rescue reopens them.
+    is_forced: bool,
 }
 
 impl PlanReader<'_> {
@@ -174,7 +208,28 @@ impl PlanReader<'_> {
     }
 
     fn failed_run(&self, id: &pb::WfRunId) -> Result<Option<Box<Run>>, ReadInterrupt> {
-        Ok(self.run(id)?.filter(|run| run.wf_run.status() == LhStatus::Error))
+        let run = self.run(id)?;
+        let reopened = run.as_deref().filter(|_| self.is_forced).and_then(forced::reopen).map(Box::new);
+        Ok(reopened.or(run).filter(|run| run.wf_run.status() == LhStatus::Error))
+    }
+
+    /// Returns a failed run and those below it that its rescue continues, parents first.
+    fn continued_runs(&self, top: &Run) -> Result<Vec<Run>, ReadInterrupt> {
+        let mut runs = vec![top.clone()];
+        let mut missing = Vec::new();
+        let mut pending = VecDeque::from(targets::failed_children(top));
+        while let Some(id) = pending.pop_front().filter(|_| runs.len() + missing.len() <= FURTHER_MAX) {
+            match self.failed_run(&id) {
+                Ok(Some(child)) => {
+                    pending.extend(targets::failed_children(&child));
+                    runs.push(*child);
+                }
+                Ok(None) => {}
+                Err(ReadInterrupt::Fetch(keys)) => missing.extend(keys),
+                Err(rejected) => return Err(rejected),
+            }
+        }
+        if missing.is_empty() { Ok(runs) } else { Err(ReadInterrupt::Fetch(missing)) }
     }
 
     /// Returns the failed children of a run that the command does not rescue together with the `first` (03/E-1410).

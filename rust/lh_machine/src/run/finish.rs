@@ -90,6 +90,10 @@ fn complete_thread(run: &mut Run, number: i32, output: Option<pb::VariableValue>
         handler::on_handler_completed(run, &failure);
     }
     if number == 0 {
+        if let Some(activations) = &mut run.history.activations {
+            activations.passed_savepoints.clear();
+            activations.kept_steps.clear();
+        }
         end_run(run, pb::LhStatus::Completed, context);
     } else {
         thread_limit::schedule_archiving(run, number, context);

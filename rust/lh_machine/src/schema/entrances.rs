@@ -22,7 +22,7 @@ use crate::{
 
 /// Start of the name of the workflow whose runs are the jobs of a task, and a variable that only it has (09/PY-60).
 const JOB_PREFIX: &str = "task-";
-const JOB_VARIABLE: &str = "delay-seconds";
+pub(crate) const JOB_VARIABLE: &str = "delay-seconds";
 
 /// Start of the name of the event that carries a request (03/E-1164).
 const REQUEST_PREFIX: &str = "request-";
@@ -62,7 +62,7 @@ fn read_named(
 }
 
 /// Returns the name of the task whose jobs are the runs of a workflow, if any.
-fn task_of_jobs(spec: &CompiledWfSpec) -> Option<&str> {
+pub(crate) fn task_of_jobs(spec: &CompiledWfSpec) -> Option<&str> {
     spec.id.name.strip_prefix(JOB_PREFIX).filter(|_| spec.variable_types.contains_key(JOB_VARIABLE))
 }
 
@@ -348,12 +348,13 @@ pub fn answer(
     stored.and_then(|it| it.map_or_else(|| wire::value_of(&text, None), Ok)).map(Some).map_err(|it| refusal(it, true))
 }
 
-/// Returns the result of a task in its stored form.
+/// Returns the result of a task in its stored form. `schemas` are those of the run's version, and `present` those of
+/// the TaskDef, whose enums may have more members by now (03/E-2460).
 ///
 /// # Errors
 /// The message for the failed attempt.
 pub fn task_result(
-    schemas: Option<&Schemas>,
+    (schemas, present): (Option<&Schemas>, Option<&Schemas>),
     task_def: &str,
     output: VariableValue,
     (return_type, defs): (Option<&pb::ReturnType>, &dyn StructDefs),
@@ -362,8 +363,15 @@ pub fn task_result(
     let Some(expected) = schemas.and_then(|it| it.task_results.get(task_def)) else { return Ok(output) };
     let declared = return_type.and_then(|it| it.return_type.as_ref()).map(|it| (it, defs));
     let strictness = if expected.is_external { Strictness::Strict } else { Strictness::Python };
-    let stored = wire::read((&expected.schema, &expected.schema.root), &output, declared, strictness, version);
-    stored.map(|it| it.unwrap_or(output)).map_err(|mismatch| refusal(mismatch.inside("result"), false).message)
+    let read = |schema: &Schema| wire::read((schema, &schema.root), &output, declared, strictness, version);
+    let present = present.and_then(|schemas| schemas.result.as_ref());
+    let may_grow = version.has_repair_choices() && !expected.is_external;
+    let is_known_now = || may_grow && present.is_some_and(|schema| read(schema).is_ok());
+    match read(&expected.schema) {
+        Ok(stored) => Ok(stored.unwrap_or(output)),
+        Err(mismatch) if mismatch.is_unknown_choice && is_known_now() => Ok(output),
+        Err(mismatch) => Err(refusal(mismatch.inside("result"), false).message),
+    }
 }
 
 /// Returns the result of a run in the form of its type, whether a worker or a shortcut has computed it.

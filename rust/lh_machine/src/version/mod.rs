@@ -319,6 +319,12 @@ impl MachineVersion {
         self.0 >= 14
     }
 
+    /// Returns whether a rescue can be forced or take the latest version, a rerun keeps the key of its failed task, and
+    /// a failed run can clean up. Before version 18, they could not (03/E-2401 to E-2421).
+    pub fn has_repair_choices(self) -> bool {
+        self.0 >= 18
+    }
+
     /// Returns whether a tree of runs can be 80 deep. Before version 12, it could be 64 deep (03/E-1166).
     pub fn nests_deeper(self) -> bool {
         self.0 >= 12

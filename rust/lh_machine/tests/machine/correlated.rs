@@ -504,7 +504,12 @@ impl RunBesideEvents {
 
     fn rescue(&self) -> Kind {
         let wf_run_id = self.wf_run_id.clone();
-        Kind::RescueThreadRun(pb::RescueThreadRunRequest { wf_run_id, thread_run_number: 0, skip_current_node: false })
+        Kind::RescueThreadRun(pb::RescueThreadRunRequest {
+            wf_run_id,
+            thread_run_number: 0,
+            skip_current_node: false,
+            ..Default::default()
+        })
     }
 }
 

@@ -211,6 +211,7 @@ impl CommandGenerator {
                 wf_run_id: id,
                 thread_run_number,
                 skip_current_node: numbers.below(2) == 0,
+                ..Default::default()
             }),
             6 => Kind::CancelWfRun(internal::CancelWfRun { wf_run_id: id, ..Default::default() }),
             _ => Kind::DeleteWfRun(pb::DeleteWfRunRequest { id }),

@@ -67,6 +67,7 @@ pub async fn act(simulation: &Simulation, random: &mut Random, run: &str, thread
             wf_run_id: id,
             thread_run_number: thread,
             skip_current_node: random.chance(40),
+            ..Default::default()
         }),
         _ => Kind::DeleteWfRun(pb::DeleteWfRunRequest { id }),
     };

@@ -1,11 +1,12 @@
-"""Lists the causes of a workflow's failed runs, for a repair whose `--cause` has matched none."""
+"""Tells the operator of a repair about failed runs that it does not select, and about a newer version."""
 
 from __future__ import annotations
 
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.lookup import if_permitted
+from littlehorse.cli.lookup import find, if_permitted
 from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse, CreateRepairRequest
-from littlehorse.model import ERROR
+from littlehorse.model import ERROR, GetLatestWfSpecRequest, SearchWfRunRequest
+from littlehorse.runs.versions import counted
 
 _CAUSES_MAX = 10
 """Maximum number of listed causes, so that they fit on the screen together with the repair."""
@@ -27,3 +28,27 @@ def present_causes(connection: Connection, repair: CreateRepairRequest) -> list[
         lines.append(f"and {len(causes) - _CAUSES_MAX} more")
     head = f"Failed runs of {repair.wf_spec} have these causes, each with its latest error; --cause takes the id:"
     return [head, *lines] if lines else []
+
+
+def other_rescues(connection: Connection, repair: CreateRepairRequest) -> list[str]:
+    """Returns lines about what `--migrate` and `--force` would add to a rescue that lacks them."""
+    search = SearchWfRunRequest(wf_spec_name=repair.wf_spec, limit=1)
+    if_permitted(lambda: connection.call("SearchWfRun", search), otherwise=None)  # it brings the counts up to date
+    request = CountWfRunsRequest(wf_spec=repair.wf_spec, all_days=True, by_cause=not repair.force)
+    reply = if_permitted(lambda: connection.call_admin("CountWfRuns", request), otherwise=CountWfRunsResponse())
+    lines = [
+        f"{counted(cause.runs, 'run')} ended with an exception that an error has caused ({cause.cause_id}: "
+        f"{cause.cause}). To rescue such runs too, add --force."
+        for cause in reply.failures
+        if cause.wraps_error
+    ][:_CAUSES_MAX]
+    failed_versions = {(count.major_version, count.revision) for count in reply.counts if count.runs.get("ERROR")}
+    if failed_versions and not repair.migrates:
+        newest = GetLatestWfSpecRequest(name=repair.wf_spec)
+        spec = if_permitted(lambda: find(connection, "GetLatestWfSpec", newest), otherwise=None)
+        if spec is not None and min(failed_versions) < (spec.id.major_version, spec.id.revision):
+            lines.append(
+                f"Some failed runs are older than version {spec.id.major_version}.{spec.id.revision}. To rescue them "
+                "with its code, timeouts and retries, add --migrate."
+            )
+    return lines

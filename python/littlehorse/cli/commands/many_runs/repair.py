@@ -7,12 +7,15 @@ import time
 from dataclasses import replace
 
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.commands.many_runs.causes import present_causes
+from littlehorse.cli.commands.many_runs import task_filter
+from littlehorse.cli.commands.many_runs.causes import other_rescues, present_causes
 from littlehorse.cli.commands.run import get_wf_spec, parse_assignment
 from littlehorse.cli.commands.runs.filters import search_request
 from littlehorse.cli.display.output import Block, CommandResult, FieldList, Table
+from littlehorse.cli.errors import CliError
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.cli.parser import Assignments, add_command, whole_number
+from littlehorse.client.repairs import put_plans_of_failed_runs
 from littlehorse.connection.admin.admin_pb2 import (
     ChangeRepairRequest,
     CreateRepairRequest,
@@ -26,6 +29,7 @@ from littlehorse.model import STARTING, SearchWfRunRequest, SearchWfSpecRequest
 from littlehorse.runs.display.spelling import status_word, word
 from littlehorse.runs.display.statuses import run_status, status_words
 from littlehorse.runs.fallback.names import node_title
+from littlehorse.runs.versions import counted
 from littlehorse.values.readers.durations import second_text
 from littlehorse.values.readers.timestamps import earliest, from_milliseconds, latest
 
@@ -107,6 +111,8 @@ def _add_filters(parser: argparse.ArgumentParser, does: str) -> None:
             "--status", choices=statuses, type=run_status, required=True, metavar="STATUS", help=status_words(statuses)
         )
     add_run_filters(parser)
+    task_filter.add_arguments(parser)
+    parser.add_argument("--dry-run", action="store_true", help="list the runs instead of trying one, then wait")
     if does in ("rescue", "delete", "rerun"):
         parser.add_argument(
             "--ended-since",
@@ -116,9 +122,17 @@ def _add_filters(parser: argparse.ArgumentParser, does: str) -> None:
         )
     if does == "rescue":
         parser.add_argument("--skip", action="store_true", help="continue after the failed step")
+        parser.add_argument("--migrate", action="store_true", help="continue with the latest version of the workflow")
+        parser.add_argument(
+            "--force",
+            action="store_true",
+            help="even if runs have executed steps since their failure, or have raised an exception for it",
+        )
+    if does == "cancel":
+        parser.add_argument("--cleanup", action="store_true", help="run the pending `finally` blocks of failed runs")
     if does == "rerun":
         parser.add_argument(
-            "--from", dest="step", required=True, metavar="STEP", help="name of the step at which the reruns begin"
+            "--from", dest="step", metavar="STEP", help="step at which the reruns begin (default: that of --task)"
         )
         parser.add_argument(
             "--set",
@@ -128,7 +142,7 @@ def _add_filters(parser: argparse.ArgumentParser, does: str) -> None:
         )
         parser.add_argument("--force", action="store_true", help="even if that repeats work that a run has completed")
     unused = dict.fromkeys(("failure", "cause", "status", "step", "set"))
-    parser.set_defaults(carry_out=create, does=does, skip=False, force=False, **unused)
+    parser.set_defaults(carry_out=create, does=does, skip=False, force=False, migrate=False, cleanup=False, **unused)
 
 
 def add_run_filters(parser: argparse.ArgumentParser) -> None:
@@ -166,7 +180,14 @@ def create(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         rate=arguments.rate,
         step=arguments.step,
         force=arguments.force,
+        migrates=arguments.migrate,
+        cleanup=arguments.cleanup,
+        task=task_filter.of(connection, arguments),
     )
+    if request.does == "rerun" and not (request.step or request.HasField("task")):
+        raise CliError("A rerun needs --from STEP, or --task NAME.", exit_code=2)
+    # Even the trial of a rerun repeats later tasks, and these runs have not failed.
+    request.previews = arguments.dry_run or (request.does == "rerun" and request.HasField("task"))
     if arguments.set:
         wf_spec = get_wf_spec(connection, arguments.wf_spec, None, None)
         for text in arguments.set:
@@ -174,15 +195,17 @@ def create(connection: Connection, arguments: argparse.Namespace) -> CommandResu
             request.variables[name].CopyFrom(value)
     frees_places = request.does == "cancel" and arguments.status in ("RUNNING", "HALTED")
     starts_others = frees_places and _has_waiting_runs(connection, request.wf_spec)
+    warnings = put_plans_of_failed_runs(connection.call, request.wf_spec) if request.migrates else []
+    if request.does == "rescue":
+        warnings += other_rescues(connection, request)
     result = create_and_try(connection, request)
     if starts_others:
-        warning = (
+        warnings.append(
             f"Runs of {request.wf_spec} are waiting for a limit, and will start in place of the cancelled ones. If "
             f"they should end too, cancel them first: lh repairs cancel {request.wf_spec} --status starting, with the "
             "same filters"
         )
-        return replace(result, note=f"{warning}\n{result.note}")
-    return result
+    return replace(result, note="\n".join([*warnings, result.note]).rstrip())
 
 
 def _has_waiting_runs(connection: Connection, wf_spec: str) -> bool:
@@ -261,16 +284,15 @@ def _result(repair: Repair) -> CommandResult:
     facts = [
         ("Repair", repair.id),
         ("State", _state(repair)),
-        (
-            word("Action", "Does"),
-            f"{repair.does}, skips the failed {word('step', 'node')}" if repair.skips else repair.does,
-        ),
+        (word("Action", "Does"), _action(repair)),
         ("WfSpec", repair.wf_spec),
         ("Node", node_title(repair.node)),
         ("Only", ", ".join(filters)),
+        ("With task", task_filter.describe(repair.task)),
         ("From", repair.step),
         ("Leaves out", "reruns of the selected runs" if repair.does == "rerun" and not repair.runs else ""),
         ("Sets", ", ".join(repair.variables)),
+        *_preview(repair),
         ("Created", _time(repair)),
         ("Rate", f"{repair.rate} {word('runs', 'WfRuns')} per second"),
         *((words[result].capitalize(), str(count or "")) for result, count in counts.items()),
@@ -290,6 +312,30 @@ def _result(repair: Repair) -> CommandResult:
     return CommandResult(repair, blocks, "\n".join(filter(None, notes)), exit_code=int(has_failed))
 
 
+def _action(repair: Repair) -> str:
+    choices = {
+        f"skips the failed {word('step', 'node')}": repair.skips,
+        "forced": repair.force,
+        "with the latest version": repair.migrates,
+        "with `finally` blocks": repair.cleanup,
+    }
+    return ", ".join([repair.does, *(text for text, is_chosen in choices.items() if is_chosen)])
+
+
+def _preview(repair: Repair) -> list[tuple[str, str]]:
+    """Returns the facts that the preview of a repair has found."""
+    preview = repair.preview
+    if not preview.runs:
+        return []
+    selected = counted(preview.runs, "run") + ("" if preview.is_complete else " so far")
+    others = ", ..." if preview.runs > len(preview.first_runs) else ""
+    facts = [("Selected", f"{selected}: {', '.join(preview.first_runs)}{others}")]
+    if repair.does == "rerun":
+        repeats = (f"{title} in {counted(runs, 'run')}" for title, runs in sorted(preview.repeats.items()))
+        facts.append(("Would run again", ", ".join(repeats) or "no later step"))
+    return facts
+
+
 def _next_step_hint(repair: Repair) -> str:
     """Returns the suggested next command, or an empty text."""
     id, state = repair.id, repair.state
@@ -302,6 +348,9 @@ def _next_step_hint(repair: Repair) -> str:
         )
     if state == "done":
         return "" if repair.results else NOTHING
+    if state == "tried" and not repair.results:
+        keys = "Steps that run again get new idempotency keys. " if repair.preview.repeats else ""
+        return f"{keys}Nothing has been changed yet. Next: lh repairs try {id}"
     if state in ("tried", "paused"):
         return f"Next: lh repairs continue {id}"
     if state == "stopped":

@@ -7,7 +7,7 @@ from itertools import islice
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display import show
-from littlehorse.cli.display.output import CommandResult
+from littlehorse.cli.display.output import CommandResult, struct_of
 from littlehorse.cli.display.run_status import run_status
 from littlehorse.cli.display.wait_reasons import obstacle
 from littlehorse.cli.errors import CliError
@@ -25,14 +25,16 @@ from littlehorse.model import (
     WfRun,
     WfRunId,
 )
+from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.story.copies import open_copies
 from littlehorse.runs.story.corrections import describe_tasks, latest_correction, unreached
 from littlehorse.runs.story.declared_variables import declared_variables
 from littlehorse.runs.story.event_schema import fetch_variable_schema
 from littlehorse.runs.story.find_step import find_step
 from littlehorse.runs.story.kept_values import kept_values
+from littlehorse.runs.story.repeated_steps import counted_titles, repeated_steps
 from littlehorse.runs.story.rescue_target import rescue_plan
-from littlehorse.runs.story.run_data import fetch_program
+from littlehorse.runs.story.run_data import fetch_program, list_node_runs
 from littlehorse.text.run_ids import run_name
 from littlehorse.text.typed_text import quoted
 
@@ -77,6 +79,7 @@ def add_rerun_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--force", action="store_true", help="even if that repeats an earlier rerun, or the work of other branches"
     )
+    parser.add_argument("--dry-run", action="store_true", help="only list the later steps that would run again")
 
 
 def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -86,6 +89,11 @@ def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResul
         step = find_step(connection.call, wf_run_id, arguments.step)
     except ValueError as error:
         raise CliError(str(error)) from error
+    repeated = repeated_steps(list_node_runs(connection.call, wf_run_id), step.thread_run_number, step.position)
+    repeats = f"These later steps run again, with new idempotency keys: {counted_titles(repeated)}" if repeated else ""
+    if arguments.dry_run:
+        content = struct_of({"repeats": [node_title(name) for name in repeated]})
+        return CommandResult(content, [], repeats or "No later step has completed, so none runs again.")
     request = RerunWfRunRequest(wf_run_id=wf_run_id, thread_run_number=step.thread_run_number, position=step.position)
     request.avoids_repeats = not arguments.force
     declared = declared_variables(connection.call, wf_run_id, step.thread_run_number) if arguments.var else {}
@@ -107,7 +115,7 @@ def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResul
     return CommandResult(
         wf_run,
         run_status(connection, wf_run, arguments.output, obstacle(connection, wf_run, arguments)),
-        "\n".join([*kept, note]),
+        "\n".join(filter(None, [*kept, repeats, note])),
     )
 
 

@@ -9,12 +9,13 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display.output import Block, CommandResult, FieldList, Table
+from littlehorse.cli.display.repair_advice import repair_advice
 from littlehorse.cli.display.show import end_text, wf_spec_id
 from littlehorse.cli.display.source_listing import Listing, listings
 from littlehorse.cli.display.wait_reasons import reasons
 from littlehorse.cli.input.values import parse_wf_run_id, time_text, value_text
 from littlehorse.cli.parser import add_command
-from littlehorse.connection.admin.admin_pb2 import RescuePlan, WfRunHistory
+from littlehorse.connection.admin.admin_pb2 import WfRunHistory
 from littlehorse.connection.admin.scheduled_time import origin_text
 from littlehorse.connection.reads import ABSENT_CODES, UNIMPLEMENTED, find
 from littlehorse.definitions.spec_extensions import ACTIVATION_NODE
@@ -150,24 +151,13 @@ def _notes(story: Story, history: WfRunHistory, about_steps: list[str]) -> list[
         notes.append(origin_text(history.scheduled))
     if history.trace_id:
         notes.append(f"Trace: {history.trace_url or history.trace_id}")
-    if story.status == "ERROR" and is_current():
-        notes.append(_advice(story, history.rescue))
+    if is_current() and (advice := repair_advice(run_name(story.id), history, has_failed=story.status == "ERROR")):
+        notes.append(advice)
     if history.key and not history.HasField("origin"):
         notes.append(f"It has followed an earlier run with the key {history.key}")
     if later := [id.id for id in history.runs_of_key if id != story.id and id not in history.reruns]:
         notes.append(f"Later runs with this key, the latest first: {', '.join(reversed(later))}")
     return notes
-
-
-def _advice(story: Story, plan: RescuePlan) -> str:
-    """Returns the command that repairs a run in ERROR, after the reason if that is no rescue."""
-    if plan.reason == plan.TAKEN_OVER:
-        return f"The run {run_name(plan.rerun)} has taken over, so this run needs no repair"
-    if plan.reason == plan.HANDLED:
-        return f"It cannot be rescued. {plan.refusal}"
-    root = run_name(story.id).partition("_")[0]
-    command = f"lh runs rerun {root} --from STEP" if plan.refusal else f"lh runs rescue {run_name(story.id)}"
-    return f"{plan.refusal}\nAfter you have fixed the cause: {command}".lstrip()
 
 
 def _head(story: Story, data: RunData) -> FieldList:

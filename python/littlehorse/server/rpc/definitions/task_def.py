@@ -40,15 +40,19 @@ def put(
     request: PutTaskDefRequest,
     extend: Callable[[MetadataChange[TaskDef]], None] = lambda _: None,
     widens: bool = False,
+    replaces: bool = False,
 ) -> TaskDef:
-    """Stores a TaskDef, or adds optional inputs and defaults to it. ALREADY_EXISTS if more differs (02/TD-2, TD-5)."""
+    """Stores a TaskDef, or adds optional inputs and defaults to it. ALREADY_EXISTS if more differs (02/TD-2, TD-5).
+
+    If it `replaces` the stored one, anything may differ (02/E-2440).
+    """
     key = services.definitions.key(Kind.TASK_DEF, call.tenant, request.name)
 
     def evaluate() -> MetadataChange[TaskDef]:
         stored = services.definitions.get(Kind.TASK_DEF, call.tenant, request.name)
-        known = TaskDef.FromString(stored.value if stored and widens else b"")
+        known = TaskDef.FromString(stored.value if stored and widens and not replaces else b"")
         adapted, widened = _with_stored_numbers(request, known)
-        checked = TaskDef.FromString(check(services, call, "PutTaskDef", adapted))
+        checked = TaskDef.FromString(check(services, call, "ReplaceTaskDef" if replaces else "PutTaskDef", adapted))
         for position in widened:
             innermost(checked.input_vars[position].type_def).primitive_type = VariableType.DOUBLE
         if stored is None:

@@ -1,22 +1,29 @@
-"""PutWfSpecWithCode, GetWfSpecCode and ListWfSpecCode: the frozen code of Python workflows (03/E-1123, E-1124).
+"""The RPCs for the frozen code of Python workflows, its signatures, and what workers trust (03/E-1123, E-1124).
 
 The server does not read the code. It is metadata of its own, which no run shard stores.
 """
 
 from __future__ import annotations
 
+from typing import Any
+
+from google.protobuf.empty_pb2 import Empty
+
 from littlehorse.connection.admin.workflow_code_pb2 import (
+    CodeSignature,
     ListWfSpecCodeRequest,
     ListWfSpecCodeResponse,
     PutWfSpecWithCodeRequest,
+    PutWorkerTrustRequest,
+    SignWfSpecCodeRequest,
     WfSpecCode,
 )
-from littlehorse.definitions.spec_extensions import activation_header, is_resumable
+from littlehorse.definitions.spec_extensions import activation_header, is_resumable, needs_worker
 from littlehorse.definitions.workflow_release import is_outdated, release_of
 from littlehorse.model import WfSpec, WfSpecId
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition, required
-from littlehorse.server.errors import Code, invalid, not_found
+from littlehorse.server.errors import Code, RpcError, invalid, not_found
 from littlehorse.server.permissions import may_deploy_code
 from littlehorse.server.rpc.definitions import wf_spec
 from littlehorse.server.rpc.definitions.store_definition import require_upgraded_members
@@ -67,8 +74,12 @@ def _check(request: PutWfSpecWithCodeRequest) -> None:
             f"The code and the constants of WfSpec '{request.name}' take {size:,} bytes; they can take 1 to "
             f"{BUNDLE_BYTES_MAX:,}. Let a task read large tables."
         )
-    if len(request.code.signatures) > 1 or any(len(it.value) > SIGNATURE_BYTES_MAX for it in request.code.signatures):
+    if len(request.code.signatures) > 1 or any(map(_is_too_long, request.code.signatures)):
         raise invalid(f"The code can have one signature of at most {SIGNATURE_BYTES_MAX} bytes.")
+
+
+def _is_too_long(signature: CodeSignature) -> bool:
+    return max(len(signature.value), len(signature.key_id)) > SIGNATURE_BYTES_MAX
 
 
 def _merge(code: WfSpecCode, given: WfSpecCode, deployer: str, is_new: bool) -> None:
@@ -76,16 +87,75 @@ def _merge(code: WfSpecCode, given: WfSpecCode, deployer: str, is_new: bool) -> 
     if deployer or not code.deployer:
         code.bundle, code.deployer = given.bundle, deployer
     for signature in given.signatures:
-        if all(signature.value != known.value for known in code.signatures):
-            code.signatures.add(value=signature.value, is_late=not is_new)
+        _add_signature(code, signature, is_late=not is_new)
+
+
+def _add_signature(code: WfSpecCode, signature: CodeSignature, is_late: bool) -> None:
+    for known in code.signatures:
+        if known.value == signature.value:
+            known.key_id = known.key_id or signature.key_id
+            return
+    code.signatures.add(
+        value=signature.value, key_id=signature.key_id, adopts_runs=signature.adopts_runs, is_late=is_late
+    )
     del code.signatures[:-SIGNATURES_MAX]
+
+
+def sign(services: Services, call: Call, request: SignWfSpecCodeRequest) -> Empty:
+    """Adds a signature to the code of a version (03/E-2452). Only workers can tell whether it is valid."""
+    if not request.signature.value or _is_too_long(request.signature):
+        raise invalid(f"A signature has 1 to {SIGNATURE_BYTES_MAX} bytes.")
+
+    def evaluate() -> MetadataChange[Empty]:
+        stored = required(_find(services, call, Kind.WF_SPEC_CODE, request.wf_spec_id), _absent(request.wf_spec_id))
+        code = WfSpecCode.FromString(stored.value)
+        _add_signature(code, request.signature, is_late=True)
+        change = MetadataChange(Empty())
+        _put_if_changed(change, code, stored)
+        return change
+
+    return services.definitions.change(evaluate)
+
+
+def put_worker_trust(services: Services, call: Call, request: PutWorkerTrustRequest) -> ListWfSpecCodeResponse:
+    """Stores a worker's report with the latest version, and returns that version if it needs workers (03/E-2451)."""
+    key_ids = request.trust.key_ids
+    if len(key_ids) > SIGNATURES_MAX or any(len(key_id) > SIGNATURE_BYTES_MAX for key_id in key_ids):
+        raise invalid(f"A worker can report {SIGNATURES_MAX} keys with ids of at most {SIGNATURE_BYTES_MAX} bytes.")
+
+    def evaluate() -> MetadataChange[ListWfSpecCodeResponse]:
+        change = MetadataChange(ListWfSpecCodeResponse())
+        latest = services.definitions.latest(Kind.WF_SPEC, call.tenant, request.name)
+        spec = WfSpec.FromString(latest.value if latest else b"")
+        stored = _find(services, call, Kind.WF_SPEC_CODE, spec.id) if latest else None
+        if stored is None:
+            return change
+        code = WfSpecCode.FromString(stored.value)
+        were_keyless = code.HasField("workers") and (code.workers.were_keyless or not code.workers.has_code_key)
+        code.workers.CopyFrom(request.trust)
+        code.workers.were_keyless = were_keyless and request.trust.has_code_key
+        _put_if_changed(change, code, stored)
+        if needs_worker(spec):
+            code.ClearField("bundle")
+            change.response.versions.add(id=spec.id, header=activation_header(spec), code=code)
+        return change
+
+    return services.definitions.change(evaluate)
+
+
+def _put_if_changed(change: MetadataChange[Any], code: WfSpecCode, stored: StoredDefinition) -> None:
+    value = code.SerializeToString(deterministic=True)
+    if value != stored.value:
+        change.put(stored.key, value, stored)
+
+
+def _absent(id: WfSpecId) -> RpcError:
+    return not_found(f"Couldn't find code of WfSpec '{id.name}' version {id.major_version}.{id.revision}.")
 
 
 def get(services: Services, call: Call, request: WfSpecId) -> WfSpecCode:
     """Returns the code of exactly this version, or NOT_FOUND."""
-    number = f"{request.major_version}.{request.revision}"
-    absent = not_found(f"Couldn't find code of WfSpec '{request.name}' version {number}.")
-    return WfSpecCode.FromString(required(_find(services, call, Kind.WF_SPEC_CODE, request), absent).value)
+    return WfSpecCode.FromString(required(_find(services, call, Kind.WF_SPEC_CODE, request), _absent(request)).value)
 
 
 def list_all(services: Services, call: Call, request: ListWfSpecCodeRequest) -> ListWfSpecCodeResponse:

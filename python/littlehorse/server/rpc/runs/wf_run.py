@@ -88,7 +88,7 @@ def _late_counts(failures: FailureTotals) -> list[WfRunCount]:
 
 
 def _to_failure(cause: Cause, counted: CauseCount, acknowledgement: Acknowledgement | None) -> FailureCount:
-    return FailureCount(
+    failure = FailureCount(
         wf_spec=cause.wf_spec,
         status=cause.status,
         step=cause.step,
@@ -104,6 +104,9 @@ def _to_failure(cause: Cause, counted: CauseCount, acknowledgement: Acknowledgem
         acknowledged_ms=None if acknowledgement is None else acknowledgement.at_ms,
         acknowledged_by=None if acknowledgement is None else acknowledgement.principal,
     )
+    if counted.last.wraps_error:
+        failure.wraps_error = True
+    return failure
 
 
 def rows(services: Services, call: Call, request: SearchWfRunRequest) -> ListWfRunsResponse:

@@ -123,8 +123,8 @@ fn search_extractor(rpc: &str) -> Option<NameExtractor> {
             let request: lh_machine::admin::StartWfRunRequest = nesting::decode(request)?;
             Ok(RequestedName::Exact(request.run.unwrap_or_default().wf_spec_name))
         },
-        "GetWfSpecSource" | "PutWfSpecSource" => |request| {
-            // Both requests begin with the id.
+        "GetWfSpecSource" | "PutWfSpecSource" | "SignWfSpecCode" => |request| {
+            // These requests begin with the id.
             let request: lh_machine::admin::GetWfSpecSourceRequest = nesting::decode(request)?;
             Ok(RequestedName::Exact(request.wf_spec_id.unwrap_or_default().name))
         },
@@ -133,8 +133,8 @@ fn search_extractor(rpc: &str) -> Option<NameExtractor> {
             Ok(RequestedName::Exact(nesting::decode::<lh_machine::admin::ListWfSpecCodeRequest>(request)?.name))
         },
         // Workers have the right to run the TaskDef of the workflow's activations (03/E-1124).
-        "GetWfSpecCode" => |request| {
-            let workflow = nesting::decode::<pb::WfSpecId>(request)?.name;
+        "GetWfSpecCode" | "PutWorkerTrust" => |request| {
+            let workflow = nesting::decode::<lh_machine::admin::ListWfSpecCodeRequest>(request)?.name;
             Ok(RequestedName::Exact(format!("{workflow}-{}", lh_machine::extensions::COMPUTING_TASK)))
         },
         // It tells workers which queues of this TaskDef to poll (04/TW-82).

@@ -7,7 +7,7 @@ use crate::{
     missing_records::family_records,
     read::public_wf_run,
     run::{
-        control::cancellation::{self, CANCELLED, MESSAGE_START, REPLACED},
+        control::cancellation::{self, CANCELLED, Cleanup, MESSAGE_START, REPLACED},
         failure,
     },
 };
@@ -42,8 +42,17 @@ impl CommandBehavior for internal::CancelWfRun {
             let status = run.wf_run.status().as_str_name();
             return Err(refused(format!("WfRun {id_text} cannot be cancelled: it has ended, and is {status}.")));
         }
+        let cleanup = match (self.force, self.cleanup) {
+            (true, true) => return Err(Rejection::invalid("force and cleanup exclude each other.")),
+            (true, false) => Cleanup::Skipped,
+            (false, false) => Cleanup::OfOpenRuns,
+            (false, true) if MachineVersion::from_stamp(stamp).has_repair_choices() => Cleanup::OfFailedRuns,
+            (false, true) => {
+                return Err(refused("A failed WfRun can clean up once all servers are upgraded.".to_owned()));
+            }
+        };
         let failure = failure::technical(CANCELLED, message(self));
-        cancellation::cancel_tree(state, stamp, (tenant, id), (failure, self.force), effects);
+        cancellation::cancel_tree(state, stamp, (tenant, id), (failure, cleanup), effects);
         let wf_run = state.run(&run_key).map(|run| public_wf_run(run, MachineVersion::from_stamp(stamp)));
         Ok(Reply::WfRun(Box::new(wf_run.unwrap_or_default())))
     }

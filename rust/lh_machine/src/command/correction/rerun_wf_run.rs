@@ -11,10 +11,11 @@ use crate::{
         scheduled_wf_run, tree_has_moved,
     },
     extensions,
-    internal::{self, NodeRecord, RerunOrigin},
+    internal::{self, KeptKey, NodeRecord, RerunOrigin},
     key,
     limits::run_start,
     missing_records::descendants,
+    node::task_rescue,
     pb::{self, LhStatus, node_run::NodeType},
     read::public_wf_run,
     run::{
@@ -66,17 +67,17 @@ impl CommandBehavior for internal::RerunWfRun {
         if !state.has_tree(&new_key) {
             return Err(tree_has_moved());
         }
-        if state.has_run(&new_key) {
-            let text = format!("WfRun with id {} already exists!", new_id.id);
-            return Err(Rejection::new(RejectionCode::AlreadyExists, text));
-        }
-        let (step, moment) = restore(state, old, self, version)?;
+        require_unused(state, &new_key, &new_id)?;
+        let (step, moment, kept_keys) = restore(state, old, self, version)?;
         let values = accept_variables(self, state, tenant, old, (step.thread, &moment), version)?;
         let damaged = |text: String| Rejection::new(RejectionCode::Internal, text);
         let record = rename(&moment.record, (id, old.history.incarnation), (&new_id, incarnation));
         let record = record.ok_or_else(|| damaged("The run cannot be copied.".to_owned()))?;
         let mut run = Box::new(state.bind(&new_key, record, 0).map_err(|error| damaged(error.0))?);
         run.stored = StoreState::default();
+        if let Some(start) = &mut run.history.start {
+            start.kept_keys = kept_keys;
+        }
         (run.reported_status, run.history.incarnation) = (None, incarnation);
         inherit_start(&mut run, old, version);
         if has_failed(old) {
@@ -129,6 +130,13 @@ fn inherit_start(run: &mut Run, old: &Run, version: MachineVersion) {
         run.history.original_inputs.clone_from(&old.history.original_inputs);
         history::title::begin(run);
     }
+}
+
+fn require_unused(state: &State, run_key: &[u8], id: &pb::WfRunId) -> Result<(), Rejection> {
+    if state.has_run(run_key) {
+        return Err(Rejection::new(RejectionCode::AlreadyExists, format!("WfRun with id {} already exists!", id.id)));
+    }
+    Ok(())
 }
 
 fn new_id(command: &internal::RerunWfRun) -> pb::WfRunId {
@@ -205,13 +213,13 @@ fn declaring_thread(run: &Run, thread: i32, name: &str) -> i32 {
     thread
 }
 
-/// Returns the step that the command refers to, and the state before it.
+/// Returns the step that the command refers to, the state before it, and the idempotency keys that stay.
 fn restore(
     state: &State,
     run: &Run,
     command: &internal::RerunWfRun,
     version: MachineVersion,
-) -> Result<(NodeRunRef, Moment), Rejection> {
+) -> Result<(NodeRunRef, Moment, Vec<KeptKey>), Rejection> {
     if run.wf_run.parent_trigger.is_some() || run.id().parent_wf_run_id.is_some() {
         return Err(refused(run, "It is a child WfRun: rerun its parent from the step that has started it."));
     }
@@ -262,7 +270,8 @@ fn restore(
     if moment.node_name == extensions::ACTIVATION_NODE {
         moment.node_name = chosen_name.unwrap_or_default();
     }
-    Ok((first, moment))
+    let keeping_step = failed.filter(|_| version.has_repair_choices());
+    Ok((first, moment, keeping_step.map(|failed| task_rescue::keys_to_keep(&nodes, failed)).unwrap_or_default()))
 }
 
 /// Returns a run below a failed one that has not ended, and that a rerun from this step would start again (03/E-1415).

@@ -6,7 +6,7 @@ use super::{failed_because_of, origin};
 use crate::{
     State, key,
     pb::{self, LhStatus, TaskStatus},
-    run::{NodeRunRef, Run, TaskRunRef, activation::rescue},
+    run::{NodeRunRef, Run, TaskRunRef, activation::rescue, history},
 };
 
 /// Returns the thread whose failure has ended a run.
@@ -57,6 +57,22 @@ pub(crate) fn failed_child(run: &Run, thread: i32) -> Option<pb::WfRunId> {
         child.waiting.is_some_and(|waiting| NodeRunRef::new(waiting.thread_run_number, waiting.position) == failed)
     })?;
     Some(pb::WfRunId { id: child.id.clone(), parent_wf_run_id: Some(Box::new(run.id())) })
+}
+
+/// Returns the failed child runs for which a run in ERROR waits again after its rescue.
+pub(crate) fn failed_children(run: &Run) -> Vec<pb::WfRunId> {
+    if run.wf_run.status() != LhStatus::Error {
+        return Vec::new();
+    }
+    let mut children = rescue::awaited_children(run);
+    if !rescue::applies(run) {
+        children.extend(failed_child(run, failed_thread(run)));
+    }
+    children.retain(|id| {
+        history::child_result(run, id)
+            .is_some_and(|child| matches!(child.status(), LhStatus::Error | LhStatus::Exception))
+    });
+    children
 }
 
 /// Returns the runs and threads whose rescues let a run with activations continue: first the origin of its failure, then

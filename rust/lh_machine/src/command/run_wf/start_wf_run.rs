@@ -320,7 +320,7 @@ fn retire(
     if state.run(&run_key).is_some_and(|run| !run.is_terminal()) {
         let failure =
             failure::technical(REPLACED, format!("A newer run has taken the place of this one: {}.", successor.id));
-        cancellation::cancel_tree(state, stamp, (tenant, id), (failure, true), effects);
+        cancellation::cancel_tree(state, stamp, (tenant, id), (failure, cancellation::Cleanup::Skipped), effects);
     }
     if state.run(&run_key).is_some_and(has_failed) {
         let family = [vec![id.clone()], descendants(state, tenant, id)].concat();

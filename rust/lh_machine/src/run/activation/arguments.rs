@@ -6,11 +6,12 @@ use prost::Message;
 
 use crate::{
     MachineVersion,
-    admin::UserTaskPrefill,
+    admin::{BranchStep, UserTaskPrefill},
     extensions::RAISE,
     node::task_backoff::known_policy,
     pb::{self, node::Node, ut_action_trigger::Action, variable_assignment::Source, variable_value::Value},
     run::{NodeRunRef, Run},
+    spec::CompiledWfSpec,
     value,
 };
 
@@ -37,6 +38,23 @@ pub(super) fn drop_inputs(run: &mut Run, node_ref: NodeRunRef, version: MachineV
     if let Some(step) = super::branch_mut(run, node_ref.thread).and_then(|branch| branch.step.as_mut()) {
         step.arguments = Vec::new();
     }
+}
+
+/// Drops those options from the retry of a task that it has from the WfSpec, so that another version gives its own.
+pub(super) fn drop_declared_options(retry: &mut BranchStep, spec: &CompiledWfSpec) {
+    let declared = spec.node(&spec.wf_spec.entrypoint_thread_name, &retry.node_name);
+    let Some(Node::Task(declared)) = declared.and_then(|node| node.node.as_ref()) else { return };
+    let Ok(pb::Node { node: Some(Node::Task(mut task)), .. }) = pb::Node::decode(retry.arguments.as_slice()) else {
+        return;
+    };
+    if task.timeout_seconds == declared.timeout_seconds {
+        task.timeout_seconds = 0;
+    }
+    if task.retries == declared.retries {
+        task.retries = -1;
+    }
+    task.exponential_backoff.take_if(|policy| Some(*policy) == declared.exponential_backoff);
+    retry.arguments = encode(Node::Task(task));
 }
 
 /// Returns `None` unless the arguments are a node of the same kind. A task keeps the options that they lack; for

@@ -3,7 +3,11 @@
 //! The savepoint of the parent lists them. Each gets a savepoint of its own when its cancellation begins, and gives that
 //! up as any run does, when its cleanup starts an operation. The parent then gives up its savepoint too.
 
-use super::{activations_mut, is_awaited, is_parked, later_nodes, node_ref_of, node_type, outcomes, rescue, retries};
+use super::{
+    activations_mut,
+    forced::{self, passed_savepoints},
+    is_awaited, is_parked, later_nodes, node_ref_of, node_type, outcomes, rescue, retries,
+};
 use crate::{
     admin::{ActivationFailure, operation_outcome::Kind},
     effects::PendingMessage,
@@ -26,7 +30,8 @@ fn savepoint(run: &Run) -> Option<&Savepoint> {
 
 /// Returns whether a rescue of a run would continue its child with this id.
 pub fn is_listed(parent: &Run, child: &str) -> bool {
-    savepoint(parent).is_some_and(|it| it.cancelled_children.iter().any(|id| id == child))
+    let savepoints = parent.history.activations.as_deref().into_iter().flat_map(forced::savepoints);
+    savepoints.flat_map(|savepoint| &savepoint.cancelled_children).any(|id| id == child)
 }
 
 fn is_listed_by_parent(run: &Run, related_runs: &RelatedRuns) -> bool {
@@ -56,9 +61,9 @@ pub(super) fn deleted(run: &Run) -> Option<&str> {
 
 /// Records that a step cancels the wait for a child run.
 pub(super) fn on_cancelling(run: &mut Run, child: String, node_name: &str, context: &Context<'_>) {
-    match &mut activations_mut(run).savepoint {
+    match passed_savepoints::recording(activations_mut(run)) {
         Some(it) if context.machine_version.continues_cancelled_children() => it.cancelled_children.push(child),
-        _ => rescue::record_effect(run, node_name),
+        _ => rescue::record_final_effect(run, node_name),
     }
 }
 
@@ -76,13 +81,13 @@ pub fn prepare(run: &mut Run, needs_cleanup: bool, context: &Context<'_>) {
     if context.machine_version.separates_later_nodes() {
         later_nodes::begin(activations_mut(run), std::iter::empty(), context.machine_version);
     }
-    rescue::savepoint_now(run).precedes_cancellation = true;
+    rescue::savepoint_now(run, context.machine_version).precedes_cancellation = true;
     let open = run.children.values().filter(|it| !it.is_deleted && it.status() == LhStatus::Running);
     let mut children: Vec<String> = open.map(|it| it.id.clone()).collect();
     children.extend(rescue::children_of_waits(run).into_iter().map(|id| id.id));
     let main = run.current_node_ref(0).filter(|at| is_open_operation(run, *at) && !is_abandoned(run, *at));
     let main = main.map(|at| outcomes::outcome(run, at, Kind::Cancelled).operation);
-    let savepoint = rescue::savepoint_now(run);
+    let savepoint = rescue::savepoint_now(run, context.machine_version);
     savepoint.cancelled.extend(main);
     savepoint.cancelled_children.extend(children);
     savepoint.cancelled_children.sort_unstable();
@@ -121,7 +126,11 @@ pub fn before_end(run: &mut Run, context: &Context<'_>) {
             rescue::record_effect(run, &node_name);
         } else if is_repeatable {
             let outcome = Some(outcomes::outcome(run, at, Kind::Cancelled));
-            rescue::record_left(run, PendingOutcome { outcome, retry: Some(outcomes::retry_step(run, at)) });
+            rescue::record_left(
+                run,
+                PendingOutcome { outcome, retry: Some(outcomes::retry_step(run, at)) },
+                context.machine_version,
+            );
             rescue::keep_user_task(run, at, context);
         }
     }
@@ -132,7 +141,7 @@ pub(super) fn before_failure(run: &mut Run) {
     for (at, node_name) in open_nodes(run) {
         let Some(NodeType::WaitForChildWf(wait)) = node_type(run, at) else { continue };
         if is_abandoned(run, at) && wait.child_wf_run_id.as_ref().is_some_and(|id| is_listed(run, &id.id)) {
-            rescue::record_effect(run, &node_name);
+            rescue::record_final_effect(run, &node_name);
         }
     }
 }
@@ -148,7 +157,7 @@ pub fn report(run: &Run, related_runs: &mut RelatedRuns) {
     let wait = parent.children.get(&id.id).and_then(|child| parent.node_run(node_ref_of(child.waiting?)));
     let name = wait.map_or(&run.spec.id.name, |node_run| &node_run.node_name).clone();
     for name in std::iter::once(&name).chain(run.history.activations.iter().flat_map(|it| &it.later_nodes)) {
-        rescue::record_effect(parent, name);
+        rescue::record_final_effect(parent, name);
     }
 }
 
@@ -167,7 +176,7 @@ pub(super) fn continue_all(run: &mut Run, children: Vec<String>, context: &mut C
     }
 }
 
-/// Returns a copy of a cancelled run that has only failed, so that it can be rescued.
+/// Returns a copy of a run that has ended for good as one in ERROR, so that it can be rescued.
 pub fn as_failed(run: &Run) -> Run {
     let mut failed = run.clone();
     failed.history.is_cancelled = false;

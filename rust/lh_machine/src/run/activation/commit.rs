@@ -3,8 +3,8 @@
 use prost::Message;
 
 use super::{
-    MAIN_BRANCH, SPARE_BRANCH, activations_mut, arguments, cancelled_children, has_timed_out, migration, outcomes,
-    position_of, request, rerun, rescue, retries, steps, unfinished_events,
+    MAIN_BRANCH, SPARE_BRANCH, activations_mut, arguments, cancelled_children, forced::passed_savepoints,
+    has_timed_out, migration, outcomes, position_of, request, rerun, rescue, retries, steps, unfinished_events,
 };
 use crate::{
     MachineVersion,
@@ -30,6 +30,9 @@ const LOG_BYTES_MAX: usize = 64 << 10;
 /// Maximum size of a call trace, in bytes, which suffices for 100,000 branches. Pages can do without a larger one.
 const CALL_TRACE_BYTES_MAX: usize = 2 << 20;
 
+/// Maximum number of the pending `finally` blocks that a failure names.
+const PENDING_CLEANUP_MAX: usize = 20;
+
 /// Stores the output that a worker has reported for an activation, until its thread takes the next step.
 ///
 /// # Errors
@@ -52,6 +55,7 @@ pub fn accept(
         if !version.limits_retries_with_rivals() {
             failure.timeout_ms = 0;
         }
+        failure.pending_cleanup.truncate(if version.has_repair_choices() { PENDING_CLEANUP_MAX } else { 0 });
     }
     if !version.releases_unread_events() {
         (result.begun_events, result.finished_events, result.unread_events) = (Vec::new(), Vec::new(), Vec::new());
@@ -208,7 +212,7 @@ fn apply(
     let corrected = |name: &str| run.history.activations.as_deref().and_then(|it| it.written.get(name)) == Some(&true);
     let variables = activation.variables.iter().map(|name| request::variable(run, name, corrected(name))).collect();
     if let Some(failure) = result.failure.take() {
-        rescue::keep_variables(run, variables);
+        rescue::keep_variables(run, variables, context.machine_version);
         let activations = activations_mut(run);
         (activations.failure, activations.assignments) = (Some(failure), result.assignments);
         write_variables(run, node_ref, result.variables, context);
@@ -220,6 +224,7 @@ fn apply(
     write_variables(run, node_ref, result.variables, context);
     retries::forget_moved(run, &result.steps);
     result.steps.into_iter().for_each(|step| steps::apply(run, step, context));
+    passed_savepoints::trim(activations_mut(run));
     true
 }
 
@@ -238,7 +243,7 @@ pub(super) fn store(run: &mut Run, node_ref: NodeRunRef, mut activation: Activat
     if activation.outcomes > 0 {
         activations.assignments.clear();
     }
-    activations.allows_shortcuts = result.allows_shortcuts && !is_cancelled;
+    activations.allows_shortcuts = result.allows_shortcuts && !is_cancelled && activations.kept_steps.is_empty();
     activations.has_conditions = result.has_conditions;
     activations.needs_cleanup = result.needs_cleanup;
     if let Some(change) = &result.change {

@@ -1,13 +1,15 @@
 //! Tells the activations of a run that it was cancelled, or that a variable was corrected (03/E-1110, E-1111).
 
 use super::{
-    MAIN_BRANCH, activations_mut, branch, has_mark, is_last, is_parked, node_ref_of, outcomes, shortcuts, steps,
+    MAIN_BRANCH, activations_mut, branch, has_mark, is_last, is_parked, node_ref_of, node_type, outcomes, shortcuts,
+    steps,
 };
 use crate::{
     admin::{OperationOutcome, operation_outcome::Kind},
     extensions::GUARDED,
     internal::PendingOutcome,
-    run::Run,
+    pb::{LhStatus, node_run::NodeType},
+    run::{Run, is_terminal},
     state::Context,
 };
 
@@ -20,6 +22,16 @@ pub fn needs_cleanup(run: &Run) -> Option<bool> {
         false if activations.failure.is_some() => false,
         false => activations.needs_cleanup || activations.current.is_some() || !activations.inbox.is_empty(),
     })
+}
+
+/// Returns whether a run in ERROR may have branches with `finally` blocks, which its failure has left pending.
+pub fn has_pending_cleanup(run: &Run) -> bool {
+    let failure = run.history.activations.as_deref().and_then(|activations| activations.failure.as_ref());
+    let Some((failure, main)) = failure.zip(run.current_node_ref(0)) else { return false };
+    let is_from_worker = matches!(node_type(run, main), Some(NodeType::Exit(_))) && !failure.is_from_shortcut;
+    // Workers of earlier releases name no blocks.
+    let has_branches = run.wf_run.thread_runs.iter().any(|thread| !is_terminal(thread.status()));
+    run.wf_run.status() == LhStatus::Error && is_from_worker && (has_branches || !failure.pending_cleanup.is_empty())
 }
 
 /// Returns whether thread 0 has reached its node by shortcuts. A worker learns of that only with the node's outcome.
@@ -56,7 +68,7 @@ pub fn on_corrected(run: &mut Run, thread: i32, name: &str) {
 
 /// Discards the result of an activation that a worker already has, because it could start operations without knowing of
 /// a client's command. A claim resets the mark.
-fn discard_result(run: &mut Run) {
+pub(crate) fn discard_result(run: &mut Run) {
     let current = activations_mut(run).current.map(node_ref_of);
     if let Some(activation) = current.and_then(|at| run.nodes.get_mut(&at)?.activation.as_deref_mut()) {
         activation.is_outdated = true;

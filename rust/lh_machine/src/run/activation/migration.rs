@@ -2,7 +2,11 @@
 
 use std::{collections::BTreeMap, mem::discriminant};
 
-use super::{activations_mut, branch, branch_mut, commit, later_nodes, node_type, operation_mut, outcomes};
+use super::{
+    activations_mut, arguments, branch, branch_mut, commit,
+    forced::{kept_steps, passed_savepoints},
+    later_nodes, node_type, operation_mut, outcomes,
+};
 use crate::{
     admin::{
         ActivationRequest, ActivationResult, BranchStep, MigrationRequest, MigrationResult, OperationOutcome,
@@ -34,6 +38,16 @@ pub(super) fn is_due(run: &Run) -> bool {
             })
     };
     whole::pending(run).is_some() && run.history.cancellation.is_none() && run.wf_run.thread_runs.iter().all(is_known)
+}
+
+/// Ends a pending migration if another version has been deployed since, which may have withdrawn its destination
+/// (03/E-2411).
+pub(super) fn drop_if_superseded(run: &mut Run, context: &Context<'_>) {
+    let Some(known) = run.history.latest_at_plan.as_deref() else { return };
+    let latest = context.definitions.wf_spec(&run.tenant, &known.name, None, None);
+    if latest.is_none_or(|latest| latest.id != *known) {
+        refuse(run, "Another version has been deployed since the run accepted the plan.");
+    }
 }
 
 /// Moves a run without a worker if none of its code has been executed. Returns whether it did.
@@ -169,11 +183,24 @@ fn adopt(run: &mut Run, answer: &MigrationResult, context: &mut Context<'_>) {
             }
         }
     }
+    let old_spec = run.spec.clone();
     whole::rebind(run, &answer.nodes, context);
     let spec = run.spec.clone();
     let activations = activations_mut(run);
     activations.savepoint = None;
+    passed_savepoints::clear(activations);
     later_nodes::clear(activations);
+    for kept in &mut activations.kept_steps {
+        if let Some(step) = &mut kept.step {
+            renamed(&mut step.node_name);
+            step.call_path = step.call_path.iter().filter_map(|place| answer.places.get(place).copied()).collect();
+        }
+        if let Some(result) = &mut kept.result {
+            result.outcome.iter_mut().for_each(|outcome| renamed(&mut outcome.node_name));
+            result.retry.iter_mut().for_each(adapted);
+        }
+    }
+    let has_choices = context.machine_version.has_repair_choices();
     activations.written.retain(|name, _| spec.declared(&spec.wf_spec.entrypoint_thread_name, name).is_some());
     for pending in activations.inbox.iter_mut().chain(&mut activations.postponed) {
         let Some(outcome) = &mut pending.outcome else { continue };
@@ -186,8 +213,14 @@ fn adopt(run: &mut Run, answer: &MigrationResult, context: &mut Context<'_>) {
             outcome.set_kind(Kind::Outdated);
         }
         if let Some(retry) = &mut pending.retry {
+            if has_choices {
+                arguments::drop_declared_options(retry, &old_spec);
+            }
             adapted(retry);
             retry.operation = outcome.operation;
+            if has_choices && outcome.kind() == Kind::Outdated {
+                activations.kept_steps.push(kept_steps::of_retry(retry));
+            }
         }
     }
 }

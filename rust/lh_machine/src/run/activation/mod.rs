@@ -10,6 +10,7 @@
 //! `staging` takes large rows before the result · `resumption` orders what has happened during a stop ·
 //! `renewal` continues a run as new · `node_request` executes what a run requests of another one ·
 //! `early` takes an activation together with the report that causes it · `prediction` names the tasks that follow one ·
+//! `forced` rescues a run that has reacted to its failure ·
 //! `shortcuts` continues without a worker · `order` lets retries precede other outcomes ·
 //! `cancelled_children` lets a rescue continue child runs · `later_nodes` records what a refused rescue names.
 
@@ -19,6 +20,7 @@ pub mod cancelled_children;
 pub mod commit;
 pub mod control;
 pub mod early;
+pub mod forced;
 pub(crate) mod later_nodes;
 pub mod migration;
 pub(crate) mod node_request;
@@ -174,6 +176,7 @@ pub(super) fn schedule(run: &mut Run, context: &mut Context<'_>) -> bool {
     if activations.current.is_some() || is_ending {
         return false;
     }
+    migration::drop_if_superseded(run, context);
     if !migration::is_due(run) && (retries::retry_void(run, context) || shortcuts::repeat(run, context))
         || migration::move_if_not_begun(run, context)
     {

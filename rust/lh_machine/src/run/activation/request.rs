@@ -41,6 +41,7 @@ pub(super) fn without_changes(run: &Run, activations: &Activations, thread: i32,
         run_id: crate::key::path(&run.id()).join("_"),
         scheduled: run.history.scheduled.as_deref().cloned(),
         is_rescued: activations.is_rescued,
+        cleans_up: activations.abandoned_failure.is_some(),
         waited_ms: if activations.is_rescued && activations.rescued_ms > 0 {
             now_ms - activations.rescued_ms
         } else {

@@ -6,13 +6,15 @@
 use std::collections::BTreeMap;
 
 use super::{
-    activations_mut, branch, branch_mut, cancelled_children, has_mark, later_nodes, node_type, order, outcomes, rerun,
-    retries, steps,
+    activations_mut, branch, branch_mut, cancelled_children,
+    forced::{kept_steps, passed_savepoints},
+    has_mark, later_nodes, node_type, order, outcomes, rerun, retries, steps,
 };
 use crate::{
+    MachineVersion,
     admin::{ActivationResult, ActivationVariable, BranchStep, OperationOutcome, operation_outcome::Kind},
     extensions::{RENEWING, title_of},
-    internal::{Activations, PendingOutcome, Savepoint},
+    internal::{PendingOutcome, Savepoint},
     key,
     node::user_task,
     pb::{self, LhStatus, node_run::NodeType},
@@ -34,10 +36,17 @@ fn failure_of(pending: &PendingOutcome) -> Option<&OperationOutcome> {
 }
 
 /// Returns the savepoint, which is the current state if there was none.
-pub(super) fn savepoint_now(run: &mut Run) -> &mut Savepoint {
-    let greatest_thread = run.wf_run.greatest_threadrun_number;
-    let Activations { state, savepoint, .. } = activations_mut(run);
-    savepoint.get_or_insert_with(|| Savepoint { state: state.clone(), greatest_thread, ..Default::default() })
+pub(super) fn savepoint_now(run: &mut Run, version: MachineVersion) -> &mut Savepoint {
+    if activations_mut(run).savepoint.is_none() {
+        let mut savepoint = Savepoint { greatest_thread: run.wf_run.greatest_threadrun_number, ..Default::default() };
+        savepoint.state.clone_from(&activations_mut(run).state);
+        if version.has_repair_choices() {
+            savepoint.branches = activations_mut(run).threads.len() as u32;
+            savepoint.greatest_operation = passed_savepoints::greatest_operation(run);
+        }
+        activations_mut(run).savepoint = Some(savepoint);
+    }
+    activations_mut(run).savepoint.get_or_insert_default()
 }
 
 /// Removes the outcomes that an activation has committed from the inbox, before its state is stored. Failures that it
@@ -49,8 +58,12 @@ pub(super) fn consume(
     result: &ActivationResult,
     context: &Context<'_>,
 ) {
-    let activations = activations_mut(run);
     let is_postponed = |it: &PendingOutcome| failure_of(it).is_some_and(|it| result.postponed.contains(&it.operation));
+    let mut given = activations_mut(run).inbox.iter().take(outcomes);
+    if result.has_timed_out || given.any(|pending| failure_of(pending).is_some() && !is_postponed(pending)) {
+        savepoint_now(run, context.machine_version);
+    }
+    let activations = activations_mut(run);
     let (postponed, delivered): (Vec<_>, Vec<_>) =
         activations.inbox.drain(..outcomes.min(activations.inbox.len())).partition(is_postponed);
     let released: Vec<_> = activations.postponed.extract_if(.., |pending| !is_postponed(pending)).collect();
@@ -59,41 +72,48 @@ pub(super) fn consume(
     let mut failed = delivered.iter().filter_map(failure_of).map(|outcome| &outcome.node_name).peekable();
     if result.has_timed_out || failed.peek().is_some() {
         later_nodes::begin(activations, failed, context.machine_version);
-        savepoint_now(run);
     }
-    let activations = activations_mut(run);
-    let Some(savepoint) = &mut activations.savepoint else { return };
+    let Some(savepoint) = passed_savepoints::recording(activations) else { return };
     savepoint.outcomes.extend(delivered);
     savepoint.variables.extend(variables);
     if savepoint.outcomes.len() > OUTCOMES_MAX {
         activations.savepoint = None;
+        passed_savepoints::clear(activations);
     }
 }
 
 /// Keeps the variables that a failing activation has got, because it overwrites them.
-pub(super) fn keep_variables(run: &mut Run, variables: Vec<ActivationVariable>) {
+pub(super) fn keep_variables(run: &mut Run, variables: Vec<ActivationVariable>, version: MachineVersion) {
     let activations = activations_mut(run);
     for variable in &variables {
         activations.written.remove(&variable.name);
     }
-    savepoint_now(run).variables.extend(variables);
+    savepoint_now(run, version).variables.extend(variables);
 }
 
 /// Gives the savepoint up, because a node has done something that cannot be undone.
 pub(super) fn record_effect(run: &mut Run, node_name: &str) {
     let activations = activations_mut(run);
     let savepoint = activations.savepoint.take();
-    if let Some(savepoint) = &savepoint {
-        activations.cancelled_user_tasks.retain(|operation, _| !savepoint.cancelled.contains(operation));
-    }
     if savepoint.is_some() || !activations.later_nodes.is_empty() {
         later_nodes::add(&mut activations.later_nodes, node_name);
     }
+    if let Some(savepoint) = savepoint {
+        passed_savepoints::add(activations, savepoint);
+    }
+}
+
+/// Does the same for a cancelled child that cannot continue, which rules out a forced rescue too.
+pub(super) fn record_final_effect(run: &mut Run, node_name: &str) {
+    record_effect(run, node_name);
+    passed_savepoints::clear(activations_mut(run));
 }
 
 /// Records that a step has asked an operation to stop.
 pub(super) fn record_cancellation(run: &mut Run, operation: u64) {
-    activations_mut(run).savepoint.iter_mut().for_each(|savepoint| savepoint.cancelled.push(operation));
+    if let Some(savepoint) = passed_savepoints::recording(activations_mut(run)) {
+        savepoint.cancelled.push(operation);
+    }
 }
 
 /// Keeps owner and draft of a user task that is about to be cancelled, if a rescue may start it again (03/E-1575).
@@ -102,18 +122,18 @@ pub(super) fn keep_user_task(run: &mut Run, node_ref: NodeRunRef, context: &Cont
     let (user_id, user_group, results) = (task.user_id.clone(), task.user_group.clone(), task.results.clone());
     let operation = outcomes::outcome(run, node_ref, Kind::Cancelled).operation;
     let activations = activations_mut(run);
-    if activations.savepoint.is_some() && context.machine_version.rescues_spare_other_work() {
+    if passed_savepoints::recording(activations).is_some() && context.machine_version.rescues_spare_other_work() {
         let kept = pb::UserTaskRun { user_id, user_group, results, ..Default::default() };
         activations.cancelled_user_tasks.insert(operation, kept);
     }
 }
 
 /// Records an operation that was cancelled without an outcome, which a rescue starts again.
-pub(super) fn record_left(run: &mut Run, cancelled: PendingOutcome) {
+pub(super) fn record_left(run: &mut Run, cancelled: PendingOutcome, version: MachineVersion) {
     if activations_mut(run).failure.is_some() {
-        savepoint_now(run);
+        savepoint_now(run, version);
     }
-    if let Some(savepoint) = &mut activations_mut(run).savepoint {
+    if let Some(savepoint) = passed_savepoints::recording(activations_mut(run)) {
         savepoint.cancelled.extend(cancelled.outcome.as_ref().map(|outcome| outcome.operation));
         savepoint.outcomes.push(cancelled);
     }
@@ -251,12 +271,16 @@ pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
     let skipped: Vec<_> = causes(run).flatten().filter(|_| skips).filter_map(retries::awaited_child).collect();
     let was_cancelled = cancelled_children::is_prepared(run);
     let failure = activations_mut(run).failure.take().unwrap_or_default();
+    super::migration::drop_if_superseded(run, context);
     // The workflow function has ended, so only the renewal remains (03/E-1167).
     if has_mark(run, main, RENEWING) {
         let step = outcomes::retry_step(run, main);
         return steps::enter(run, step, false, context);
     }
     let is_from_worker = matches!(node_type(run, main), Some(NodeType::Exit(_))) && !failure.is_from_shortcut;
+    // What the rescue itself ends or begins does not belong to the earlier savepoints.
+    let passed = std::mem::take(&mut activations_mut(run).passed_savepoints);
+    kept_steps::set_aside(run, &[failure.operations.as_slice(), &failure.further_operations].concat(), context);
     let savepoint = activations_mut(run).savepoint.take().filter(|_| is_from_worker || was_cancelled);
     // Otherwise the code that has failed may not be executed again.
     if !failure.operations.is_empty() || savepoint.as_ref().is_some_and(|it| it.outcomes.iter().any(was_delivered)) {
@@ -306,15 +330,46 @@ pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
     }
     retried.into_iter().for_each(|pending| retries::retry(run, pending, context));
     order::limit(run, failure.timeout_ms, context.now_ms);
+    prepare_next_activation(run, was_cancelled, is_complete);
+    activations_mut(run).passed_savepoints = passed;
+    rerun::record_retries(run, main, arrivals);
+}
+
+/// Ends a rescue. One that `is_complete` also retries the earlier failures that would end the run again.
+fn prepare_next_activation(run: &mut Run, was_cancelled: bool, is_complete: bool) {
     // An operation of a shortcut has no number, and may have ended despite the cancellation.
     activations_mut(run).uncancelled.retain(|operation| *operation != 0 || !was_cancelled);
     activations_mut(run).earlier_failures.clear();
     if is_complete {
         retries::record_earlier_failures(run);
     }
+    // An operation that begins again after the migration has had its retry.
+    if run.history.latest_at_plan.is_some() {
+        let activations = activations_mut(run);
+        activations.earlier_failures.retain(|operation| !activations.uncancelled.contains(operation));
+    }
     // The workflow function says where it waits.
     activations_mut(run).is_due |= branch(run, 0).is_some_and(|main| main.is_idle);
-    rerun::record_retries(run, main, arrivals);
+}
+
+/// Returns to the savepoint of a failed run that is cancelled, and has everything since then delivered again. The
+/// workflow then fails in the same way, but its other branches clean up (03/E-2420). Thread 0 must have been revived.
+pub fn repeat_failure(run: &mut Run, message: String, context: &mut Context<'_>) {
+    let activations = activations_mut(run);
+    activations.failure = None;
+    passed_savepoints::clear(activations);
+    let mut outcomes = Vec::new();
+    if let Some(mut savepoint) = activations.savepoint.take() {
+        savepoint.cancelled.clear();
+        savepoint.cancelled_children.clear();
+        outcomes = return_to(run, savepoint, &[], context);
+    }
+    let activations = activations_mut(run);
+    activations.inbox.splice(..0, outcomes);
+    activations.abandoned_failure = Some(message);
+    activations.is_rescued = true;
+    activations.allows_shortcuts = false;
+    outcomes::set_idle(run, 0);
 }
 
 /// Turns the result of a task into a failure if it is among the causes, which means that it was unreadable (03/E-1373).

@@ -64,13 +64,16 @@ pub(super) fn retry_void(run: &mut Run, context: &mut Context<'_>) -> bool {
     true
 }
 
-/// Returns whether an outcome is a technical error of an operation that can begin again, which a child run cannot.
-pub(super) fn is_retriable_error(pending: &PendingOutcome) -> bool {
+/// Returns whether an outcome is a technical error.
+pub(super) fn is_error(pending: &PendingOutcome) -> bool {
     let Some(outcome) = pending.outcome.as_ref().filter(|it| it.kind() == Kind::Failed) else { return false };
     let object = outcome.value.as_ref().and_then(|it| value::json::from_value(it).ok()).unwrap_or_default();
     object["name"].as_str().is_some_and(|name| failure::status_of(name) == LhStatus::Error)
-        && pending.retry.is_some()
-        && awaited_child(pending).is_none()
+}
+
+/// Returns whether an outcome is a technical error of an operation that can begin again, which a child run cannot.
+pub(super) fn is_retriable_error(pending: &PendingOutcome) -> bool {
+    is_error(pending) && pending.retry.is_some() && awaited_child(pending).is_none()
 }
 
 /// Records the errors that a rescue leaves to the workflow: those in the inbox, and those of halted threads.
@@ -125,7 +128,7 @@ pub(super) fn retry(run: &mut Run, pending: PendingOutcome, context: &mut Contex
     let Some(outcome) = pending.outcome else { return };
     activations_mut(run).uncancelled.retain(|operation| *operation != outcome.operation);
     let cancelled = activations_mut(run).cancelled_user_tasks.remove(&outcome.operation);
-    let arguments = pending.retry.as_ref().map(|step| step.arguments.clone());
+    let arguments = pending.retry.as_ref().map(|step| complete_arguments(run, step, context));
     let Some(mut step) = pending.retry.and_then(|step| corrected(run, step, context)) else {
         return set_outdated(run, outcome);
     };
@@ -143,6 +146,16 @@ pub(super) fn retry(run: &mut Run, pending: PendingOutcome, context: &mut Contex
     }
     if let Some((cancelled, node_ref)) = cancelled.zip(node_ref) {
         user_task::resume(run, node_ref, cancelled, context);
+    }
+}
+
+/// Returns the arguments of a step as [`corrected`] writes them. A migration has removed the options of a task.
+fn complete_arguments(run: &Run, step: &BranchStep, context: &Context<'_>) -> Vec<u8> {
+    let declared = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, &step.node_name);
+    let declared = declared.filter(|_| context.machine_version.has_repair_choices());
+    match declared.and_then(|declared| arguments::combine(declared, &step.arguments)) {
+        Some(task @ Node::Task(_)) => arguments::encode(task),
+        _ => step.arguments.clone(),
     }
 }
 

@@ -78,6 +78,7 @@ pub(in crate::run) fn take(
         return Shortcut::Raises;
     }
     activations_mut(run).savepoint = None;
+    super::forced::passed_savepoints::clear(activations_mut(run));
     if let Some(branch) = branch_mut(run, 0) {
         branch.follows_shortcuts = true;
         if let Some(step) = &mut branch.step {

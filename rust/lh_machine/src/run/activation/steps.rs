@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::{
-    MAIN_BRANCH, activations_mut, arguments, branch, branch_mut, cancelled_children, is_parked, operation_mut,
-    outcomes, rescue,
+    MAIN_BRANCH, activations_mut, arguments, branch, branch_mut, cancelled_children,
+    forced::{kept_steps, passed_savepoints},
+    is_parked, operation_mut, outcomes, rescue,
 };
 use crate::{
     admin::{BranchStep, branch_step::Action, operation_outcome::Kind},
@@ -31,7 +32,15 @@ pub(super) fn apply(run: &mut Run, step: BranchStep, context: &mut Context<'_>) 
         }
         return activations_mut(run).uncancelled.retain(|operation| *operation != step.operation);
     }
-    enter(run, step, false, context);
+    let activations = activations_mut(run);
+    let is_recorded = activations.savepoint.is_some() || !activations.passed_savepoints.is_empty();
+    let recorded = is_recorded.then(|| step.clone());
+    if !kept_steps::apply(run, &step, context) {
+        enter(run, step, false, context);
+    }
+    if let Some(step) = recorded {
+        passed_savepoints::record_step(activations_mut(run), &step);
+    }
 }
 
 /// Moves the thread of a branch to the node of a step. `follows_shortcuts` is set if no worker knows of the step.
@@ -107,7 +116,11 @@ pub(super) fn leave(run: &mut Run, thread: i32, context: &mut Context<'_>) {
     let (at, node_name) = (TaskRunRef::node(node_ref), node_run.node_name.clone());
     let is_child = matches!(node_run.node_type, Some(NodeType::WaitForChildWf(_)));
     let outcome = Some(outcomes::outcome(run, node_ref, Kind::Cancelled));
-    rescue::record_left(run, PendingOutcome { outcome, retry: Some(outcomes::retry_step(run, node_ref)) });
+    rescue::record_left(
+        run,
+        PendingOutcome { outcome, retry: Some(outcomes::retry_step(run, node_ref)) },
+        context.machine_version,
+    );
     // Only a failing run leaves a child without having cancelled it, and its rescue waits for the child again.
     if !is_child {
         rescue::keep_user_task(run, node_ref, context);

@@ -3,6 +3,7 @@
 use super::{abandonment, open_tasks, withdrawal};
 use crate::{
     Effects, Rejection, RejectionCode, Stamp, State,
+    command::rescue_thread_run,
     internal::deadline::Kind,
     key,
     missing_records::descendants,
@@ -56,17 +57,28 @@ pub fn has_ended_for_good(run: &Run) -> bool {
     matches!(run.wf_run.status(), LhStatus::Completed | LhStatus::Exception)
 }
 
+/// Which runs with Python rules execute their `finally` blocks before a cancellation ends them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cleanup {
+    /// No run does.
+    Skipped,
+    /// Those that have not ended (03/E-1008).
+    OfOpenRuns,
+    /// Also those in ERROR (03/E-2420).
+    OfFailedRuns,
+}
+
 /// Ends a run with this failure, and cancels the runs below it. All of them must be in memory, with the ancestors.
 ///
-/// Parents end before their children, so that none of them starts a handler for the end of a child. Runs with Python
-/// rules clean up first, unless the cancellation `is_forced` (03/E-1008).
+/// Parents end before their children, so that none of them starts a handler for the end of a child.
 pub(crate) fn cancel_tree(
     state: &mut State,
     stamp: &Stamp,
     (tenant, id): (&str, &pb::WfRunId),
-    (failure, is_forced): (pb::Failure, bool),
+    (failure, cleanup): (pb::Failure, Cleanup),
     effects: &mut Effects,
 ) {
+    let is_forced = cleanup == Cleanup::Skipped;
     let below = if mutants::is_on(Mutant::ChildOutlivesCancel) { Vec::new() } else { descendants(state, tenant, id) };
     let message = format!("{MESSAGE_START}, because WfRun {} was {}.", key::path(id).join("_"), failure.failure_name);
     let below = below.into_iter().map(|id| (id, failure::technical(CANCELLED, message.clone())));
@@ -82,7 +94,16 @@ pub(crate) fn cancel_tree(
         let is_affected = state.run(&run_key).is_some_and(can_continue);
         let Some(mut run) = is_affected.then(|| state.take_run(&run_key)).flatten() else { continue };
         let mut context = state.context_with_ancestors(tenant, &id, stamp, effects);
-        let has_cleanup = run.history.cancellation.is_some() || needs_cleanup(&run, &context);
+        // A rerun that has taken over may still use what the blocks would release.
+        let cleans_up_failure = cleanup == Cleanup::OfFailedRuns
+            && activation::control::has_pending_cleanup(&run)
+            && rescue_thread_run::rerun_instead(&run, &context.related_runs).is_none();
+        if cleans_up_failure {
+            let message = run.thread(0).and_then(|main| main.error_message.clone()).unwrap_or_default();
+            rescue_thread_run::revive(&mut run, 0);
+            activation::rescue::repeat_failure(&mut run, message, &mut context);
+        }
+        let has_cleanup = cleans_up_failure || run.history.cancellation.is_some() || needs_cleanup(&run, &context);
         if !is_forced && run.history.cancellation.is_none() {
             cancelled_children::prepare(&mut run, has_cleanup, &context);
         }
@@ -162,7 +183,9 @@ fn start_cleanup(run: &mut Run, failure: pb::Failure, context: &mut Context<'_>)
 /// Ends a run whose thread 0 has finished its cleanup, possibly with a failure.
 pub(in crate::run) fn finish_cleanup(run: &mut Run, ending: Option<&pb::Failure>, context: &mut Context<'_>) {
     let Some(mut failure) = run.history.cancellation.take() else { return };
-    if let Some(ending) = ending.filter(|ending| ending.failure_name != CANCELLED) {
+    let abandoned = run.history.activations.as_ref().and_then(|activations| activations.abandoned_failure.as_ref());
+    if let Some(ending) = ending.filter(|ending| ending.failure_name != CANCELLED && Some(&ending.message) != abandoned)
+    {
         failure.message += &format!(" (its cleanup failed with {}: {})", ending.failure_name, ending.message);
     }
     cancel(run, *failure, context);

@@ -37,6 +37,7 @@ pub enum MessageKind {
     VariableChange,
     Activations,
     Savepoint,
+    KeptStep,
     PendingOutcome,
     /// An entry of a map of UserTaskRuns.
     UserTaskEntry,
@@ -45,9 +46,9 @@ pub enum MessageKind {
 }
 
 use MessageKind::{
-    Activations, ChildRun, EndedChild, MapIn, NodeRecord, NodeRun, OriginalInputs, PendingOutcome, PostedEvent,
-    Reminder, RunChildWfNodeRun, RunHistory, RunRecord, Savepoint, TaskAttempt, TaskRun, ThreadState, UserTaskEntry,
-    UserTaskEvent, UserTaskRun, UserTaskState, Value, ValueIn, VariableChange, WfRun, WorkflowEvent,
+    Activations, ChildRun, EndedChild, KeptStep, MapIn, NodeRecord, NodeRun, OriginalInputs, PendingOutcome,
+    PostedEvent, Reminder, RunChildWfNodeRun, RunHistory, RunRecord, Savepoint, TaskAttempt, TaskRun, ThreadState,
+    UserTaskEntry, UserTaskEvent, UserTaskRun, UserTaskState, Value, ValueIn, VariableChange, WfRun, WorkflowEvent,
 };
 
 /// `Failure` and `LHTaskException`.
@@ -76,9 +77,10 @@ impl MessageKind {
             (RunHistory, 7) => EndedChild,
             (RunHistory, 260) => OriginalInputs,
             (RunHistory, 17) => Activations,
-            (Activations, 11) => Savepoint,
+            (Activations, 11 | 240) => Savepoint,
+            (Activations, 241) => KeptStep,
             (Activations, 136) => UserTaskEntry,
-            (Activations, 2 | 31) | (Savepoint, 2) => PendingOutcome,
+            (Activations, 2 | 31) | (Savepoint | KeptStep, 2) => PendingOutcome,
             // An OperationOutcome.
             (PendingOutcome, 1) => ValueIn(7),
             // An ActivationVariable.

@@ -342,7 +342,8 @@ impl<'a> Builder<'a> {
         let archived = self.run.archived_threads.values().filter(|thread| self.has_ended(thread.number));
         let archived = archived.map(|thread| self.thread_run(thread)).collect();
         let (nodes, reopened, restarted) = self.take_nodes(current);
-        let start = RerunStart { restarted, is_chosen: steps.is_some(), steps: steps.unwrap_or_default() };
+        let (is_chosen, steps) = (steps.is_some(), steps.unwrap_or_default());
+        let start = RerunStart { restarted, is_chosen, steps, kept_keys: Vec::new() };
         let (external_events, workflow_events) =
             (self.external_events(&nodes, &reopened, rules), self.workflow_events(&nodes));
         let record = RunRecord {

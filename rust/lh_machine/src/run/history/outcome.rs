@@ -9,7 +9,7 @@ use crate::{
     node::task::{TASK_FAILED, truncate_message},
     pb::{self, LhStatus, ThreadType, node_run::NodeType},
     read::mask_error,
-    run::{NodeRunRef, Run, cause, control::cancellation::REPLACED},
+    run::{NodeRunRef, Run, activation::forced, cause, control::cancellation::REPLACED, failure::status_of},
     value,
 };
 
@@ -135,6 +135,9 @@ fn own_failure(run: &Run, thread: i32, step: &FailedStep, version: MachineVersio
         } else {
             message_of_step(&failure, &exception, &cause)
         },
+        wraps_error: version.has_repair_choices()
+            && status_of(&failure.failure_name) == LhStatus::Exception
+            && forced::wrapped_error(run).is_some(),
         name: failure.failure_name,
         exception,
         function,

@@ -19,7 +19,7 @@ pub fn start(run: &mut Run, context: &mut Context<'_>) -> bool {
         return false;
     }
     let open: Vec<i32> = open.iter().map(|thread| thread.number).collect();
-    let (Some(start), Some(step)) = (run.history.start.take(), run.history.origin.clone()) else { return false };
+    let (Some(mut start), Some(step)) = (run.history.start.take(), run.history.origin.clone()) else { return false };
     open.iter().for_each(|number| set_running(run, *number));
     let others = open.iter().filter(|number| **number != step.thread_run_number);
     for node_ref in others.filter_map(|number| run.current_node_ref(*number)).collect::<Vec<_>>() {
@@ -36,11 +36,18 @@ pub fn start(run: &mut Run, context: &mut Context<'_>) -> bool {
             failure::fail_node(run, node_ref, failure, context);
         }
     }
+    // The old run may itself have kept the key of a task of its origin, which has completed since (04/E-2410).
+    let own_id = run.id();
+    let is_own = |task_run: &pb::TaskRunId| task_run.wf_run_id.as_ref() == Some(&own_id);
+    for retry in start.steps.iter_mut().filter_map(|step| step.retry.as_mut()) {
+        retry.replaced.retain(|replaced| replaced.task_run.as_ref().is_some_and(is_own));
+    }
     if start.is_chosen {
         activation::rerun::start(run, start.steps, context);
     } else {
         advance::activate(run, step.thread_run_number, &step.node_name, context);
     }
+    node::task_rescue::restore_keys(run, start.kept_keys);
     open.iter().for_each(|number| halt_for_handler(run, *number));
     for pending in run.wf_run.pending_interrupts.clone() {
         halt::halt(run, pending.interrupted_thread_id, pending_interrupt(pending.external_event_id));

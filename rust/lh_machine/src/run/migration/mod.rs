@@ -25,7 +25,7 @@ use pairs::{StepPairs, ThreadVersion};
 pub(super) use results::{needs_output, output_of, record_visit};
 pub use results::{recall, searched_node_runs};
 
-use super::{Run, control::cancellation, is_terminal};
+use super::{Run, activation::forced, control::cancellation, is_terminal};
 use crate::{
     MachineVersion, internal,
     pb::{self, node::Node},
@@ -165,9 +165,10 @@ pub(super) fn finish_migration(run: &mut Run) {
     let queued = run.queued_threads.values().filter_map(|queued| queued.thread.as_ref());
     let mut threads = run.wf_run.thread_runs.iter().chain(queued);
     let leads_nowhere = old.as_ref() == Some(&migration.destination.id);
+    let may_be_forced = || run.history.latest_at_plan.is_some() && forced::reopen(run).is_some();
     let is_pending = match run.spec.is_resumable {
         // A failed run moves when it is rescued.
-        true => !cancellation::has_ended_for_good(run),
+        true => !cancellation::has_ended_for_good(run) || may_be_forced(),
         false => threads.any(|thread| !is_terminal(thread.status()) && thread.wf_spec_id == *old),
     };
     if leads_nowhere || !is_pending {
@@ -179,6 +180,7 @@ pub(super) fn finish_migration(run: &mut Run) {
 pub(super) fn detach_plan(run: &mut Run) {
     run.wf_run.workflow_migration_plan_id = None;
     run.wf_run.migration_variables.clear();
+    run.history.latest_at_plan = None;
     let Some(mut state) = run.migration.take() else { return };
     state.migration = None;
     let moved: BTreeSet<i32> = state.left_versions.iter().map(|left| left.thread_run_number).collect();

@@ -35,6 +35,8 @@ pub struct Mismatch {
     is_unreadable: bool,
     /// Whether the value has the right type, but breaks a bound or a pattern.
     pub is_out_of_bounds: bool,
+    /// Whether the value is none of the choices of an enum.
+    pub is_unknown_choice: bool,
 }
 
 #[derive(Debug)]
@@ -47,7 +49,8 @@ pub enum MismatchStep {
 
 impl Mismatch {
     pub fn new(allowed: impl Into<String>) -> Self {
-        Self { path: Vec::new(), allowed: allowed.into(), is_unreadable: false, is_out_of_bounds: false }
+        let allowed = allowed.into();
+        Self { path: Vec::new(), allowed, is_unreadable: false, is_out_of_bounds: false, is_unknown_choice: false }
     }
 
     fn out_of_bounds(allowed: impl Into<String>) -> Self {
@@ -225,6 +228,7 @@ impl Reader<'_> {
         ranked.sort_by_key(|(distance, _)| *distance);
         let mut reasons: Vec<String> = Vec::new();
         let (mut inner, mut is_out_of_bounds) = (None, false);
+        let mut is_unknown_choice = false;
         for (position, &(distance, member)) in ranked.iter().enumerate() {
             // The converter tries only the closest record, and Pydantic all that have the right tags and fields.
             if inner.is_some() && (strictness != Strictness::Lax || !distance.is_possible()) {
@@ -232,6 +236,7 @@ impl Reader<'_> {
             }
             let outcome = self.read_apart(member, data, strictness);
             is_out_of_bounds |= outcome.as_ref().is_err_and(|it| it.is_out_of_bounds);
+            is_unknown_choice |= outcome.as_ref().is_err_and(|mismatch| mismatch.is_unknown_choice);
             match outcome {
                 Ok(form) => {
                     let others = ranked.iter().enumerate().filter(|(at, it)| *at != position && it.0.is_possible());
@@ -245,7 +250,13 @@ impl Reader<'_> {
         }
         let allowed = reasons.join(", or ").replace(", or must be ", ", or ");
         let inner = inner.map(|it| self.with_all_tags(members, data, it));
-        Err(inner.unwrap_or(Mismatch { path: Vec::new(), allowed, is_unreadable: true, is_out_of_bounds }))
+        Err(inner.unwrap_or(Mismatch {
+            path: Vec::new(),
+            allowed,
+            is_unreadable: true,
+            is_out_of_bounds,
+            is_unknown_choice,
+        }))
     }
 
     /// Returns the stored form of a part without writing it.

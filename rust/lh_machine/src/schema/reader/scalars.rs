@@ -62,7 +62,8 @@ impl Reader<'_> {
             }
             (RuleKind::Choice(choices), _) => {
                 self.spend(choices.len() / 64)?;
-                chosen(choices, data, is_lax).ok_or_else(|| must_be(&listed(choices)).unreadable())?.to_string()
+                let unknown = || Mismatch { is_unknown_choice: true, ..must_be(&listed(choices)).unreadable() };
+                chosen(choices, data, is_lax).ok_or_else(unknown)?.to_string()
             }
             _ => return Err(must_be("null")),
         };

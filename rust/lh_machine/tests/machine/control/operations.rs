@@ -206,7 +206,12 @@ impl Scenario<'_> {
             return Ok(());
         }
         let ((at, thread_run_number), skip_current_node) = (self.random.pick(&failed), self.random.one_in(5));
-        let request = |wf_run_id| pb::RescueThreadRunRequest { wf_run_id, thread_run_number, skip_current_node };
+        let request = |wf_run_id| pb::RescueThreadRunRequest {
+            wf_run_id,
+            thread_run_number,
+            skip_current_node,
+            ..Default::default()
+        };
         self.control("rescue", at, |id| Kind::RescueThreadRun(request(id)))?;
         self.observe()
     }

@@ -267,7 +267,12 @@ fn intervene(random: &mut Random, model: &Model) -> Kind {
         3..=5 => Kind::ResumeWfRun(pb::ResumeWfRunRequest { wf_run_id: id, thread_run_number }),
         6 | 7 => {
             let skip_current_node = random.one_in(2);
-            Kind::RescueThreadRun(pb::RescueThreadRunRequest { wf_run_id: id, thread_run_number, skip_current_node })
+            Kind::RescueThreadRun(pb::RescueThreadRunRequest {
+                wf_run_id: id,
+                thread_run_number,
+                skip_current_node,
+                ..Default::default()
+            })
         }
         _ => Kind::DeleteWfRun(pb::DeleteWfRunRequest { id }),
     }

@@ -166,12 +166,14 @@ impl World {
                 wf_run_id: Some(wf_run_id(words[1])),
                 thread_run_number: words[2].parse().unwrap(),
                 skip_current_node: words.get(3) == Some(&"skip"),
+                ..Default::default()
             }),
             "cancel_run" => Kind::CancelWfRun(internal::CancelWfRun {
                 wf_run_id: Some(wf_run_id(words[1])),
                 reason: long_text(&words[2..].join(" ")),
                 principal: "ann".to_owned(),
                 force: false,
+                cleanup: false,
             }),
             "set" => Kind::SetVariable(internal::SetVariable {
                 wf_run_id: Some(wf_run_id(words[1])),

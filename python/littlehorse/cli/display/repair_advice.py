@@ -1,0 +1,35 @@
+"""Says which commands repair a failed run."""
+
+from __future__ import annotations
+
+from littlehorse.client.repairs import staying_runs
+from littlehorse.connection.admin.admin_pb2 import WfRunHistory
+from littlehorse.runs.story.rescue_target import plan_in
+
+
+def repair_advice(run: str, history: WfRunHistory, *, has_failed: bool) -> str:
+    """Returns the advice for a run, after the reason if that is no plain rescue. `has_failed` means ERROR."""
+    plan = plan_in(history)
+    if plan is None:
+        return f"After you have fixed the cause: lh runs rescue {run}" if has_failed else ""
+    if plan.reason == plan.TAKEN_OVER:
+        return f"The run {plan.rerun.id} has taken over, so this run needs no repair"
+    if plan.reason == plan.HANDLED:
+        return f"It cannot be rescued. {plan.refusal}"
+    lines = []
+    if history.pending_cleanup:
+        blocks = ", ".join(history.pending_cleanup)
+        lines.append(f"To give up, and execute the `finally` blocks of {blocks}: lh runs cancel {run} --cleanup")
+    if plan.refusal:
+        lines.append(plan.refusal)
+    is_forced = history.HasField("forced_rescue")
+    if plan.refusal and not is_forced:
+        lines.append(f"After you have fixed the cause: lh runs rerun {run.partition('_')[0]} --from STEP")
+        return "\n".join(lines)
+    command = f"lh runs rescue {run} --force" if is_forced else f"lh runs rescue {run}"
+    if versions := staying_runs(plan_in(history, force=True) or plan):
+        lines.append(f"{versions} To rescue it with its own version: {command}")
+        lines.append(f"To rescue it with the latest one: {command} --migrate")
+    else:
+        lines.append(f"After you have fixed the cause: {command}")
+    return "\n".join(lines)

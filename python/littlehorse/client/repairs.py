@@ -1,0 +1,207 @@
+"""Rescues and cancels a failed run with all choices, for the client, `lh`, the dashboard and the HTTP API.
+
+A rescue with `migrate` gives each failed run of a Python workflow a plan for the latest version, and then rescues it.
+A worker moves the run before anything is retried. A run of the builder cannot accept a plan while it has failed, so
+it gets the plan afterwards, and only the options of its failed task at once.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Iterable, Sequence
+
+import grpc
+
+from littlehorse.client.errors import Conflict
+from littlehorse.client.migration import fetch_migration
+from littlehorse.client.waiting import poll_delay
+from littlehorse.connection.admin.admin_pb2 import CancelWfRunRequest, CountWfRunsRequest, OutdatedRun, RescuePlan
+from littlehorse.connection.reads import ABSENT_CODES, Call, find, ignoring
+from littlehorse.definitions.spec_extensions import MIGRATION_SECONDS
+from littlehorse.model import (
+    ERROR,
+    EXCEPTION,
+    RUNNING,
+    GetLatestWfSpecRequest,
+    RescueThreadRunRequest,
+    SearchWfRunRequest,
+    WfRun,
+    WfRunId,
+    WfSpecId,
+)
+from littlehorse.runs.fallback.names import with_titles
+from littlehorse.runs.story.rescue_target import (
+    plan_request,
+    planned_request,
+    refusal_of_request,
+    rescue_further,
+    rescue_plan,
+    with_options,
+)
+from littlehorse.runs.story.run_data import fetch_history
+from littlehorse.runs.versions import Version
+from littlehorse.text.run_ids import run_name
+
+_log = logging.getLogger("littlehorse.client")
+
+_FAILED_CHILDREN_MAX = 50
+"""Maximum number of failed child runs that are examined for pending `finally` blocks. Each takes a call."""
+
+_REFUSALS = (grpc.StatusCode.FAILED_PRECONDITION, grpc.StatusCode.INVALID_ARGUMENT)
+
+
+def rescue_run(call: Call, id: WfRunId, *, skip: bool = False, force: bool = False, migrate: bool = False) -> None:
+    """Retries or skips the step at which the failure of a run began. Raises Conflict if that is refused."""
+    plan = rescue_plan(call, id, force=force)
+    request = planned_request(plan, skip)
+    if not force and (refusal := refusal_of_request(plan, request)):
+        raise Conflict(refusal)
+    execute_rescue(call, plan, request, force=force, migrate=migrate)
+    if not migrate and (versions := staying_runs(plan)):
+        _log.warning("Run %s was rescued. %s To continue with that one, pass migrate=True", run_name(id), versions)
+
+
+def execute_rescue(
+    call: Call, plan: RescuePlan, request: RescueThreadRunRequest, *, force: bool = False, migrate: bool = False
+) -> WfRun:
+    """Sends the request of a plan with all that belongs to it, and returns its response.
+
+    Raises Conflict if a run cannot move. If that shows only after the rescue, the run continues on its version.
+    """
+    outdated = plan.outdated if migrate else ()
+    for old, new in _version_pairs(outdated):
+        try:
+            put_plan(call, old, new)
+        except ValueError as error:
+            raise Conflict(f"{error}. Name the pair with `lh runs migrate --step`, and add --rescue") from error
+    python_runs = [run for run in outdated if run.is_resumable]
+    for run in python_runs:
+        if refusal := _apply_plan(call, run):
+            raise Conflict(refusal)
+    response: WfRun = call("RescueThreadRun", with_options(request, force=force, migrate=migrate))
+    if not request.skip_current_node:
+        rescue_further(call, plan, migrate=migrate)
+    refusals = [_apply_plan_if_open(call, run) for run in outdated if not run.is_resumable]
+    began = time.monotonic()
+    refusals += [_await_move(call, run, began) for run in python_runs]
+    if refusal := next(filter(None, refusals), ""):
+        raise Conflict(f"{refusal} It was rescued on its own version.")
+    return response
+
+
+def staying_runs(plan: RescuePlan) -> str:
+    """Says which version a rescue without `migrate` uses, although there is a newer one; nothing if there is none."""
+    staying = _version_pairs(run for run in plan.outdated if not run.is_moving)
+    return " ".join(
+        f"The run has version {_number(old)} of {old.name}, and version {_number(new)} is the latest."
+        for old, new in staying
+    )
+
+
+def put_plan(call: Call, old: WfSpecId, new: WfSpecId) -> None:
+    """Stores the plan between two versions. Raises ValueError if a pair of steps is unclear."""
+    migration = fetch_migration(call, call("GetWfSpec", old), call("GetWfSpec", new))
+    call("PutWorkflowMigrationPlan", migration.request)
+
+
+def put_plans_of_failed_runs(call: Call, workflow: str) -> list[str]:
+    """Stores the plans that a repair needs to move the failed runs of a workflow and of its children (07/E-2430).
+
+    Returns why there is none for some versions.
+    """
+    call("SearchWfRun", SearchWfRunRequest(wf_spec_name=workflow, limit=1))  # it brings the counts up to date
+    problems = []
+    names = [workflow]
+    for name in names:
+        latest = find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=name))
+        counts = call("CountWfRuns", CountWfRunsRequest(wf_spec=name, all_days=True)).counts
+        failed = (count for count in counts if count.runs.get("ERROR") or count.runs.get("EXCEPTION"))
+        for major, revision in sorted({(count.major_version, count.revision) for count in failed}):
+            spec = find(call, "GetWfSpec", WfSpecId(name=name, major_version=major, revision=revision))
+            if spec is None or latest is None:
+                continue
+            names += sorted({child.name for child in Version(spec).children()}.difference(names))
+            if spec.id != latest.id and (problem := _problem_of_plan(call, spec.id, latest.id)):
+                problems.append(f"Runs of {name} {_number(spec.id)} cannot move: {problem}")
+    return problems
+
+
+def _problem_of_plan(call: Call, old: WfSpecId, new: WfSpecId) -> str:
+    try:
+        put_plan(call, old, new)
+    except ValueError as error:
+        return f"{error}. See --step in `lh runs migrate --help`"
+    except grpc.RpcError as error:
+        if error.code() not in _REFUSALS:
+            raise
+        return str(error.details())
+    return ""
+
+
+def _apply_plan(call: Call, run: OutdatedRun) -> str:
+    """Returns the reason if the server refuses."""
+    try:
+        call("ApplyWorkflowMigrationPlan", plan_request(run))
+    except grpc.RpcError as error:
+        if error.code() not in _REFUSALS:
+            raise
+        return with_titles(str(error.details()))
+    return ""
+
+
+def _apply_plan_if_open(call: Call, run: OutdatedRun) -> str:
+    refusal = _apply_plan(call, run)
+    return refusal if refusal and not call("GetWfRun", run.wf_run_id).HasField("end_time") else ""
+
+
+def _await_move(call: Call, run: OutdatedRun, began: float) -> str:
+    """Waits a moment for a worker to move a run. Returns the reason if it refuses."""
+    while (now := find(call, "GetWfRun", run.wf_run_id)) and now.HasField("workflow_migration_plan_id"):
+        if now.status != RUNNING or time.monotonic() > began + MIGRATION_SECONDS:
+            return ""
+        time.sleep(poll_delay(began))
+    has_stayed = now is not None and now.wf_spec_id == run.wf_spec_id
+    refusal = fetch_history(call, run.wf_run_id).migration_refusal if has_stayed else ""
+    return refusal and f"Run {run_name(run.wf_run_id)} cannot move to version {_number(run.latest)}. {refusal}"
+
+
+def _version_pairs(runs: Iterable[OutdatedRun]) -> list[tuple[WfSpecId, WfSpecId]]:
+    return list({run.wf_spec_id.SerializeToString(): (run.wf_spec_id, run.latest) for run in runs}.values())
+
+
+def _number(id: WfSpecId) -> str:
+    return f"{id.major_version}.{id.revision}"
+
+
+def cancel_run(call: Call, request: CancelWfRunRequest) -> None:
+    """Cancels a run, and warns if it had failed with pending `finally` blocks."""
+    run: WfRun = call("CancelWfRun", request)
+    if run.status == EXCEPTION and len(run.thread_runs) > 1 and not (request.force or request.cleanup):
+        with ignoring(*ABSENT_CODES):
+            if places := fetch_history(call, run.id).pending_cleanup:
+                _log.warning("Run %s was cancelled without cleanup=True. %s", run_name(run.id), skipped_cleanup(places))
+
+
+def pending_cleanup(call: Call, wf_run_id: WfRunId) -> list[str]:
+    """Returns the `finally` blocks that are pending in a failed run and below it, as far as the caller may read.
+
+    Those of a run that another one has taken over are left out, because a cancellation never executes them.
+    """
+    places: dict[str, None] = {}
+    with ignoring(*ABSENT_CODES):
+        history = fetch_history(call, wf_run_id)
+        if history.HasField("taken_over_by"):
+            return []
+        places.update(dict.fromkeys(history.pending_cleanup))
+        search = SearchWfRunRequest(
+            parent_wf_run_id=wf_run_id, show_full_tree=True, status=ERROR, limit=_FAILED_CHILDREN_MAX
+        )
+        for child in call("SearchWfRun", search).results:
+            places.update(dict.fromkeys(fetch_history(call, child).pending_cleanup))
+    return list(places)
+
+
+def skipped_cleanup(places: Sequence[str]) -> str:
+    """Says which `finally` blocks a cancellation has skipped."""
+    return f"The run had failed, so these `finally` blocks were not executed: {', '.join(places)}."

@@ -1,0 +1,47 @@
+//! Prepares a forced rescue: reopens the runs that it continues, and closes those again that stay failed (03/E-2402).
+
+use super::{failed_precondition, targets};
+use crate::{
+    Rejection, State, key,
+    pb::{self, LhStatus},
+    run::{Run, activation::forced},
+};
+
+/// Replaces a run, and the failed ones below it that its rescue continues, by their reopened forms. Returns the runs as
+/// they were.
+///
+/// # Errors
+/// A worker still has a task that has begun since the failure. Nothing has changed then.
+pub(super) fn reopen_tree(state: &mut State, tenant: &str, id: &pb::WfRunId) -> Result<Vec<Run>, Rejection> {
+    let mut reopened_runs = Vec::new();
+    let mut pending = vec![id.clone()];
+    while let Some(id) = pending.pop() {
+        let Some(run) = state.run(&key::run(tenant, &id)).filter(|run| !run.is_being_deleted()) else { continue };
+        let reopened = forced::reopen(run);
+        if let Some(refusal) = reopened.as_ref().and_then(forced::refusal) {
+            return Err(failed_precondition(refusal));
+        }
+        pending.extend(targets::failed_children(reopened.as_ref().unwrap_or(run)));
+        reopened_runs.extend(reopened);
+    }
+    let mut originals = Vec::new();
+    for reopened in reopened_runs {
+        originals.extend(state.take_run(&reopened.key).map(|original| *original));
+        state.return_run(Box::new(reopened));
+    }
+    Ok(originals)
+}
+
+/// Undoes [`reopen_tree`] for the runs whose rescue was refused.
+pub(super) fn close_unrescued(state: &mut State, originals: Vec<Run>) {
+    for original in originals {
+        let Some(mut run) = state.take_run(&original.key) else { continue };
+        let status = original.wf_run.status();
+        if run.wf_run.status() == LhStatus::Error && run.history.arrivals == original.history.arrivals {
+            run.wf_run.set_status(status);
+            run.thread_mut(0).into_iter().for_each(|main| main.set_status(status));
+            run.history.activations = original.history.activations;
+        }
+        state.return_run(run);
+    }
+}

@@ -1,0 +1,80 @@
+//! Keeps savepoints for a while after they were given up, so that a forced rescue can return to one (03/E-2401).
+//!
+//! A *passed* savepoint goes on recording until the next savepoint begins. Together they have all outcomes and steps
+//! since each of the latest failures. Most failures are caught for good, so the record is small and soon dropped.
+
+use prost::Message;
+
+use super::kept_steps;
+use crate::{
+    admin::BranchStep,
+    internal::{Activations, Savepoint},
+    run::Run,
+};
+
+/// Number of later steps, for each branch at a savepoint, after which it is dropped. The handling of a failure takes a
+/// few, and other branches continue meanwhile.
+const STEPS_PER_BRANCH_MAX: usize = 24;
+
+/// Number of later steps after which any savepoint is dropped. An operator could not confirm more.
+const STEPS_MAX: usize = 500;
+
+/// Maximum size of the passed savepoints, in bytes. They are written with each change of the run.
+const BYTES_MAX: usize = 1 << 20;
+
+/// Returns the greatest number of the operations that are open, or whose outcomes the workflow has not got.
+pub(in crate::run::activation) fn greatest_operation(run: &Run) -> u64 {
+    let branches = run.threads.values().filter_map(|thread| thread.branch.as_ref());
+    let open = branches.filter_map(|branch| branch.step.as_ref()).map(|step| step.operation);
+    let waiting = run.history.activations.iter().flat_map(|all| all.inbox.iter().chain(&all.postponed));
+    let ended = waiting.filter_map(|pending| pending.outcome.as_ref()).map(|outcome| outcome.operation);
+    open.chain(ended).filter(|number| *number != kept_steps::NO_OPERATION).max().unwrap_or_default()
+}
+
+/// Returns the savepoint that records what happens now, whether or not it has been given up.
+pub(in crate::run::activation) fn recording(activations: &mut Activations) -> Option<&mut Savepoint> {
+    activations.savepoint.as_mut().or(activations.passed_savepoints.last_mut())
+}
+
+/// Keeps a savepoint that has just been given up, if a forced rescue could return to it.
+pub(in crate::run::activation) fn add(activations: &mut Activations, savepoint: Savepoint) {
+    let is_usable = savepoint.branches > 0 && !savepoint.precedes_cancellation;
+    activations.passed_savepoints.push(savepoint);
+    if !is_usable {
+        clear(activations);
+    }
+}
+
+/// Records the step of an activation. It must have given up the savepoint if it begins an operation.
+pub(in crate::run::activation) fn record_step(activations: &mut Activations, step: &BranchStep) {
+    let Some(latest) = activations.passed_savepoints.last_mut() else { return };
+    // Otherwise it is no operation, or an earlier timer that begins again.
+    if step.operation > latest.greatest_operation {
+        latest.later_steps.push(kept_steps::describe(step));
+    }
+}
+
+/// Drops the savepoints that lie too far back.
+pub(in crate::run::activation) fn trim(activations: &mut Activations) {
+    while let Some(oldest) = activations.passed_savepoints.first() {
+        let passed = &activations.passed_savepoints;
+        let steps: usize = passed.iter().map(|savepoint| savepoint.later_steps.len()).sum();
+        let bytes: usize = passed.iter().map(Message::encoded_len).sum();
+        if steps <= STEPS_MAX.min(oldest.branches as usize * STEPS_PER_BRANCH_MAX) && bytes <= BYTES_MAX {
+            return;
+        }
+        drop_oldest(activations);
+    }
+}
+
+/// Drops all of them, because something has happened that they do not record.
+pub(in crate::run::activation) fn clear(activations: &mut Activations) {
+    while !activations.passed_savepoints.is_empty() {
+        drop_oldest(activations);
+    }
+}
+
+fn drop_oldest(activations: &mut Activations) {
+    let dropped = activations.passed_savepoints.remove(0);
+    activations.cancelled_user_tasks.retain(|operation, _| !dropped.cancelled.contains(operation));
+}
