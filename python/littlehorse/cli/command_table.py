@@ -62,6 +62,7 @@ COMMANDS = (
     Command("repair", "many_runs.repair"),
     Command("migrate", "many_runs.migrate", function="migrate"),
     Command("versions", "many_runs.versions", function="versions"),
+    Command("sign", "many_runs.sign", function="sign"),
     Command("bulk", "many_runs.bulk"),
     Command("delete", "control", "add_delete_arguments"),
     Command("put", "identity", "add_put_arguments"),

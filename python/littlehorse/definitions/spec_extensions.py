@@ -146,7 +146,7 @@ def is_resumable(spec: WfSpec | PutWfSpecRequest) -> bool:
     return PYTHON_RULES in threads and entrypoint in threads and ACTIVATION_NODE in threads[entrypoint].nodes
 
 
-def needs_worker(spec: WfSpec) -> bool:
+def needs_worker(spec: WfSpec | PutWfSpecRequest) -> bool:
     """Returns whether the runs of a WfSpec need a Python worker for their own code, even with ordinary values."""
     if is_resumable(spec):
         return all(it.var_def.name != EXCEPTION for it in spec.thread_specs[spec.entrypoint_thread_name].variable_defs)

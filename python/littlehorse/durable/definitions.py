@@ -378,6 +378,7 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
             retention_seconds=None if retention is None else whole_seconds(retention, "retention"),
             limits=own_limits(options.get("limits", ()), "workflow", self.name),
             release=None if release is None else checked_release(release, "release"),
+            packages=frozenset(name.partition(".")[0] for name in name_set(options.get("packages", ()))),
         )
         code = inspect.unwrap(function).__code__
         searched = {name.partition(".")[0] for name in self.options.searchable}
@@ -476,6 +477,7 @@ class _WorkflowArguments(TypedDict, total=False):
     retention: Duration | None
     limits: Limit | Iterable[Limit]
     release: int | None
+    packages: str | Iterable[str]
 
 
 class _Method(Protocol[P, R]):
@@ -592,6 +594,7 @@ def workflow(function: Any = None, /, **options: Unpack[_WorkflowArguments]) -> 
         limits: Limits on its runs, such as `Limit("one-each", by="customer", running=1)`.
         release: A number that increases with each release of the program, so that an older one cannot redeploy its
             version; by default LHC_WORKFLOW_RELEASE, if it is set.
+        packages: Installed packages whose `async` helpers it awaits, unless they use `littlehorse.durable` anyway.
     """
     define = partial(WorkflowDefinition[..., Any], options=options)
     return define if function is None else define(function)

@@ -144,6 +144,7 @@ class WorkflowOptions:
     retention_seconds: int | None = None
     limits: tuple[Limit, ...] = ()
     release: int | None = None
+    packages: frozenset[str] = frozenset()
 
 
 def task_overrides(

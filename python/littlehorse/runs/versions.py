@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -11,7 +12,7 @@ from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest, ListSched
 from littlehorse.connection.reads import PERMISSION_DENIED, find, ignoring
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK, is_resumable, needs_worker, step_queue
 from littlehorse.definitions.spec_schemas import schemas_of
-from littlehorse.model import GetLatestWfSpecRequest, Node, TaskDefId, WfSpec, WfSpecId
+from littlehorse.model import GetLatestWfSpecRequest, LHStatus, Node, TaskDefId, WfSpec, WfSpecId
 from littlehorse.runs.story.run_data import Call
 
 _OPEN = ("STARTING", "RUNNING", "HALTING", "HALTED")
@@ -32,6 +33,8 @@ class Version:
     """Those that a rescue can continue. They need their version as open ones do (03/E-1401)."""
     schedules: list[str] = field(default_factory=list)
     parents: list[Version] = field(default_factory=list)
+    threads: Counter[str] = field(default_factory=Counter)
+    """Numbers of the open threads, by the names of their nodes."""
 
     @property
     def workflow(self) -> str:
@@ -116,6 +119,9 @@ class VersionsInUse:
                 if (runs or failed) and (version := self._version(*key)):
                     version.open_runs += runs
                     version.failed_runs += failed
+                    for position in count.standing:
+                        if LHStatus.Name(position.status) in _OPEN:
+                            version.threads[position.node] += position.threads
         pending = list(self._found.values())
         for parent in pending:
             for child in filter(None, map(self._latest_version, parent.children())):

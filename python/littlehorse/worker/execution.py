@@ -29,6 +29,7 @@ from littlehorse.worker.calling.exception_details import describe, masked_detail
 from littlehorse.worker.calling.masked_texts import MaskedTexts
 from littlehorse.worker.calling.processes import RemoteTraceback
 from littlehorse.worker.calling.task_log import TaskLog, current_log
+from littlehorse.worker.calling.unknown_members import lacks_member, require_deployed_function
 from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.reports import ReportTooLarge, new_report, set_error, text_limit, truncate_text
 from littlehorse.worker.task import LHTask
@@ -134,7 +135,9 @@ async def _execute(
     """Sets the attempt's `output`, or returns the report of another outcome (PY-34)."""
     try:
         arguments = task.inputs.read(variables)
-    except Exception:  # conversions can raise anything, and every error must be reported
+    except Exception as error:  # conversions can raise anything, and every error must be reported
+        if task.schemas is not None and call_admin and lacks_member(error):
+            await require_deployed_function(attempt.task, task.schemas.id, call_admin)
         return _failure(attempt, TaskStatus.TASK_INPUT_VAR_SUB_ERROR, LHErrorType.VAR_SUB_ERROR)
     if context is not None:
         arguments.append(context)

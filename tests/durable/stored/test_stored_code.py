@@ -52,10 +52,17 @@ import os
 from littlehorse.durable import receive, workflow
 
 log = logging.getLogger("billing")
-RATE = int(os.environ.get("BILLING_RATE", "10"))
 
 def fee(cents: int, rate: int) -> int:
     return cents * rate // 100
+
+def at_rate(rate: int):
+    async def total(cents: int) -> int:
+        return fee(cents, rate)
+
+    return total
+
+total = at_rate(int(os.environ.get("BILLING_RATE", "10")))  # a computed constant, which a closure keeps
 
 @workflow
 async def bill() -> int:
@@ -63,7 +70,7 @@ async def bill() -> int:
     for _ in range(2):
         cents.append(await receive("paid", int))
         log.info("paid")
-    return fee(sum(cents), RATE)
+    return await total(sum(cents))
 
 @workflow
 async def parent() -> int:
@@ -158,7 +165,7 @@ async def test_an_open_run_keeps_its_helpers_and_constants(
         new = await client.start(edited.bill)
         assert [await finish(each, edited) for each in (run, new)] == [100, 606]
     assert (folder / KEY_FILE).stat().st_mode & 0o777 == 0o600
-    assert "will wait" not in caplog.text
+    assert "would not execute" not in caplog.text
 
 
 async def test_another_machine_needs_its_own_version(
@@ -168,8 +175,10 @@ async def test_another_machine_needs_its_own_version(
     async with AsyncClient() as client:
         run = await waiting_run(client, load())
         (folder / KEY_FILE).unlink()
+        async with Workers([load().bill]) as workers:  # they report that they lack the key
+            await workers.ready()
         deploy((edited := load(EDITS)).bill)
-        assert "Workflow bill: 1 open run of version 0.0 will wait" in caplog.text
+        assert "bill, used by 1 open run: its code: the new workers would not execute it" in caplog.text
         caplog.clear()
         async with Workers([edited.bill]):
             await run.send_event("paid", 495)
@@ -195,7 +204,7 @@ async def test_a_key_is_introduced_and_replaced(
             await pay(continued, activations=2)
         monkeypatch.setenv("LHC_CODE_KEY", f"{NEW_KEY},{OLD_KEY}")
         deploy((edited := load(EDITS)).bill)
-        assert "because it is older than the key" in caplog.text
+        assert "because its runs may be older than their LHC_CODE_KEY" in caplog.text
         await idle.send_event("paid", 495)
         assert await finish(continued, edited, payments=1) == 100
         async with Workers([edited.bill]):
@@ -214,7 +223,7 @@ async def test_a_key_covers_computed_constants(
         monkeypatch.setenv("LHC_CODE_KEY", NEW_KEY)
         monkeypatch.setenv("BILLING_RATE", "30")
         deploy(load().bill)
-        assert "1 open run of version 0.0 will wait" in caplog.text
+        assert "Version 0.0 of bill, used by 1 open run: its code: the new workers would not execute it" in caplog.text
         signed = await client.start("bill")
         monkeypatch.setenv("BILLING_RATE", "10")
         async with Workers([(own := load()).bill]):
@@ -225,7 +234,7 @@ async def test_a_key_covers_computed_constants(
 def test_a_signature_fits_one_tenant_workflow_and_digest() -> None:
     """03/E-1126"""
     trust = Trust("acme", "bill", (OLD_KEY,))
-    code = WfSpecCode(signatures=[{"value": trust.sign_code("digest")}], deployer="admin")
+    code = WfSpecCode(signatures=[trust.sign_code("digest")], deployer="admin")
     trust.sign_rows("digest", signed := StateChange(id=b"2", base=b"1", rows=b"rows"))
 
     def signer(trust: Trust, digest: str = "digest", **fields: bytes) -> str | None:

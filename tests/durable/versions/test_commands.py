@@ -48,10 +48,12 @@ async def test_a_harmful_edit_needs_force(shop: Shop, lh: Lh, caplog: pytest.Log
     await lh("deploy", shop.write())
     path = shop.write(RENAMED)
     assert "No open run or schedule would be harmed" in await lh("deploy", path, "--check")
-    assert "needs a new name" in await lh("deploy", shop.write({"tries: int": "tries: str"}), "--check", exit_code=1)
+    retyped = shop.write({"tries: int": "tries: str"})
+    await lh("deploy", retyped, "--check")
     async with AsyncClient() as client:
         for _ in range(2):
             await client.start(shop.workflow, inputs={"cents": 100})
+    assert "cannot change its signature" in await lh("deploy", retyped, "--check", exit_code=1)
     refusal = await lh("deploy", path, exit_code=1)
     assert all(it in refusal for it in (f"0.0 of {shop.workflow}", "2 open runs", "result.flagged", "alias", "--force"))
     assert (await lh("deploy", shop.write(RENAMED | {'LOW = "low': 'LOW = "no'}), exit_code=1)).count("alias") == 1

@@ -3,7 +3,6 @@
 import re
 from pathlib import Path
 
-import grpc
 import pytest
 
 from littlehorse.client import AsyncClient
@@ -58,10 +57,7 @@ REFUSED = {
         "would get its default instead",
     ),
     "Narrow the type of a parameter": ({"    cents: int": "    cents: bool"}, "order.cents may be an integer"),
-    "Widen the type of a result, or add a member to its enum": (
-        {'    LOW = "low"': '    NONE = "none"\n    LOW = "low"'},
-        'result.risk may be "none"',
-    ),
+    "Widen the type of a result": ({"risk: Risk": "risk: Risk | None"}, "result.risk may be null"),
     "Rename an exception class that a run catches": ({"Declined": "Refused"}, "`Declined = NewName`"),
     "Remove or rename a task": ({"charge_N": "bill_N"}, "no new worker executes it"),
     "Remove a global that stays live, such as a client": ({"AUDIT": "LOG"}, "AUDIT: the run takes it from its worker"),
@@ -169,13 +165,19 @@ REFUSED_OF_PARCELS = {
         ({"days": "nights"}, "Delay in an exception: it no longer has the attribute days"),
     ],
 }
-RETYPED = "Change the type of a required parameter of a workflow"
+TESTED_IN_CHANGES = (
+    "Remove such a parameter again, as a rollback does",
+    "Add a member to an enum",
+    "Add a handler",
+    "Change the type of a parameter of a workflow",
+)
+"""The accepted edits that `tests/durable/changes` makes."""
 
 
 def test_the_table_has_these_edits() -> None:
     rows = re.findall(r"^\| (.+?) \| (accepted|refused) \|", PAGE.read_text(), re.MULTILINE)
-    assert dict(rows) == dict.fromkeys(ACCEPTED, "accepted") | dict.fromkeys(
-        [*REFUSED, *REFUSED_OF_PARCELS, RETYPED], "refused"
+    assert dict(rows) == dict.fromkeys([*ACCEPTED, *TESTED_IN_CHANGES], "accepted") | dict.fromkeys(
+        [*REFUSED, *REFUSED_OF_PARCELS], "refused"
     )
 
 
@@ -197,10 +199,7 @@ async def test_positions_sent_values_and_exceptions_are_borders_too(
             renamed = Deployment(shop.load({"sale_N": "order_N"}, PARCELS)).check(config, is_required=True)
             assert re.search(f"{shop.workflow}, .* no longer has a workflow of this name", str(renamed.notes))
             retyped = Deployment(shop.load({"shelf: int": "shelf: str"}, PARCELS))
-            (conflict,) = retyped.check(config, is_required=True).conflicts
-            assert re.search("shelf from INT to STR.* a new name", conflict)
-            with pytest.raises(grpc.RpcError, match=r"shelf must be of type INT.* a new name"):
-                retyped.register(config)
+            assert retyped.check(config, is_required=True).conflicts == []
             edits = {
                 "days": "nights",
                 "nights: int\n    cause: Cause": 'nights: int = field(metadata={"formerly": "days"})\n    cause: Cause',

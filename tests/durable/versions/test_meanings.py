@@ -3,13 +3,12 @@
 import re
 from typing import Any
 
-import grpc
 import pytest
 
 from littlehorse.client import AsyncClient, AsyncSchedule, Conflict
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
-from littlehorse.durable import deploy
+from littlehorse.durable import DeploymentError, deploy
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TaskDefId
 from littlehorse.testing import Server, async_until
@@ -122,10 +121,12 @@ async def test_a_refused_task_changes_no_other_and_an_old_release_restarts(
     monkeypatch.setenv("LHC_WORKFLOW_RELEASE", "13")
     old = bank.release({}, DEBTS)
     deploy(old["sale"], old["screen"])
+    job = await client.run_task(old["screen"], 1)
     new = bank.release(CURRENCY | {"user: int": "user: str"}, DEBTS)
-    with pytest.raises(grpc.RpcError, match="screen"):
+    with pytest.raises(DeploymentError, match="screen"):
         deploy(new["sale"], new["screen"])
     assert "currency" not in rpc_on(config.channel(), "GetTaskDefSchema")(TaskDefId(name=old["dun"].name)).json
+    await job.cancel()
     monkeypatch.setenv("LHC_WORKFLOW_RELEASE", "14")
     deploy(new := bank.release(CURRENCY | {"draw_N": "take_N"}, DEBTS)["sale"])
     await client.start(new)

@@ -281,14 +281,12 @@ async def test_a_run_with_an_open_task_moves_only_if_its_result_stays(bank: Bank
         assert await results(run) == ["ANN TO BOB"]
 
 
-async def test_a_refused_or_outdated_deployment_changes_nothing(
+async def test_an_outdated_deployment_changes_nothing(
     bank: Bank, config: LHConfig, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """02/E-1398"""
     monkeypatch.setenv("LHC_WORKFLOW_RELEASE", "2")
     deploy(bank.release(CURRENCY | {"=50": "=2"})["sale"])
-    with pytest.raises(DeploymentError, match="cents from INT to STR"):
-        deploy(bank.release({"sale_N(cents: int)": "sale_N(cents: str)", "as_new(0)": 'as_new("")'})["sale"])
     monkeypatch.setenv("LHC_WORKFLOW_RELEASE", "1")
     old = bank.release()
     deploy(old["sale"])

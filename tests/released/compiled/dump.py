@@ -12,6 +12,7 @@ import importlib
 import json
 import sys
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from types import ModuleType
 
@@ -23,6 +24,12 @@ from littlehorse.durable import CompileError, WorkflowDefinition
 def parts_of(definition: WorkflowDefinition[..., object]) -> dict[str, object]:
     """Returns what a deployment of a workflow stores, as JSON."""
     compiled = definition.compile()
+    earlier = getattr(compiled.code, "earlier", None)
+    if earlier is not None:  # its workers serve that form too
+        from littlehorse.durable.compiler.frozen_workflow import FreezingChoices
+        from littlehorse.durable.compiler.pipeline import apply_passes
+
+        compiled = replace(apply_passes(definition, FreezingChoices(goes_by_folders=True)), code=earlier)
     assert compiled.code is not None
     assert compiled.source is not None
     bundle = compiled.code.bundle

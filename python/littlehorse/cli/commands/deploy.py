@@ -12,6 +12,7 @@ import logging
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, nullcontext
+from functools import partial
 from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
@@ -24,7 +25,14 @@ from littlehorse.cli.input import json_file
 from littlehorse.cli.input.required import required_inputs
 from littlehorse.cli.lookup import find
 from littlehorse.cli.user_code import output_to_stderr, with_user_location
-from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, TaskDefId, WfSpec, WfSpecIdList
+from littlehorse.model import (
+    GetLatestWfSpecRequest,
+    PutWfSpecRequest,
+    PutWorkflowEventDefRequest,
+    TaskDefId,
+    WfSpec,
+    WfSpecIdList,
+)
 from littlehorse.runs.display.spelling import word
 
 if TYPE_CHECKING:
@@ -146,14 +154,17 @@ def deploy_module(
     *,
     has_workers: bool = False,
     is_forced: bool = True,
+    is_dev: bool = False,
 ) -> CommandResult:
     """Registers TaskDefs first, then WfSpecs, then limits. Unchanged definitions get no new version.
 
     `has_workers` says that the caller starts the workers, so the output does not suggest it. An edit that harms open
-    runs is a warning if the deployment `is_forced`, and otherwise raises CliError.
+    runs is a warning if the deployment `is_forced`, and otherwise raises CliError. If it `is_dev`, it replaces
+    any definition.
     """
     from littlehorse import create_task_def, create_workflow_spec
     from littlehorse.cli.access.command_config import CommandConfig
+    from littlehorse.cli.commands.tasks.redefinition import Redefinition
     from littlehorse.durable.limit import Limit
     from littlehorse.worker.task_definition import put_task_def_request
 
@@ -178,15 +189,11 @@ def deploy_module(
         return _next_step(connection, spec)
 
     findings = _findings(connection, decorated, module, False)
-    if findings.retyped:
-        raise CliError(findings.retyped[0], details=findings.retyped[1:])
-    if findings.harms and not is_forced:
-        first, *others = findings.refusal("deploy with --force, and add --migrate to move their runs").splitlines()
-        raise CliError(first, details=others)
-    for each in findings.warnings:
-        logging.getLogger("littlehorse.workflow").warning("%s", each)
+    _refuse_or_warn(findings, is_forced, is_dev)
+    redefinition = Redefinition(connection, is_dev)
+    redefinition.drop_retyped_events([*decorated.emitted_events, *_emitted_events(workflows)])
     with _refusals(source, module):
-        decorated.register(config, findings.conflicting_tasks)
+        decorated.register(config, decorated.tasks if is_dev else findings.replaced_tasks)
     table.rows += [
         [word("task", "task-def"), name, ""] for name, task in sorted(decorated.tasks.items()) if not task.is_external
     ]
@@ -197,14 +204,14 @@ def deploy_module(
             function = task_function(module, name)
             if function is not None:
                 with with_user_location(f"The function of task {name}", module.__file__):
-                    create_task_def(function, name, config)
+                    redefinition.register_task(name, partial(create_task_def, function, name, config))
                 table.rows.append([word("task", "task-def"), name, ""])
             elif find(connection, "GetTaskDef", TaskDefId(name=name)) is None:
                 raise CliError(
                     f"Workflow {request.name} uses task {name!r}, which is neither registered nor defined in "
                     f"{source}: add a function {name.replace('-', '_')}."
                 )
-        create_workflow_spec(workflow, config)
+        redefinition.register_workflow(request.name, partial(create_workflow_spec, workflow, config))
         next_steps.append(report(request.name))
     for limit in [value for value in vars(module).values() if isinstance(value, Limit)]:
         if limit.task is None and limit.workflow is None and limit.name in {own.name for own in decorated.limits}:
@@ -213,6 +220,23 @@ def deploy_module(
         table.rows.append(["limit", limit.name, ""])
     next_steps.append("Next: lh tasks start TASK" if has_workers else f"Next: lh work {source}")
     return CommandResult(registered, [table], next_steps[0])
+
+
+def _refuse_or_warn(findings: Findings, is_forced: bool, is_dev: bool) -> None:
+    """Raises CliError for findings that forbid the deployment, and logs the others."""
+    if findings.conflicts and not is_dev:
+        raise CliError(findings.conflicts[0], details=findings.conflicts[1:])
+    if findings.harms and not is_forced:
+        first, *others = findings.refusal("deploy with --force, and add --migrate to move their runs").splitlines()
+        raise CliError(first, details=others)
+    for warning in findings.warnings:
+        logging.getLogger("littlehorse.workflow").warning("%s", warning)
+
+
+def _emitted_events(workflows: Iterable[Any]) -> Iterator[PutWorkflowEventDefRequest]:
+    for workflow in workflows:
+        for event in workflow.workflow_events_to_register:
+            yield event.to_put_workflow_event_def_request()
 
 
 def listed_tasks(module: ModuleType) -> Mapping[str, Any]:

@@ -20,7 +20,8 @@ def _definitions(noun: str, kind: str, thing: str, summary: str, name: str, vers
 # fmt: off
 _DEFINITIONS = (
     _definitions("workflows", "wf-spec", "workflow", "the versions of workflows", "order", "/0.1",
-                 Verb("versions", "versions", "show the open runs of versions, and the tasks that they need", "order")),
+                 Verb("versions", "versions", "show the open runs of versions, and the tasks that they need", "order"),
+                 Verb("sign", "sign", "review the stored code of versions, and let workers execute it", "order")),
     _definitions("task-defs", "task-def", "task", "the inputs and results of tasks", "charge"),
     _definitions("forms", "user-task-def", "form", "the fields of user tasks", "approval", "/0"),
     _definitions("structs", "struct-def", "struct", "the fields of structs", "address", "/0"),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import builtins
 import contextlib
+import enum
 import functools
 import gc
 import itertools
@@ -16,6 +17,7 @@ from typing import Any
 
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE
 from littlehorse.durable.activation.live import PLACE, LiveVariables, module_named
+from littlehorse.durable.activation.new_members import add_new_members
 from littlehorse.durable.debugging import is_debugged
 from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.format.own_code import OwnCode
@@ -52,7 +54,7 @@ class Entries(Table):
         if bundle.code["machine"] > runtime.VERSION:
             raise CannotExecute("This version was deployed with a newer release of littlehorse: upgrade the worker")
         self.bundle, self.facts, self.decimal_context = bundle, bundle.code, own.decimal_context
-        is_own = bundle.code_digest == own.bundle.code_digest
+        is_own = self._is_own = bundle.code_digest == own.bundle.code_digest
         # Anybody may have stored the computed constants of a version with this worker's code.
         self._trusted = [bundle.code, own.bundle.data if is_own else bundle.data]
         units = self.facts["units"]
@@ -232,6 +234,8 @@ class Entries(Table):
         value = own.popitem()[1]
         if "qualname" in unit:
             value.__qualname__, value.__name__ = unit["qualname"], unit.get("name", value.__name__)
+        if isinstance(value, enum.EnumType) and not self._is_own:
+            add_new_members(value, namespace[FROZEN_MODULE])
         self._define(entry, value)
         for code in codes[1:]:
             self._exec(code, namespace, {})

@@ -10,6 +10,7 @@ from typing import Any
 from littlehorse.connection.admin.schedule_options_pb2 import ScheduledTime
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest
 from littlehorse.durable.activation.masks import Masks
+from littlehorse.durable.activation.new_members import leave_to_newer_worker
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.requests import REQUESTS
 from littlehorse.durable.machine.failures import UNREADABLE
@@ -72,6 +73,8 @@ class RunHost:
             if what in self.plan.unchecked_events:
                 _require_fit(content, value, annotation, what)
         except Exception as error:  # the code of a class may raise anything
+            if what not in self.plan.unchecked_events and self._program.has_live_classes():
+                leave_to_newer_worker(error, what[0].lower() + what[1:])  # the server has accepted it for this version
             if any(content is masked for masked in self.masked_answers):
                 raise SerdeException(f"{what} was refused{_at_fields(error, annotation)}: {MASK}") from None
             if operations := [number for number, received in self.received if received is content]:

@@ -125,6 +125,11 @@ class LiveVariables:
             raise MissingVariable(f"The worker's code has no {self._label(entry)}. {advice}")
         return place
 
+    def has_classes(self) -> bool:
+        """Returns whether one of the variables holds a class."""
+        places = filter(None, map(self._find, self._units))
+        return any(isinstance(namespace.get(name), type) for namespace, name in places)
+
     def _label(self, entry: str) -> str:
         return "{module}.{name}".format_map(self._units[entry])
 

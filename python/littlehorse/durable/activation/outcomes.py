@@ -10,6 +10,7 @@ from littlehorse.connection.admin.workflow_activation_pb2 import ActivationReque
 from littlehorse.durable.activation import failures
 from littlehorse.durable.activation.borders import raise_reading_fault, read_value
 from littlehorse.durable.activation.masks import Masks
+from littlehorse.durable.activation.new_members import leave_to_newer_worker
 from littlehorse.durable.activation.repairs import REPAIR_NOTES, Repairs
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.machine import operations as kinds
@@ -125,7 +126,7 @@ class Delivery:
         if loop.main is None or loop.main.state == PENDING:
             return
         error = self.error
-        if error is not None and is_rescuable(failures.failure_data(error)[0]):
+        if error is not None and not self._request.cleans_up and is_rescuable(failures.failure_data(error)[0]):
             self.halting_error = error
         else:
             loop.wind_down(spares_work=error is None)
@@ -167,6 +168,8 @@ class Delivery:
             self.start()
         kind = outcome.kind
         if kind == _RUN_CANCELLED:
+            if self._request.cleans_up and loop.main is not None and loop.main.done():
+                return  # its failure has cancelled the other branches
             scope.is_run_cancelled = True
             for task in [loop.main] if loop.main and not loop.main.done() else list(loop.tasks.values()):
                 task.cancel()
@@ -233,10 +236,13 @@ class Delivery:
     def _refuse_result(self, operation: Operation, error: Exception, is_masked: bool) -> NoReturn:
         """Raises a Fault for a result that cannot be read. A rescue then retries an external task (03/E-1373)."""
         target = operation.target
+        is_external = operation.kind == kinds.TASK and target.name in self._program.facts["external"]
+        if not is_external:  # the server has accepted it for this version, or for the task's present one
+            leave_to_newer_worker(error, f"the result of {target.__name__}")
         try:
             raise_reading_fault(error, f"the result of {target.__name__}", target.result, is_masked)
         except Fault as fault:
-            if operation.kind == kinds.TASK and target.name in self._program.facts["external"]:
+            if is_external:
                 vars(fault)[UNREADABLE] = operation.number
             raise
 

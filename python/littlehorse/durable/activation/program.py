@@ -53,6 +53,10 @@ class Program(Entries):
         """Returns the place of an instance that belongs to the worker's program. Raises NotStorable."""
         return None if isinstance(value, Tracked) else self._live.original_of(value)
 
+    def has_live_classes(self) -> bool:
+        """Returns whether the code takes classes from the worker's program."""
+        return self._live.has_classes()
+
     def mentions(self, name: str) -> bool:
         """Returns whether the code contains a name or a text."""
         return name in self._texts

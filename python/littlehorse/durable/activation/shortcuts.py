@@ -35,6 +35,7 @@ from littlehorse.definitions.spec_extensions import ACTION_VARIABLE, CANCELLING,
 from littlehorse.durable.activation import failures
 from littlehorse.durable.activation.borders import read_value
 from littlehorse.durable.activation.masks import Masks
+from littlehorse.durable.activation.new_members import leave_to_newer_worker
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.steps import MAIN_BRANCH
 from littlehorse.durable.activation.variables import Variables
@@ -235,7 +236,11 @@ class Shortcuts:
 
     def _read(self, variable: ActivationVariable, default: Any = Any) -> Any:
         annotation = self._program.types.get(variable.name, default)
-        value = read_value(variable.value, annotation, "a value in the workflow", variable.is_masked)
+        try:
+            value = read_value(variable.value, annotation, "a value in the workflow", variable.is_masked)
+        except Fault as fault:
+            leave_to_newer_worker(fault, "a value in the workflow")
+            raise
         if variable.is_masked:
             self._masks.on_variable(variable.name, value)
         return value

@@ -15,6 +15,7 @@ from typing import Any
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationResult, ActivationVariable
 from littlehorse.durable.activation.borders import CONVERSION_ERRORS, raise_reading_fault, read_value
 from littlehorse.durable.activation.masks import Masks
+from littlehorse.durable.activation.new_members import leave_to_newer_worker
 from littlehorse.durable.activation.plan import VariablePlan
 from littlehorse.durable.activation.rendering import rendered
 from littlehorse.durable.activation.run_state import RunState
@@ -67,6 +68,7 @@ class Variables:
             try:
                 value = variable.read(written.value)
             except Exception as error:
+                leave_to_newer_worker(error, what)
                 raise_reading_fault(error, what, variable.annotation, written.is_masked)
         if written.is_masked:
             self._masks.on_variable(variable.name, written.value)

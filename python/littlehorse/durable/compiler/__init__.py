@@ -4,6 +4,7 @@
 
 | Part | Job |
 |---|---|
+| `forms.py` | applies the passes: once, or again with the settings left to the worker |
 | `bundling.py` | writes the frozen code as a bundle |
 | `shortcuts/` | adds the edges by which the server continues without a worker |
 | `masking/` | finds which values derive from which, so that masks follow them |
@@ -18,7 +19,8 @@ What the compiler writes is declared in `format/`. A worker without a key execut
 compiled itself, so the output for an unchanged workflow must not change: `tests/released/compiled` checks that.
 """
 
-from littlehorse.durable.compiler.pipeline import CompiledWorkflow, compile_workflow
+from littlehorse.durable.compiler.forms import compile_workflow
+from littlehorse.durable.compiler.pipeline import CompiledWorkflow
 from littlehorse.durable.compiler.refusal import CompileError
 
 __all__ = ["CompileError", "CompiledWorkflow", "compile_workflow"]

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from littlehorse.durable.compiler.freezing.constants import ConstantTable
 from littlehorse.durable.compiler.freezing.freezer import Freezer
+from littlehorse.durable.compiler.freezing.origins import VariableKey
 from littlehorse.durable.compiler.freezing.sources import Project
 from littlehorse.durable.compiler.freezing.unit_table import Revisions, UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
@@ -22,6 +23,15 @@ from littlehorse.durable.format.bundle import Interface
 from littlehorse.durable.format.rows import ConstantRows
 from littlehorse.values.passing.annotations import type_of
 from littlehorse.worker.task_definition import input_name
+
+
+@dataclass(frozen=True)
+class FreezingChoices:
+    """What a compilation leaves to the worker. Earlier releases went by folders, and had no live settings."""
+
+    live_settings: frozenset[VariableKey] = frozenset()
+    goes_by_folders: bool = False
+    """As in `Project`."""
 
 
 @dataclass(frozen=True)
@@ -47,10 +57,20 @@ def location_of(definition: AnyWorkflow) -> Location:
     return Location(code.co_filename, code.co_firstlineno)
 
 
-def freeze(definition: AnyWorkflow) -> FrozenWorkflow:
+def freeze(definition: AnyWorkflow, choices: FreezingChoices) -> FrozenWorkflow:
     """Returns the frozen workflow. Raises CompileError if the function itself is unfit; other refusals are recorded."""
-    project = Project(str(definition.function.__module__).partition(".")[0])
-    revisions = Revisions()
+    package = str(definition.function.__module__).partition(".")[0]
+    shared = definition.options.packages
+    while True:
+        project = Project(package, shared, choices.goes_by_folders)
+        revisions = Revisions(shared_packages=set(shared), settings=choices.live_settings)
+        workflow = _freeze_project(definition, project, revisions)
+        if revisions.shared_packages == shared:
+            return workflow
+        shared = frozenset(revisions.shared_packages)  # all earlier revisions took these packages for foreign
+
+
+def _freeze_project(definition: AnyWorkflow, project: Project, revisions: Revisions) -> FrozenWorkflow:
     while True:
         known_revisions = revisions.count()
         workflow = _freeze_once(definition, Freezer(definition.function, project, revisions))

@@ -27,8 +27,15 @@ from littlehorse.connection.admin.admin_pb2 import WfSpecSource
 from littlehorse.definitions.spec_extensions import class_name, other_class_names
 from littlehorse.definitions.spec_schemas import set_schemas
 from littlehorse.durable.compiler.bundling import shared_classes, store_code, stored_nodes, uses_context
+from littlehorse.durable.compiler.freezing.settings import Setting, stored_settings
 from littlehorse.durable.compiler.freezing.units import Unit
-from littlehorse.durable.compiler.frozen_workflow import FrozenWorkflow, freeze, location_of, stored_types
+from littlehorse.durable.compiler.frozen_workflow import (
+    FreezingChoices,
+    FrozenWorkflow,
+    freeze,
+    location_of,
+    stored_types,
+)
 from littlehorse.durable.compiler.lowering.blocks import LoweringOptions
 from littlehorse.durable.compiler.lowering.functions import LoweredFunctions, lower_functions
 from littlehorse.durable.compiler.masking.derivation import Derivation, derive
@@ -89,6 +96,12 @@ class CompiledWorkflow:
     """If all its tasks are external: the first line for which it needs a Python worker nevertheless."""
     exceptions: tuple[type, ...] = ()
     """The exception classes of the project that it names."""
+    stored_settings: tuple[Setting, ...] = ()
+    """The variables whose values it stores, although they may differ between machines."""
+    is_standalone: bool = False
+    """Whether the server executes it without a Python worker."""
+    differs_from_folders: bool = False
+    """As in `Project`."""
 
 
 @dataclass(frozen=True)
@@ -107,17 +120,17 @@ class _Analysis:
     shared_classes: dict[Entry, type]
 
 
-def compile_workflow(definition: AnyWorkflow) -> CompiledWorkflow:
+def apply_passes(definition: AnyWorkflow, choices: FreezingChoices) -> CompiledWorkflow:
     """Compiles a workflow. Raises CompileError with all places that a run could not execute as Python does."""
     try:
-        return _compile(definition, may_expand=True)
+        return _compile(definition, choices, may_expand=True)
     except NeedsWorker as need:  # the expansion has changed the trees, so all passes begin again
-        compiled = _compile(definition, may_expand=False)
+        compiled = _compile(definition, choices, may_expand=False)
         return replace(compiled, worker_location=Location(location_of(definition).file, need.line))
 
 
-def _compile(definition: AnyWorkflow, may_expand: bool) -> CompiledWorkflow:
-    workflow = freeze(definition)
+def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool) -> CompiledWorkflow:
+    workflow = freeze(definition, choices)
     freezer = workflow.freezer
     expansion = _expand(workflow) if may_expand and may_stand_alone(freezer) else None
     analysis = _analyse(workflow, expansion)
@@ -144,6 +157,9 @@ def _compile(definition: AnyWorkflow, may_expand: bool) -> CompiledWorkflow:
         definitions=interfaces.requests,
         code=OwnCode(bundle, analysis.shared_classes, live),
         exceptions=_exception_classes(workflow),
+        stored_settings=stored_settings(freezer),
+        is_standalone=expansion is not None,
+        differs_from_folders=freezer.project.differs_from_folders,
     )
 
 

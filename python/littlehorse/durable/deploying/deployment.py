@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 import logging
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable
 from functools import partial
 from typing import Any
 
@@ -13,7 +13,7 @@ from google.protobuf.message import Message
 
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
-from littlehorse.connection.reads import NOT_FOUND, PERMISSION_DENIED, ignoring
+from littlehorse.connection.reads import NOT_FOUND, PERMISSION_DENIED, UNIMPLEMENTED, ignoring
 from littlehorse.connection.trouble import is_connection_failure
 from littlehorse.definitions.spec_extensions import PYTHON_RULES, is_resumable, needs_worker
 from littlehorse.definitions.spec_schemas import schemas_of, set_schemas
@@ -25,14 +25,16 @@ from littlehorse.durable.compat import BUILT_IN_STEPS, BUILT_IN_TASK, task_of_wo
 from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.definitions import TaskDefinition, TaskMethod, WorkflowDefinition
-from littlehorse.durable.deploying.check.findings import RETYPED_INPUT, Findings
+from littlehorse.durable.deploying.check.findings import Findings
 from littlehorse.durable.deploying.check.names import needed_of_task, record_live, record_raised
 from littlehorse.durable.deploying.job_options import update_jobs
-from littlehorse.durable.deploying.stored_code import put_with_code
+from littlehorse.durable.deploying.stored_code import ExpectedWorkers, is_far_from_workers, put_with_code
 from littlehorse.durable.deploying.task_schemas import FOR_ALL_WORKERS, put_with_schemas
 from littlehorse.durable.format.bundle import Bundle
+from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.limit import Limit
 from littlehorse.durable.replacements import as_mocked
+from littlehorse.durable.serving.trust import Trust
 from littlehorse.exceptions import TaskSchemaMismatchException
 from littlehorse.model import (
     ExternalEventDefId,
@@ -126,6 +128,9 @@ class _Registration(Workflow):
             raise
         if (code := self.compiled.code) is None:
             return create_workflow_spec(self, config, _CALL_SECONDS)
+        if names := sorted(setting.name for setting in self.compiled.stored_settings):
+            why = "it has no Python worker" if self.compiled.is_standalone else "its deployment needs them"
+            self.warn(f"Workflow {self.name} stores this machine's values of {', '.join(names)}, because {why}")
         for text in shown_values(code.bundle, self.compiled.tasks, self.compiled.children):
             self.warn(f"Workflow {self.name}: {text}")
         try:
@@ -133,12 +138,34 @@ class _Registration(Workflow):
             register_workflow(self, config, _CALL_SECONDS, put)
         except grpc.RpcError as error:
             if refusal_reason(error).code == "FROZEN_VARIABLE":
-                raise ExplainedRefusal(error, f"Workflow {self.name}: {error.details()}. {RETYPED_INPUT}") from error
+                advice = "Give the parameter a new name, or upgrade the servers"
+                raise ExplainedRefusal(error, f"Workflow {self.name}: {error.details()}. {advice}") from error
             if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
                 raise
             advice = "a server runs an earlier release. Deploy again after all servers are upgraded"
             if not self._keeps_earlier_release(config, advice):
                 raise DeploymentError(f"Workflow {self.name} cannot run yet, because {advice}") from error
+
+    def warn_if_untrusted(self, config: LHConfig, lacks_shared_key: bool) -> bool:
+        """Warns if the workers of the next release will not execute the latest version (03/E-2454); returns if it has.
+
+        `lacks_shared_key` says that the workers are unlikely to have the key of this process.
+        """
+        if self.compiled.code is None or not needs_worker(self.compiled.request):
+            return False
+        with ignoring(PERMISSION_DENIED, UNIMPLEMENTED):
+            workers = ExpectedWorkers(config, self.name, _CALL_SECONDS)
+            for latest in workers.versions[-1:]:
+                reason = workers.code_refusal(latest)
+                if reason is None and lacks_shared_key and not (workers.have_reported or latest.code.deployer):
+                    reason = "only a key in the home folder of this machine has signed it"
+                if reason is not None:
+                    self.warn(
+                        f"Workflow {self.name}: workers with changed code will not continue the runs of this version, "
+                        f"because {reason}. {workers.advice}"
+                    )
+                    return True
+        return False
 
     def is_outdated(self, config: LHConfig) -> bool:
         """Returns whether the version of a newer release is known to be in force."""
@@ -225,6 +252,17 @@ class Deployment:
         return {name: code.bundle for name, each in self._workflows.items() if (code := each.compiled.code)}
 
     @property
+    def own_codes(self) -> dict[str, OwnCode]:
+        """The same with the forms that earlier releases gave it."""
+        return {name: code for name, workflow in self._workflows.items() if (code := workflow.compiled.code)}
+
+    @property
+    def emitted_events(self) -> list[PutWorkflowEventDefRequest]:
+        """The requests that define the events which the workflows emit."""
+        requests = (request for workflow in self._workflows.values() for request in workflow.compiled.definitions)
+        return [request for request in requests if isinstance(request, PutWorkflowEventDefRequest)]
+
+    @property
     def package(self) -> str:
         """The top-level package of the last workflow."""
         return next((str(it.function.__module__).partition(".")[0] for it in reversed(self.workflows)), "")
@@ -256,8 +294,9 @@ class Deployment:
                 family += (it for child in each.compiled.children if (it := self._workflows[child.name]) not in family)
             called = [self.tasks[task.name].function for each in family for task in each.compiled.tasks]
             called += (each.definition.function for each in family[1:])
-            record_raised(code.bundle, workflow.compiled.exceptions, called, self.package)
-            record_live(code.bundle, self.package)
+            for form in code.forms:
+                record_raised(form.bundle, workflow.compiled.exceptions, called, self.package)
+                record_live(form.bundle, self.package)
 
     def _record_needed(self, workflow: _Registration) -> None:
         if (code := workflow.compiled.code) is not None:
@@ -275,22 +314,21 @@ class Deployment:
         built_in = BUILT_IN_STEPS if served else {}  # for the open runs of earlier releases
         return TaskFunctions(built_in | self._steps | tasks, dict.fromkeys(served, BUILT_IN_STEPS[BUILT_IN_TASK]))
 
-    def register(self, config: LHConfig, first: Sequence[str] = ()) -> None:
+    def register(self, config: LHConfig, replaced: Collection[str] = ()) -> None:
         """Registers everything. Unchanged definitions get no new version.
 
-        The tasks that the server is expected to refuse come `first`, so that nothing has changed by then (02/E-1543).
-        Raises CompileError, DeploymentError and grpc.RpcError.
+        The tasks in `replaced` may get another signature. Raises CompileError, DeploymentError and grpc.RpcError.
         """
         for workflow in self._workflows.values():
             workflow.check(config)
             self._record_raised(workflow)
             self._record_needed(workflow)
         is_current = not any(each.is_outdated(config) for each in self._workflows.values())
-        tasks = (self.tasks[name] for name in dict.fromkeys([*first, *self.tasks]))
-        for task in sorted(tasks, key=lambda task: not task.is_external):
+        had_key = bool(Trust.of(config, "").report().key_ids) if self._workflows else True
+        for task in sorted(self.tasks.values(), key=lambda task: not task.is_external):
             if task.is_external:
                 _check_external(task, config)
-            elif put_with_schemas(task, config, _CALL_SECONDS, self.release):
+            elif put_with_schemas(task, config, _CALL_SECONDS, self.release, task.name in replaced):
                 update_jobs(task, config)
             else:
                 is_current = False
@@ -299,6 +337,9 @@ class Deployment:
             for request in workflow.compiled.definitions:
                 _register_event_or_form(request, config, request.name in events)
             workflow.register(config)
+        for workflow in reversed(self._workflows.values()):
+            if workflow.warn_if_untrusted(config, not had_key and is_far_from_workers(config)):
+                break
         for limit in self.limits if is_current else ():
             rpc_on(config.channel(), "PutLimit")(limit.to_message(), timeout=_CALL_SECONDS)
 
@@ -316,13 +357,13 @@ def deploy(*definitions: AnyDefinition, config: LHConfig | None = None, check: b
     deployment, effective = Deployment(definitions), config or LHConfig()
     try:
         findings = deployment.check(effective, is_required=check)
-        if findings.retyped:
-            raise DeploymentError(" ".join(findings.retyped))
+        if findings.conflicts:
+            raise DeploymentError("\n".join(findings.conflicts))
         if check and findings.harms:
             raise DeploymentError(findings.refusal("deploy without `check=True`"))
         for each in findings.warnings:
             _log.warning("%s", each)
-        deployment.register(effective, findings.conflicting_tasks)
+        deployment.register(effective, findings.replaced_tasks)
     finally:
         if config is None:
             effective.close()

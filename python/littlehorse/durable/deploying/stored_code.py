@@ -1,29 +1,107 @@
-"""Stores the frozen code of a workflow with its version, and says which open runs its workers could not execute."""
+"""Stores the frozen code of a workflow with its version, and foresees which versions its workers will execute."""
 
 from __future__ import annotations
 
+import os
+
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
-from littlehorse.connection.admin.workflow_code_pb2 import PutWfSpecWithCodeRequest, WfSpecCode
+from littlehorse.connection.admin.workflow_code_pb2 import (
+    CodeSignature,
+    ListWfSpecCodeRequest,
+    ListWfSpecCodeResponse,
+    PutWfSpecWithCodeRequest,
+    WorkerTrust,
+)
+from littlehorse.connection.client_settings import CODE_KEY
+from littlehorse.connection.loopback import is_loopback
 from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.serving.trust import Trust
-from littlehorse.model import PutWfSpecRequest, WfSpec
+from littlehorse.model import PutWfSpecRequest, WfSpec, WfSpecId
+
+ListedVersion = ListWfSpecCodeResponse.Version
 
 
 def put_with_code(request: PutWfSpecRequest, bundle: Bundle, config: LHConfig, timeout: float | None) -> WfSpec:
     """Registers a resumable WfSpec with its signed code. Raises grpc.RpcError."""
     put = PutWfSpecWithCodeRequest(name=request.name, wf_spec=request, code={"bundle": bundle.to_bytes()})
     if (signature := Trust.of(config, request.name).sign_code(bundle.header)) is not None:
-        put.code.signatures.add(value=signature)
+        put.code.signatures.append(signature)
     stored: WfSpec = rpc_on(config.channel(), "PutWfSpecWithCode")(put, timeout=timeout)
     return stored
 
 
-def waiting_reason(trust: Trust, header: str, code: WfSpecCode | None) -> str | None:
-    """Returns why a worker of another version with these settings would not continue the runs of a version."""
-    if code is None:
-        return "it was registered without its code. Keep a worker of that version"
-    refusal = trust.refusal(header, code)
-    if refusal is None and trust.keys and all(trust.own_signatures(header, code)):
-        return "it is older than the key. Keep a worker of that version until each run has continued once with the key"
-    return refusal
+def is_far_from_workers(config: LHConfig) -> bool:
+    """Returns whether this process seems to deploy for workers on other machines, which lack its key file."""
+    return bool(os.environ.get("CI")) or not is_loopback(config.bootstrap_server)
+
+
+class ExpectedWorkers:
+    """The workers of a workflow, as their last report describes them (03/E-2451). Raises grpc.RpcError.
+
+    Without a report, or if they are said to `have_own_settings`, they are taken to have the settings of this process.
+    """
+
+    def __init__(self, config: LHConfig, workflow: str, timeout: float, have_own_settings: bool = False) -> None:
+        self._trust = Trust.of(config, workflow)
+        listed = rpc_on(config.channel(), "ListWfSpecCode")(ListWfSpecCodeRequest(name=workflow), timeout=timeout)
+        self.versions: list[ListedVersion] = list(listed.versions)
+        """The resumable versions, the oldest first."""
+        reports = self._reports(self.versions)
+        self.have_reported = bool(reports)
+        self._workers = reports[-1] if reports and not have_own_settings else self._trust.report()
+
+    @staticmethod
+    def _reports(versions: list[ListedVersion]) -> list[WorkerTrust]:
+        return [version.code.workers for version in versions if version.code.HasField("workers")]
+
+    @property
+    def have_code_key(self) -> bool:
+        """Whether they have LHC_CODE_KEY."""
+        return self._workers.has_code_key
+
+    @property
+    def advice(self) -> str:
+        """Says how to make them trust the stored versions."""
+        sign = f"`lh workflows sign {self._trust.workflow}`"
+        if not self.have_code_key:
+            return f"Give deployments and workers the same {CODE_KEY}, run {sign}, and restart the workers"
+        return f"With the {CODE_KEY} of the workers, run {sign}"
+
+    def find(self, id: WfSpecId) -> ListedVersion | None:
+        """Returns a version that has code."""
+        return next((version for version in self.versions if version.id == id and version.HasField("code")), None)
+
+    def _is_trusted(self, version: ListedVersion, signature: CodeSignature) -> bool:
+        signer = self._trust.signer_id(version.header, signature)
+        own_ids = self._trust.report().key_ids
+        if signer is None and not signature.key_id:  # an earlier release has made it, with a key that is not here
+            return any(key_id not in own_ids for key_id in self._workers.key_ids)
+        if signer is None and signature.key_id in own_ids:
+            return False
+        return (signer or signature.key_id) in self._workers.key_ids
+
+    def _trusted_signatures(self, version: ListedVersion) -> list[CodeSignature]:
+        return [signature for signature in version.code.signatures if self._is_trusted(version, signature)]
+
+    def code_refusal(self, version: ListedVersion, is_former_child: bool = False) -> str | None:
+        """Returns why workers with other code would not execute a version."""
+        if any(not signature.adopts_runs for signature in self._trusted_signatures(version)):
+            return None
+        if self.have_code_key:
+            return f"it is not signed with their {CODE_KEY}"
+        if version.code.deployer and not is_former_child:
+            return None
+        return f"they have no {CODE_KEY}, and no key of theirs has signed it"
+
+    def rows_refusal(self, version: ListedVersion) -> str | None:
+        """Returns why workers with other code may not load the states of a version's runs."""
+        signatures = self._trusted_signatures(version)
+        if not self.have_code_key or any(signature.adopts_runs for signature in signatures):
+            return None
+        reports = self._reports(self.versions[: self.versions.index(version) + 1])
+        # Workers that have started after the next deployment report there, so a report without a key may be their last.
+        were_keyless = bool(reports) and not reports[-1].has_code_key
+        if were_keyless or version.code.workers.were_keyless or all(signature.is_late for signature in signatures):
+            return f"its runs may be older than their {CODE_KEY}"
+        return None

@@ -11,14 +11,14 @@ import grpc
 
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
-from littlehorse.connection.admin.task_schema_pb2 import PutTaskDefWithSchemaRequest
+from littlehorse.connection.admin.task_schema_pb2 import PutTaskDefWithSchemaRequest, TaskDefSchema
 from littlehorse.connection.reads import UNIMPLEMENTED, ignoring
 from littlehorse.definitions.spec_extensions import stable_module_name
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.durable.deploying.job_workflow import stored_options
 from littlehorse.model import TaskDefId
 from littlehorse.values.schemas.comparison import Kind, differences
-from littlehorse.worker.task_registration import put_task_def
+from littlehorse.worker.task_registration import TaskDefDiffers, put_task_def
 
 _log = logging.getLogger("littlehorse.workflow")
 _UNKNOWN = (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.PERMISSION_DENIED)
@@ -31,10 +31,13 @@ def function_path(task: TaskDefinition[..., Any]) -> str:
     return f"{stable_module_name(str(task.__module__))}.{getattr(task, '__qualname__', task.name)}"
 
 
-def put_with_schemas(task: TaskDefinition[..., Any], config: LHConfig, timeout: float, release: int | None) -> bool:
+def put_with_schemas(
+    task: TaskDefinition[..., Any], config: LHConfig, timeout: float, release: int | None, may_replace: bool = False
+) -> bool:
     """Registers the TaskDef; without its schemas while a server runs an earlier release. Raises as `put_task_def`.
 
-    Returns False, and changes nothing, if a newer release of the program has registered it (02/E-1398).
+    Returns False, and changes nothing, if a newer release of the program has registered it (02/E-1398). With
+    `may_replace`, it replaces a TaskDef that has another signature (02/E-2440).
     """
     stored = stored_schemas(task.name, config, timeout)
     if release is not None and (in_force := stored.get("release", -1)) > release:
@@ -42,17 +45,28 @@ def put_with_schemas(task: TaskDefinition[..., Any], config: LHConfig, timeout: 
         return False
     known = {"function": function_path(task)} | ({} if release is None else {"release": release})
     known |= stored_options(task.declared_options)
-    schema = {"json": json.dumps(_with_earlier(task.schemas(), stored) | known)}
+    try:
+        _put(task, _with_earlier(task.schemas(), stored) | known, config, timeout, replaces=False)
+    except TaskDefDiffers:
+        if not may_replace:
+            raise
+        _put(task, task.schemas() | known, config, timeout, replaces=True)
+    return True
+
+
+def _put(
+    task: TaskDefinition[..., Any], schemas: Mapping[str, Any], config: LHConfig, timeout: float, replaces: bool
+) -> None:
+    schema = TaskDefSchema(json=json.dumps(schemas))
 
     def call(rpc: str, request: Any) -> Any:
         if rpc == "PutTaskDef":
-            put = PutTaskDefWithSchemaRequest(name=request.name, task_def=request, schema=schema)
+            put = PutTaskDefWithSchemaRequest(name=request.name, task_def=request, schema=schema, replaces=replaces)
             with ignoring(UNIMPLEMENTED):
                 return rpc_on(config.channel(), "PutTaskDefWithSchema")(put, timeout=timeout)
         return getattr(config.stub(), rpc)(request, timeout=timeout)
 
     put_task_def(call, task.implementation, task.name)
-    return True
 
 
 def function_id(stored: Mapping[str, Any]) -> str:

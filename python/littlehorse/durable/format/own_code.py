@@ -18,3 +18,14 @@ class OwnCode:
     variables: Mapping[Entry, tuple[Mapping[str, object], str]]
     """The namespace and the name of each live unit."""
     decimal_context: decimal.Context = field(default_factory=lambda: decimal.getcontext().copy())
+    earlier: "OwnCode | None" = None
+    """What earlier releases have compiled from the same source, if that differs (03/E-2481)."""
+
+    @property
+    def forms(self) -> list["OwnCode"]:
+        """Itself and the earlier one."""
+        return [self] if self.earlier is None else [self, self.earlier]
+
+    def form_with(self, code_digest: str) -> "OwnCode":
+        """Returns the earlier one if it has this digest, and otherwise itself."""
+        return next((form for form in self.forms if form.bundle.code_digest == code_digest), self)

@@ -15,6 +15,7 @@ from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.format.functions import FUNCTION_LINE
 from littlehorse.durable.format.trees import tree_of
 from littlehorse.durable.machine.operations import RECEIVE
+from littlehorse.durable.migration.new_handlers import NO_ADDITIONS, Additions, additions_before
 
 T = TypeVar("T")
 ENTRY = re.compile(r"\bu:\d+")
@@ -327,6 +328,7 @@ class Pairs:
             lambda is_new, it: it if it.name == "<lambda>" else place(is_new, it),
         )
         self.sites: dict[Site, Site] = {}
+        self._additions: dict[Site, Additions] = {}
         for before, after in self.functions.items():
             self.sites |= _paired(before.sites, after.sites, self._site_key)
 
@@ -361,7 +363,7 @@ class Pairs:
         handled = [sum(kind == "interrupted" for kind, _ in it.facts["handlers"]) for it in (site, new)]
         if handled[0] != handled[1]:
             return "the try statement around it has changed"
-        if events := self.new.handled_before(new) - self.old.handled_before(site):
+        if events := self._new_events(site) - {handler.event for handler in self.additions(site).handlers}:
             return f"it would lack the handler of {min(events)}, which is registered on an earlier line"
         if self.old.origin_of_key(site) != self.new.origin_of_key(new):  # 03/E-1544
             return "it would keep waiting with its old key, which the new version computes in another way"
@@ -377,6 +379,21 @@ class Pairs:
                         f"it would {'repeat' if min(ours) < min(theirs) else 'skip'} {node['target'] or node['kind']}"
                     )
         return ""
+
+    def _new_events(self, site: Site) -> set[str]:
+        return self.new.handled_before(self.sites[site]) - self.old.handled_before(site)
+
+    def additions(self, site: Site) -> Additions:
+        """Returns the handlers and their variables that a frame gets when it moves at an await."""
+        if site not in self._additions:
+            new = self.sites[site]
+            additions = NO_ADDITIONS
+            if events := self._new_events(site):
+                declared = (node for node in site.function.tree.body if isinstance(node, ast.Nonlocal))
+                known = {name for node in declared for name in node.names}
+                additions = additions_before(new.function.tree, new.pc, events, self.new.nodes, known)
+            self._additions[site] = additions
+        return self._additions[site]
 
     def _rebound(self, site: Site, new: Site) -> set[str]:
         """Returns the variables that have exchanged their statement with another one (03/E-1369)."""
@@ -405,8 +422,8 @@ class Pairs:
         return f"they would lack a value for {', '.join(sorted(lacking))}" if lacking else ""
 
     def newly_read(self, site: Site) -> set[str]:
-        """Returns the variables that only the new version may read after an await."""
-        return set(self.sites[site].facts["live"]) - set(site.facts["live"])
+        """Returns the variables that only the new version may read after an await, and that no addition assigns."""
+        return set(self.sites[site].facts["live"]) - set(site.facts["live"]) - self.additions(site).variables
 
 
 def _exchanged(old: Mapping[str, set[str]], new: Mapping[str, set[str]]) -> set[str]:

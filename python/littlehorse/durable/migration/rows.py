@@ -18,6 +18,8 @@ from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.futures import Future, Task
 from littlehorse.durable.machine.operations import TASK, Call, Definition, Operation
 from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.durable.migration.listeners import add_handlers
+from littlehorse.durable.migration.new_handlers import Additions
 from littlehorse.durable.migration.objects import (
     CannotMove,
     ClassChange,
@@ -60,6 +62,8 @@ def migrate(state: RunState, request: ActivationRequest, program: Program, has_p
         for number, copy in moved.heap.objects().items():
             translation.complete(originals[number], copy)
         moved.notes = state.notes
+        if translation.extended_frames:
+            add_handlers(moved, request, translation.extended_frames)
         moved.write()
         result = ActivationResult()
         moved.add_change(result)
@@ -150,6 +154,8 @@ class _Translation(Table):
         self._changes: dict[type, ClassChange] = {}
         self._sites: dict[int, Site] = {}
         """The awaits of the old version at which frames were, by the ids of those."""
+        self.extended_frames: list[tuple[Frame, Additions]] = []
+        """The frames of the new version that get handlers."""
         self._old_definitions, self._definitions = _definitions(self._old), _definitions(new)
         places = [(old.facts["place"], new.facts["place"]) for old, new in pairs.sites.items()]
         places += [(pairs.old.nodes[old]["place"], pairs.new.nodes[new]["place"]) for old, new in pairs.plan.items()]
@@ -202,6 +208,9 @@ class _Translation(Table):
         """Completes the copy of an object in the new version. Raises CannotMove if it means something else there."""
         if id(old) in self._sites:
             self._require_types(self._sites[id(old)], old, new)
+            additions = self._pairs.additions(self._sites[id(old)])
+            if additions.handlers:
+                self.extended_frames.append((new, additions))
         if isinstance(old, Future) and old.value is not None:  # a finished branch does not say what it has called
             for key in sorted(self._old_definitions.keys() & self._definitions.keys()):
                 before, after = self._old_definitions[key].result, self._definitions[key].result

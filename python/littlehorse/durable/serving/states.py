@@ -32,21 +32,23 @@ def state_for(
         return kept
     has_all_rows = request.changes and not request.HasField("older")
     if kept is not None and (may_read_rows or any(change.base == kept.id for change in request.changes)):
-        if (state := _build(version, read_changes(call, request, kept.id), kept)) is not None:
+        if (state := _build(call, version, read_changes(call, request, kept.id), kept)) is not None:
             return state
     elif kept is not None and not has_all_rows:
         RUNS.put(request.run_id, kept)
-    return _build(version, read_changes(call, request, b""), None) if may_read_rows or has_all_rows else None
+    return _build(call, version, read_changes(call, request, b""), None) if may_read_rows or has_all_rows else None
 
 
-def _build(version: Version, changes: list[StateChange], kept: RunState | None) -> RunState | None:
+def _build(
+    call: ActivationCall, version: Version, changes: list[StateChange], kept: RunState | None
+) -> RunState | None:
     """Loads a whole state with its changes, or applies changes to the kept state. Returns None if they do not apply."""
     trust = version.trust
     signers = {trust.remove_signature(version.program.bundle.code_digest, change) for change in changes}
-    if trust.keys and None in signers and not version.has_own_code:
+    if trust.keys and None in signers and not version.accepts_unsigned_rows(call):
         raise CannotExecute(
-            f"The run has another version than this worker, and its state is not signed with {CODE_KEY}. Let a "
-            f"worker of its version continue it with that key, or add the earlier key: {CODE_KEY}=NEW,OLD"
+            f"The run has another version than this worker, and its state is not signed with {CODE_KEY}. Accept it "
+            f"with `lh workflows sign {trust.workflow}`, or add the earlier key: {CODE_KEY}=NEW,OLD"
         )
     try:
         if kept is not None and changes[0].base:

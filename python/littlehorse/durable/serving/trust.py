@@ -14,11 +14,15 @@ from pathlib import Path
 
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.workflow_activation_pb2 import StateChange
-from littlehorse.connection.admin.workflow_code_pb2 import WfSpecCode
+from littlehorse.connection.admin.workflow_code_pb2 import CodeSignature, WfSpecCode, WorkerTrust
 from littlehorse.connection.client_settings import CODE_KEY
 
 KEY_FILE = "littlehorse.code-key"
 """The key of one user, in the user's configuration folder. A deployment without LHC_CODE_KEY creates it."""
+
+_CODE, _RUNS = "code", "runs"
+"""What a signature of a version vouches for."""
+_KEY_ID_BYTES = 8
 
 _SIGNED = b"s"
 """First byte of signed rows. The signature follows, and then the rows."""
@@ -43,28 +47,51 @@ class Trust:
     def _signature(self, key: str, *subject: str, rows: bytes = b"") -> bytes:
         return hmac.digest(key.encode(), json.dumps([self.tenant, self.workflow, *subject]).encode() + rows, "sha256")
 
-    def sign_code(self, header: str) -> bytes | None:
-        """Returns the signature of the digests in a header; None if there is no key, and none can be created."""
-        keys = self.keys or _user_keys() or _create_user_key()
-        return self._signature(keys[0], "code", header) if keys else None
+    @property
+    def _accepted_keys(self) -> tuple[str, ...]:
+        return self.keys or _user_keys()
 
-    def own_signatures(self, header: str, code: WfSpecCode) -> list[bool]:
-        """Returns for each signature of a known key whether the version has got it late."""
-        expected = [self._signature(key, "code", header) for key in self.keys or _user_keys()]
-        return [it.is_late for it in code.signatures if any(hmac.compare_digest(it.value, own) for own in expected)]
+    def report(self) -> WorkerTrust:
+        """Returns what a worker with these keys tells deployments (03/E-2451)."""
+        return WorkerTrust(has_code_key=bool(self.keys), key_ids=map(_key_id, self._accepted_keys))
+
+    def sign_code(self, header: str) -> CodeSignature | None:
+        """Returns the signature of the digests in a header; None if there is no key, and none can be created."""
+        keys = self._accepted_keys or _create_user_key()
+        if not keys:
+            return None
+        return CodeSignature(value=self._signature(keys[0], _CODE, header), key_id=_key_id(keys[0]))
+
+    def adopt_runs(self, header: str) -> CodeSignature:
+        """Returns the signature by which workers accept the unsigned rows of a version's runs (03/E-2453)."""
+        key = self.keys[0]
+        return CodeSignature(value=self._signature(key, _RUNS, header), key_id=_key_id(key), adopts_runs=True)
+
+    def signer_id(self, header: str, signature: CodeSignature) -> bytes | None:
+        """Returns the id of the known key that has made a signature, if any."""
+        subject = _RUNS if signature.adopts_runs else _CODE
+        for key in self._accepted_keys:
+            if hmac.compare_digest(signature.value, self._signature(key, subject, header)):
+                return _key_id(key)
+        return None
+
+    def has_signed(self, header: str, code: WfSpecCode, *, runs: bool = False) -> bool:
+        """Returns whether a known key has signed the code of a version, or has adopted its `runs`."""
+        fitting = (signature for signature in code.signatures if signature.adopts_runs == runs)
+        return any(self.signer_id(header, signature) for signature in fitting)
 
     def refusal(self, header: str, code: WfSpecCode) -> str | None:
-        """Returns why a worker of another version must not execute this code, and what to set; None if it may."""
-        if self.own_signatures(header, code) or (code.deployer and not self.keys):
+        """Returns why a worker of another version must not execute this code, and what to do; None if it may."""
+        if self.has_signed(header, code) or (code.deployer and not self.keys):
             return None
         if self.keys:
             return (
-                f"its code is not signed with {CODE_KEY}. Keep a worker of that version, or add the key that it was "
-                f"deployed with: {CODE_KEY}=NEW,OLD"
+                f"its code is not signed with {CODE_KEY}. Review and sign it with `lh workflows sign {self.workflow}`, "
+                f"or add the key that it was deployed with: {CODE_KEY}=NEW,OLD"
             )
         return (
             f"its code is neither signed with ~/.config/{KEY_FILE} nor deployed by a principal with the right "
-            f"`code`. Keep a worker of that version, and give deployments and workers the same {CODE_KEY}"
+            f"`code`. Give deployments and workers the same {CODE_KEY}, and run `lh workflows sign {self.workflow}`"
         )
 
     def _rows_signature(self, key: str, digest: str, change: StateChange, rows: bytes) -> bytes:
@@ -87,6 +114,10 @@ class Trust:
             if hmac.compare_digest(signature, self._rows_signature(key, digest, change, rows)):
                 return key
         return None
+
+
+def _key_id(key: str) -> bytes:
+    return hmac.digest(key.encode(), b"key id", "sha256")[:_KEY_ID_BYTES]
 
 
 def _key_file() -> Path:

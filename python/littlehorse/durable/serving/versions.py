@@ -11,6 +11,7 @@ from littlehorse.durable.activation.live import older_functions
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.format.bundle import LIVE_PARAMETERS, Bundle, digests_in
 from littlehorse.durable.format.own_code import OwnCode
+from littlehorse.durable.serving.stored_values import warn_of_other_values
 from littlehorse.durable.serving.trust import Trust
 from littlehorse.model.object_id_pb2 import WfSpecId
 from littlehorse.worker.calling.activations import ActivationCall, CannotExecute
@@ -33,9 +34,18 @@ class Version:
     trust: Trust
     has_own_code: bool
     """Whether it has the code that this process has compiled. Its computed constants may differ."""
+    header: str
     last_used: float = 0
+    has_adopted_runs: bool = False
     resumed_nodes: set[str | None] = field(default_factory=set)
     """The nodes at which the workflow function was in the states that had to be loaded."""
+
+    def accepts_unsigned_rows(self, call: ActivationCall) -> bool:
+        """Returns whether a worker with a key may load rows that no key of its own has signed (03/E-1126, E-2453)."""
+        if not (self.has_own_code or self.has_adopted_runs):  # an operator may have signed the version by now
+            code = call.rpc("GetWfSpecCode", call.delivered.source.wf_spec_id)
+            self.has_adopted_runs = self.trust.has_signed(self.header, code, runs=True)
+        return self.has_own_code or self.has_adopted_runs
 
 
 class Versions:
@@ -44,6 +54,7 @@ class Versions:
     def __init__(self, own: OwnCode) -> None:
         self._own = own
         self.own_header = own.bundle.header
+        self.workflow = own.bundle.code["workflow"]
         self._versions: dict[_Key, Version] = {}
         self._loading = threading.Lock()
 
@@ -62,29 +73,31 @@ class Versions:
     def _load(self, call: ActivationCall, id: WfSpecId, key: _Key) -> Version:
         tenant, keys, workflow, header = key
         trust = Trust(tenant, workflow, keys)
-        own = self._own.bundle
+        form = self._own.form_with(digests_in(header)[0])
+        own = form.bundle
+        number = f"version {id.major_version}.{id.revision} of {workflow}"
         code = None if digests_in(header) == digests_in(own.header) else call.rpc("GetWfSpecCode", id)
         with self._loading:
             if key in self._versions:
                 return self._versions[key]
             try:
-                program = Program(own if code is None else self._bundle(trust, header, code), self._own)
+                program = Program(own if code is None else self._bundle(trust, header, code, own), form)
             except CannotExecute as error:
-                number = f"version {id.major_version}.{id.revision} of {workflow}"
                 raise CannotExecute(f"This worker cannot execute {number}: {error}", is_of_version=True) from error
+            if code is not None and workflow == self.workflow:
+                warn_of_other_values(number, program.bundle, self._own)
             now = time.monotonic()
-            version = Version(program, trust, program.bundle.code_digest == own.code_digest, now)
+            version = Version(program, trust, program.bundle.code_digest == own.code_digest, header, now)
             recent = [item for item in self._versions.items() if item[1].last_used > now - UNUSED_SECONDS]
             recent.sort(key=lambda item: item[1].last_used, reverse=True)
             self._versions = dict(recent[: VERSIONS_MAX - 1]) | {key: version}  # other threads read it without the lock
             return version
 
-    def _bundle(self, trust: Trust, header: str, code: WfSpecCode) -> Bundle:
+    def _bundle(self, trust: Trust, header: str, code: WfSpecCode, own: Bundle) -> Bundle:
         """Returns the stored code. Of a version with the worker's own code, it takes only the computed constants."""
-        own = self._own.bundle
         digests = digests_in(header)
         has_own_code = digests[0] == own.code_digest
-        if trust.workflow != own.code["workflow"]:
+        if trust.workflow != self.workflow:
             code.deployer = ""  # of a former child, only a signature shows that it was part of this program
         # Constants decide what code does, such as the account of a payout. So a key must have signed them too.
         if (trust.keys or not has_own_code) and (refusal := trust.refusal(header, code)):

@@ -18,6 +18,7 @@ from littlehorse.durable.migration.rows import migrate, refusal
 from littlehorse.durable.serving.early import EarlyActivation, Previews
 from littlehorse.durable.serving.states import keep, state_for
 from littlehorse.durable.serving.transfer import report_of
+from littlehorse.durable.serving.trust_report import report_trust
 from littlehorse.durable.serving.versions import Version, Versions
 from littlehorse.values.passing.conditions import has_own_code
 from littlehorse.worker.attempt import RunningAttempt
@@ -25,6 +26,7 @@ from littlehorse.worker.calling.activations import ActivationCall, ActivationHos
 from littlehorse.worker.calling.traits import TaskTraits, set_traits
 
 if TYPE_CHECKING:
+    from littlehorse.config import LHConfig
     from littlehorse.durable.definitions import WorkflowDefinition
 
 
@@ -55,6 +57,10 @@ class Activations:
         result = self.activate(call, version, state, request)
         self._previews.on_activated(request, state.id)
         return report_of(call, result)
+
+    async def on_start(self, config: LHConfig) -> None:
+        """See `ActivationFunction`."""
+        await report_trust(config, self.versions.workflow)
 
     def preview(
         self, host: ActivationHost, delivered: DeliveredTask, attempt: RunningAttempt

@@ -57,6 +57,8 @@ class Difference(NamedTuple):
     text: str
     is_misread: bool = False
     """Whether it is REFUSED because a value would pass the reader's schema, and mean something else there."""
+    new_choice: str | int | None = None
+    """If it is REFUSED only because the writer has a further choice: the value of that."""
 
     def sentence(self, whole: str, writer: str, reader: str) -> str:
         """Describes it with names for the whole value, which may be empty, and for the two sides."""
@@ -261,13 +263,22 @@ class Comparison:
         members = list(members_of(writer, self.writer))
         if writer.get(WRAPPED) != reader.get(WRAPPED) and not any(map(_is_any, members)):
             return [Difference(Kind.REFUSED, (), "is a union on one side only, which has another form")]
-        found = list(dict.fromkeys(it for each in members for it in self.counterpart(each, accepted)[1]))
+        found = list(dict.fromkeys(it for each in members for it in self._of_alternative(each, members, accepted)))
         if resolved(reader, self.reader).get(UNCHECKED):  # its code may convert what its type does not allow
             found = [
                 it._replace(kind=Kind.UNTYPED) if it.kind is Kind.REFUSED and not it.is_misread else it for it in found
             ]
         found += () if reader.get(AS_SENT) else self._mistaken_records(members, accepted)
         return [*found, *_misread_members(_member_names(writer, self.writer), _member_names(reader, self.reader))]
+
+    def _of_alternative(self, member: Schema, members: list[Schema], accepted: list[Schema]) -> list[Difference]:
+        """Returns the differences of one of the writer's alternatives, which are the `members`."""
+        found = self.counterpart(member, accepted)[1]
+        choice = member.get("const")
+        known = [other for other in accepted if type(other.get("const")) is type(choice)]
+        if type(choice) in (str, int) and known and all(other in members for other in known):
+            return [difference._replace(new_choice=choice) for difference in found]
+        return found
 
     def _mistaken_records(self, members: list[Schema], accepted: list[Schema]) -> Iterator[Difference]:
         """Yields the records of a union that the reader may take for another class (04/E-1407).

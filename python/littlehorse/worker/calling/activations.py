@@ -182,3 +182,6 @@ class ActivationFunction(Protocol):
         self, host: ActivationHost, delivered: DeliveredTask, attempt: RunningAttempt
     ) -> ActivationPreview | None:
         """Registers the activation that would follow an attempt, unless it has another version than the worker."""
+
+    async def on_start(self, config: LHConfig) -> None:
+        """Is called once the worker has found its TaskDef."""

@@ -26,6 +26,12 @@ def result_differences(function: Mapping[str, Any], caller: Mapping[str, Any]) -
     return [] if caller["result"].get("type") == "null" else differences(function["result"], caller["result"])
 
 
+def is_optional_parameter(difference: Difference, inputs: Schema) -> bool:
+    """Returns whether a difference is a parameter that has a default in the caller's `inputs`, and no counterpart."""
+    is_parameter = difference.kind is Kind.DROPPED and len(difference.path) == 1
+    return is_parameter and difference.path[0] not in inputs.get("required", ())
+
+
 class Caller:
     """The schemas of a caller, compared with those of the worker."""
 
@@ -35,14 +41,16 @@ class Caller:
         self._is_exact = "function" not in expected
         inputs = differences(expected["inputs"], own["inputs"])
         result = result_differences(own, expected) if self._is_exact else []
-        self._unfit = [each for each in inputs if each.kind in (Kind.REFUSED, Kind.DROPPED)]
+        lost = [each for each in inputs if each.kind in (Kind.REFUSED, Kind.DROPPED)]
+        # `TaskArguments` decides on these by their values: it accepts the default.
+        self._unfit = [each for each in lost if not is_optional_parameter(each, expected["inputs"])]
         earlier = (each for it in expected.get("earlier", ()) for each in differences(it, own["inputs"]))
         self._cut_from_jobs = [each for each in earlier if each.kind is Kind.DROPPED]  # 04/E-1405
         # The default of a field that an older function lacks is no answer: `flagged=False` would pass a payment.
         self._misread = [
             each.sentence("result", "the worker", "the run")
             for each in result
-            if each.kind in (Kind.REFUSED, Kind.DEFAULTED)
+            if each.kind in (Kind.REFUSED, Kind.DEFAULTED) and each.new_choice is None  # 03/E-2460
         ]
         self._misread += _lacking(expected.get("raised", {}))
         if unclear := [name for name in own["unclear"] if name in expected["inputs"]["properties"]]:

@@ -136,6 +136,9 @@ class ActivationWorker(RetryingWorker):
         if not self.is_needed and task_def is not None:
             self.registered.clear()
             self.is_needed = True
+        activations = traits_of(self._callable).activations
+        if task_def is not None and activations is not None:
+            await activations.on_start(self._config)
         return task_def
 
     async def _on_waiting(self, problem: str, code: grpc.StatusCode) -> None:

@@ -108,7 +108,8 @@ def _python_table(old: WfSpec, migration: Migration) -> Table:
         )
     later = "(runs do not move here)" if is_resumable(old) else "(runs move when they reach the next step)"
     table.rows += [[step, later] for step in migration.unmatched]
-    table.rows += [["(new)", f"{step} (runs that are past it do not execute it)"] for step in migration.added]
+    passed = "runs that are past it do not execute it" + (", except in a handler" if is_resumable(old) else "")
+    table.rows += [["(new)", f"{step} ({passed})"] for step in migration.added]
     return table
 
 

@@ -164,7 +164,8 @@ def _import_and_deploy(connection: Connection, arguments: argparse.Namespace) ->
     module = import_program(arguments.source)
     if arguments.deploy:
         try:
-            deployed = deploy_module(connection, arguments.source, module, has_workers=True)
+            is_dev = DEV_ADDRESSES in os.environ
+            deployed = deploy_module(connection, arguments.source, module, has_workers=True, is_dev=is_dev)
         except grpc.RpcError as error:  # a change of the file may correct it
             raise CliError(explain(error, connection.settings.address)) from error
         if DEV_ADDRESSES not in os.environ:

@@ -20,5 +20,7 @@ name from the workflow function on, and decides for each object how a later work
 | `classes.py` | decides whether the statement of a class can be executed again |
 | `live.py` | finds the classes that live code can reach |
 | `origins.py` | decides whether a global is a constant, is computed at import, or changes |
+| `settings.py` | finds the computed constants that should be the worker's instead |
 | `sources.py` | reads the source of the project |
+| `installed.py`, `shared_packages.py` | decide which modules belong to it |
 """

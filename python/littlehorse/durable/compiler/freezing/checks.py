@@ -124,7 +124,10 @@ class Checks(Lookup):
         if (is_own and not self._table.is_live(entry)) or entry in self._table.definitions:
             return
         why = "has a decorator from a package" if is_own and function is value else "is not deployed with the workflow"
-        self._refuse(f"{ast.unparse(callee)} {why}, so a run cannot wait for it: use it in a task", operand)
+        advice = "use it in a task"
+        if not is_own:
+            advice += ". If it only awaits what a workflow can, name its package in @workflow(packages=...)"
+        self._refuse(f"{ast.unparse(callee)} {why}, so a run cannot wait for it: {advice}", operand)
 
     def _is_chosen_from_module(self, callee: ast.expr) -> bool:
         """Returns whether a callee is `getattr(module, ...)` for a module of the project."""

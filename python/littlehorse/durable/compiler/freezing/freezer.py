@@ -27,6 +27,7 @@ from littlehorse.durable.compiler.freezing.methods import Methods
 from littlehorse.durable.compiler.freezing.origins import Global, Origin
 from littlehorse.durable.compiler.freezing.references import References
 from littlehorse.durable.compiler.freezing.review import review
+from littlehorse.durable.compiler.freezing.shared_packages import shared_package_of
 from littlehorse.durable.compiler.freezing.sources import Module, Namespace, Project, attribute, globals_of
 from littlehorse.durable.compiler.freezing.unit_table import Revisions, UnitTable
 from littlehorse.durable.compiler.freezing.units import Cells, Unit, import_places, name_defaults
@@ -120,6 +121,8 @@ class Freezer(UnitTable):
             return unit
         if id(value) in self._known:
             return self._known[id(value)]
+        if package := shared_package_of(value, self.project):
+            self.revisions.shared_packages.add(package)
         unit = Unit(value, variable=variable, is_needed=is_needed)
         if user is not None:
             unit.origin = Origin.LITERAL if _is_literal_in_closure(value, variable, user) else user.origin
@@ -137,9 +140,14 @@ class Freezer(UnitTable):
 
     def _origin(self, unit: Unit) -> Origin:
         """Returns the origin of a new unit. Without a variable of a module, it has that of its user."""
-        if unit.variable is None or isinstance(unit.variable.namespace, Cells):
+        if unit.variable is None:
             return unit.origin
-        if self.origins.defining(unit.variable).key in self.revisions.changing_variables:
+        key = self.origins.defining(unit.variable).key
+        if key in self.revisions.settings:
+            return Origin.CHANGING
+        if isinstance(unit.variable.namespace, Cells):
+            return unit.origin
+        if key in self.revisions.changing_variables:
             return Origin.CHANGING
         return self.origins.of(unit.variable)
 

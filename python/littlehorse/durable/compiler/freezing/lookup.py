@@ -12,6 +12,7 @@ import inspect
 from types import ModuleType
 from typing import NamedTuple
 
+from littlehorse.durable.compiler.freezing.constants import holds_coroutines
 from littlehorse.durable.compiler.freezing.methods import Methods
 from littlehorse.durable.compiler.freezing.origins import Global, Origin, is_record_class
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
@@ -153,7 +154,8 @@ class Lookup(ScopedTransformer):
                 return Binding(name, value, None, is_substituted or isinstance(value, DEFINITION_CLASSES))
             is_frozen = self._table.project.has_module(owner.__name__) or owner.__name__.startswith("asyncio")
             return Binding(name, value, Global(vars(owner), attribute), is_substituted or is_frozen)
-        if self._is_computed_field(outer, attribute):  # the other fields may be secrets
+        if outer.variable is not None and self._is_computed_field(outer, attribute):  # the others may be secrets
+            self._table.computed_records.setdefault(id(vars(owner)), outer.variable)
             return Binding(name, vars(owner)[attribute], Global(vars(owner), attribute), replaces_path=True)
         return None
 
@@ -164,7 +166,10 @@ class Lookup(ScopedTransformer):
             return False
         if attribute not in getattr(outer.value, "__dict__", ()) or self._coroutine is None:
             return False
-        return outer.variable is not None and self._table.origins.of(outer.variable) is Origin.COMPUTED
+        if outer.variable is None or self._table.origins.of(outer.variable) is not Origin.COMPUTED:
+            return False
+        is_live = self._table.origins.defining(outer.variable).key in self._table.revisions.settings
+        return not is_live or holds_coroutines(outer.value)
 
     def _execute_imports(self, function: NamedFunction) -> None:
         """Executes the imports of a function now if they bring something that is frozen, or that a run would store."""

@@ -22,7 +22,7 @@ from littlehorse.durable.compiler.freezing.sources import Namespace, Path, Proje
 from littlehorse.durable.compiler.syntax.names import Function
 from littlehorse.durable.compiler.syntax.trees import children, path_of, walk
 
-_PURE_MODULES = frozenset((
+PURE_MODULES = frozenset((
     "abc", "annotated_types", "attr", "attrs", "builtins", "collections", "dataclasses", "datetime", "decimal", "enum",
     "fractions", "functools", "json", "math", "operator", "pydantic", "re", "string", "textwrap", "types", "typing",
     "typing_extensions", "uuid", "zoneinfo",
@@ -118,14 +118,20 @@ def is_record_class(cls: object) -> bool:
     """Returns whether the instances of a class are data by declaration. Settings are not."""
     if not isinstance(cls, type) or not any(hasattr(cls, mark) for mark in _RECORD_MARKS):
         return False
-    return not any(base.__name__ == "BaseSettings" for base in cls.__mro__)
+    return not is_settings(cls)
+
+
+def is_settings(cls: type) -> bool:
+    """Returns whether the instances of a class read the environment by themselves."""
+    return any(base.__name__ == "BaseSettings" for base in cls.__mro__)
 
 
 class Origins:
     """The origins of the variables of a project."""
 
-    def __init__(self, project: Project) -> None:
+    def __init__(self, project: Project, pure_modules: frozenset[str] = PURE_MODULES) -> None:
         self._project = project
+        self._pure_modules = pure_modules
         self._visited: set[tuple[VariableKey, bool]] = set()
 
     def statements(self, variable: Global) -> list[ast.stmt]:
@@ -184,7 +190,7 @@ class Origins:
             return True
         self._visited.add((variable.key, is_used))
         if self._project.is_foreign(variable.namespace):
-            is_pure = variable.module.partition(".")[0] in _PURE_MODULES and variable.name not in _VARYING
+            is_pure = variable.module.partition(".")[0] in self._pure_modules and variable.name not in _VARYING
             return is_pure or (callable(variable.value) and not is_used)
         is_code = type(variable.value) is ModuleType or self._is_definition(variable)
         if is_code and not is_used:

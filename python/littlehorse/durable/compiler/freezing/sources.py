@@ -6,14 +6,12 @@ import ast
 import functools
 import importlib.util
 import linecache
-import os
-import site
 import sys
-import sysconfig
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from types import FunctionType
 from typing import NamedTuple, TypeGuard
 
+from littlehorse.durable.compiler.freezing.installed import installed_with, is_in_library_folder
 from littlehorse.durable.compiler.syntax.names import Function, first_line, imported_name
 from littlehorse.durable.compiler.syntax.trees import children, path_of, walk
 
@@ -28,8 +26,6 @@ _MUTATORS = frozenset((
     "add", "append", "appendleft", "clear", "discard", "extend", "insert", "pop", "popitem", "popleft", "remove",
     "reverse", "setdefault", "sort", "update", "put", "put_nowait",
 ))  # fmt: skip
-_FOLDERS = (os.path.dirname(os.__file__), sysconfig.get_path("stdlib"), *site.getsitepackages())
-_INSTALLED = ("<frozen", *(folder + os.sep for folder in _FOLDERS))
 
 
 class Module:
@@ -162,18 +158,34 @@ _parsed = functools.lru_cache(maxsize=256)(Module)
 
 
 class Project:
-    """The modules that are frozen with a workflow: those of its top-level package, and all that are not installed."""
+    """The modules that are frozen with a workflow: those of its top-level package, and all that are not installed.
 
-    def __init__(self, package: str) -> None:
+    So are the installed packages that are `shared`. One that `goes_by_folders` decides as earlier releases did: it has
+    no shared packages, and takes only the usual folders for those of installed ones.
+    """
+
+    def __init__(self, package: str, shared: Collection[str] = (), goes_by_folders: bool = False) -> None:
         self._package = package
+        self._shared = shared
+        self.goes_by_folders = goes_by_folders
+        self.differs_from_folders = False
+        """Whether it has answered otherwise than one that goes by folders."""
         self._modules: dict[str, Module | None] = {}
 
     def _has(self, module: str, file: str | None) -> bool:
         top = module.partition(".")[0]
         if file is None or top == "littlehorse":
             return module.startswith(LIBRARY)
-        is_installed = file.startswith(_INSTALLED) or f"-packages{os.sep}" in file
-        return top == self._package or not is_installed
+        by_folder = top == self._package or not is_in_library_folder(file)
+        if self.goes_by_folders or top == self._package:
+            return by_folder
+        is_own = top in self._shared or (by_folder and not self._is_other_distribution(top, file))
+        self.differs_from_folders |= is_own != by_folder
+        return is_own
+
+    def _is_other_distribution(self, package: str, file: str) -> bool:
+        distribution = installed_with(package, file)
+        return bool(distribution) and self._package not in distribution
 
     def has_module(self, name: str) -> bool:
         """Returns whether a module is one of these. It need not have been imported."""

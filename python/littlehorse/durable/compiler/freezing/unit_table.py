@@ -30,6 +30,10 @@ class Revisions:
     """The variables that another module changes."""
     reads_annotations: bool = False
     """Whether the code reads the annotations of functions, which are otherwise left out."""
+    shared_packages: set[str] = field(default_factory=set)
+    """The installed packages that are frozen like the program's own. With a further one, all revisions are void."""
+    settings: frozenset[VariableKey] = frozenset()
+    """The computed variables that stay live although a coroutine reads them."""
 
     def count(self) -> int:
         """Returns a number that grows with each revision."""
@@ -49,6 +53,8 @@ class UnitTable(abc.ABC):
         self.namespaces: list[StoredNamespace] = []
         self.definitions: dict[Entry, AnyDefinition] = {}
         """The tasks and child workflows."""
+        self.computed_records: dict[int, Global] = {}
+        """The variables of the records of which single fields are frozen, by the ids of their `__dict__`."""
         self._known: dict[Hashable, Unit] = {}
         """The units by the ids of their objects, or by other keys where an id would depend on the interpreter."""
         self._live_variables: dict[tuple[str, str], VariableKey] = {}

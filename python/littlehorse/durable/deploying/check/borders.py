@@ -13,7 +13,7 @@ from littlehorse.model import PutWfSpecRequest, WfSpec
 from littlehorse.runs.versions import Version
 from littlehorse.values.converter.json_schema import ALIASES, OWN_DEFAULTS, Schema
 from littlehorse.values.schemas.comparison import Difference, Kind, differences
-from littlehorse.worker.calling.expected_schemas import result_differences
+from littlehorse.worker.calling.expected_schemas import is_optional_parameter, result_differences
 
 Schemas = Mapping[str, Any]
 
@@ -87,15 +87,19 @@ def task_problems(
     defaulted: Mapping[str, str],
     keeps_default: Callable[[Path, list[Path]], bool] = lambda *_: False,
     renames_result: bool = True,
+    is_harmless: Callable[[Difference], bool] = lambda _: False,
 ) -> Iterator[Problem]:
     """Yields what goes wrong if a function with `new` schemas serves a caller that has `expected` ones.
 
     A worker `renames_result` fields only for a version that has schemas. `keeps_default` returns whether a field of
-    the result has its default, given the fields of the inputs that have theirs.
+    the result has its default, given the fields of the inputs that have theirs. `is_harmless` excuses a parameter that
+    is dropped, or a new choice in the result.
     """
     inputs, result = differences(expected["inputs"], new["inputs"]), result_differences(new, expected)
     unfit = (each for each in inputs if each.kind not in (Kind.DEFAULTED, Kind.RENAMED))
     misread = (it for it in result if it.kind is not Kind.DROPPED and not (renames_result and it.kind is Kind.RENAMED))
+    unfit = (each for each in unfit if not (is_optional_parameter(each, expected["inputs"]) and is_harmless(each)))
+    misread = (each for each in misread if each.new_choice is None or not is_harmless(each))
     texts = [each.sentence("", "the run", "the new code") for each in unfit]
     texts += (each.sentence("result", "the new code", "the run") for each in misread)
     yield from (Problem(f"task {name}", text, _OF_TASK) for text in texts)

@@ -5,10 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-RETYPED_INPUT = (
-    "A required parameter keeps its type in all versions of a workflow, with or without open runs: give the parameter "
-    "or the workflow a new name"
-)
 OF_LOST_FIELD = (
     "The task may set that field. Deploy the field first, move the open runs with --migrate, and let the task set it "
     "afterwards; or use --force if the default is right for these runs"
@@ -46,16 +42,14 @@ class Findings:
     harms: list[Harm] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     conflicts: list[str] = field(default_factory=list)
-    """The changes to TaskDefs and to inputs of workflows that the server will refuse, whether or not runs are open."""
-    conflicting_tasks: list[str] = field(default_factory=list)
-    """The names of those TaskDefs."""
-    retyped: list[str] = field(default_factory=list)
-    """Those of them that concern workflows, of which the server would learn only after their children."""
+    """The changes to signatures of tasks that are still needed. Not even a forced deployment makes them."""
+    replaced_tasks: list[str] = field(default_factory=list)
+    """The names of the tasks whose signature changes, and whose old one nothing needs (02/E-2440)."""
 
     @property
     def warnings(self) -> list[Harm | str]:
-        """What a deployment logs. The server's error names only the first of the conflicts."""
-        return [*self.harms, *self.notes, *self.conflicts[1:]]
+        """What a deployment logs."""
+        return [*self.harms, *self.notes]
 
     def refusal(self, override: str) -> str:
         """Returns the lines of an error. `override` says how to deploy in spite of the harms."""

@@ -183,8 +183,8 @@ class ProgramNames:
         loaded = _namespaces(module)
         return (module, name) in self._live or not loaded or any(name in each for each in loaded)
 
-    def problems(self, bundle: Bundle, defaulted: Mapping[str, str]) -> Iterator[Problem]:
-        """Yields what a version needs, and this process lacks. It does not pass on the `defaulted` fields."""
+    def exception_problems(self, bundle: Bundle, defaulted: Mapping[str, str]) -> Iterator[Problem]:
+        """Yields what a version needs of exceptions, and this process lacks. It does not pass on `defaulted` fields."""
         for name in bundle.lines.get(_RAISED, ()):
             if not self._has_exception(name):
                 text = "no class has this name any more, so the run would not catch its successor"
@@ -197,6 +197,9 @@ class ProgramNames:
                 yield from (Problem(subject, *each) for each in _class_problems(cls, **relied_on))
                 lost = () if issubclass(cls, BaseException) else _lost_fields(cls, relied_on["attributes"], defaulted)
                 yield from (Problem(subject, *each) for each in lost)
+
+    def live_problems(self, bundle: Bundle) -> Iterator[Problem]:
+        """Yields the live variables and functions that a version needs, and this process lacks."""
         for path, parameters in bundle.lines.get(LIVE_PARAMETERS, {}).items():  # 03/E-1397
             module, _, name = path.rpartition(".")
             for signature in (signature_of(each.get(name)) for each in _namespaces(module)):

@@ -1,0 +1,24 @@
+# Deploys your program, and runs its workers beside the server of compose.yaml. Create the key once, and keep it:
+#   echo "LHC_CODE_KEY=$(openssl rand -hex 32)" >> deploy/.env
+# Then, for each release: docker compose -f deploy/compose-workers.yaml up --detach
+# Replace the image, which contains your program and this package, and the module `shop`. Add the LHC_ settings with
+# which they log in to deploy/.env. The server must never get the key ("Stored code" in SECURITY.md).
+name: shop
+services:
+  deploy: &program
+    image: registry.example.com/shop
+    command: [lh, deploy, shop]
+    network_mode: host
+    env_file: .env
+    environment:
+      LHC_API_HOST: 127.0.0.1
+      LHC_CODE_KEY: ${LHC_CODE_KEY:?create it as the top of this file says}
+  workers:
+    <<: *program
+    command: [lh, work, shop]
+    # They do not start if the release would harm open runs.
+    depends_on:
+      deploy:
+        condition: service_completed_successfully
+    restart: unless-stopped
+    stop_grace_period: 90s

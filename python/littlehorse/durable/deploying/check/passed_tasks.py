@@ -1,0 +1,44 @@
+"""Finds the tasks that no open run of a version can call any more, from the stored counts of threads (03/E-2455)."""
+
+from __future__ import annotations
+
+from littlehorse.durable.format.bundle import Bundle
+from littlehorse.durable.format.nodes import CHILD, TASK
+from littlehorse.durable.migration import pairs
+from littlehorse.durable.migration.blocks import Blocks
+from littlehorse.runs.versions import Version
+
+
+def remaining_calls(version: Version, bundle: Bundle) -> set[str] | None:
+    """Returns the tasks and children that the open runs may still call; None if that may be any of them.
+
+    Only a call that the workflow function awaits directly counts as passed. Any other one may belong to a branch that
+    has no thread at the moment.
+    """
+    main_step = bundle.code["main_step"]
+    if version.failed_runs or version.schedules or version.parents or main_step is None:
+        return None
+    step = pairs.Version(bundle).functions[main_step]
+    nodes = bundle.code["nodes"]
+    sites = [site for site in step.sites if site.is_operation]
+    threads = {site: sum(version.threads[name] for name in _node_names(site, bundle)) for site in sites}
+    if sum(threads.values()) != version.open_runs:  # some wait elsewhere, or for an activation
+        return None
+    blocks = Blocks(step.tree)
+    ahead = set[int]()
+    for site in (site for site, count in threads.items() if count):
+        handlers = [block for _, block in site.facts["handlers"]]
+        if None in handlers:  # a running handler continues wherever it has interrupted the function
+            return None
+        for block in (site.pc, *handlers):
+            ahead |= blocks.starting_with(block)
+    passed = {name for site in sites if site.pc not in ahead for name in _node_names(site, bundle)}
+    calls = (node for name, node in nodes.items() if node["kind"] in (TASK, CHILD) and name not in passed)
+    return {node["target"] or "" for node in calls}
+
+
+def _node_names(site: pairs.Site, bundle: Bundle) -> set[str]:
+    """Returns the nodes of the operation that an await calls directly."""
+    nodes = bundle.code["nodes"]
+    own = [name for name in site.nodes if nodes[name]["place"] == nodes[site.nodes[0]]["place"]]
+    return {*own, *(nodes[name]["awaited"] for name in own)} if len(own) == len(site.nodes) else set()
