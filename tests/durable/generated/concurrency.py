@@ -17,6 +17,14 @@ from tests.durable.generated.tree import NUMBER, STATEMENT, Node, block, clause,
 
 RACING = "~"
 
+_ALERT = "        await note(lane, -3, 'alert')\n"
+_WRAP = "        raise SoldOut(str(error)) from error\n"
+_PASS_ON = "        raise\n"
+_REACTIONS = (_PASS_ON, _PASS_ON, _PASS_ON, _ALERT + _PASS_ON, _WRAP, _ALERT + _WRAP)
+"""What a helper may do with an outage."""
+_CLEANUP = "    finally:\n        await note(lane, -4, 'cleanup')\n"
+_CLEANUP_SHARE = 0.25
+
 
 class Concurrency:
     """The source of the concurrent statements of one program."""
@@ -27,7 +35,7 @@ class Concurrency:
         self._draw = draw
         self._make = expressions
         self._statements = statements
-        self._passing = "    except ConnectionAbortedError:\n        raise\n" if passes_outages else ""
+        self._passes_outages = passes_outages
         self.definitions: list[Node] = []
         """The helpers that the statements so far need."""
         self.rules: list[Rule] = [
@@ -56,12 +64,16 @@ class Concurrency:
         parameters = "".join(f", p{n}: {TYPES[kind].annotation}" for n, kind in enumerate(function.parameters))
         arguments = "".join(f", p{n}" for n in range(len(function.parameters)))
         result = TYPES[function.result]
+        passing = cleanup = ""
+        if self._passes_outages:
+            passing = f"    except ConnectionAbortedError as error:\n{self._draw.choice(_REACTIONS)}"
+            cleanup = _CLEANUP if self._draw.random() < _CLEANUP_SHARE else ""
         self.definitions.append(
             clause(
                 f"async def {guarded.name}(lane: str{parameters}) -> {result.annotation}:\n"
-                f"    try:\n        return await {function.name}(lane{arguments})\n{self._passing}"
+                f"    try:\n        return await {function.name}(lane{arguments})\n{passing}"
                 f"    except Exception as error:\n        await note(lane, -1, str(error))\n"
-                f"        return {result.literals[0]}\n\n"
+                f"        return {result.literals[0]}\n{cleanup}\n"
             )
         )
         return guarded

@@ -43,7 +43,7 @@ _PUT_TASK = "littlehorse.durable.deploying.deployment.put_with_schemas"
 Check = Callable[[Program, Any, dict[str, Any], AsyncClient], Awaitable[Finding]]
 
 
-def _deployment(workflow: Any) -> Deployment:
+def deployment_of(workflow: Any) -> Deployment:
     """Compiles a workflow. One with an odd number gets no shortcuts."""
     with mock.patch.object(shortcuts, "IS_ENABLED", int(workflow.__name__.removeprefix("main_")) % 2 == 0):
         return Deployment([workflow])
@@ -85,7 +85,7 @@ async def compare(
         workflows = [getattr(module, f"main_{number}") for number in numbers]
         for index, workflow in enumerate(workflows):
             try:
-                (deployment := _deployment(workflow)).register(config)
+                (deployment := deployment_of(workflow)).register(config)
                 functions.update(deployment.task_functions())
             except Exception as error:
                 findings[index] = comparison.finding_of(programs[index], error)
@@ -171,7 +171,7 @@ async def _serve(file: Path) -> None:
     functions: dict[str, Callable[..., Any]] = {}
     for name, workflow in vars(importlib.import_module(file.stem)).items():
         with suppress(Exception):  # the parent reports a program that cannot be compiled
-            functions.update(_deployment(workflow).task_functions() if name.startswith("main_") else {})
+            functions.update(deployment_of(workflow).task_functions() if name.startswith("main_") else {})
     async with Workers({name: it for name, it in functions.items() if _is_activation(name)}, LHConfig()):
         await asyncio.Future()
 

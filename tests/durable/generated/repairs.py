@@ -1,7 +1,9 @@
 """Fails a random call of a program on a real server, and repairs the run in a random way.
 
 The run must then have the ending and the effects that CPython has without the failure, unless the rescue is refused
-and names an operation that the handling of the failure has started. After a rerun, no rescue is accepted.
+and names an operation that the handling of the failure has started. After a rerun, no rescue is accepted. Most refused
+rescues are then forced, which `forced.py` judges. Some rescues move the run to an edited version, and some failed runs
+are cancelled with their cleanup instead.
 
 A rescue also retries a call that has failed by itself, if that has ended the run or a child (03/E-1202). CPython has no
 counterpart of such an execution, so it is only counted.
@@ -13,6 +15,7 @@ import asyncio
 import contextlib
 import os
 import random
+import re
 import sys
 import time
 from collections import Counter
@@ -28,20 +31,29 @@ from littlehorse.cli.command_table import build_parser
 from littlehorse.cli.main import main as lh
 from littlehorse.client import AsyncClient, AsyncRun, ClientError, Conflict, RunFailed
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.admin_pb2 import RescuePlan
+from littlehorse.connection.admin.admin_pb2 import RescuePlan, WfRunHistory
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.model import NodeRun, WfRunId
+from littlehorse.runs.story.rescue_target import plan_in
 from littlehorse.runs.story.run_data import fetch_program, list_node_runs
 from littlehorse.web.in_process import serve
 from tests.dashboard.conftest import Browser
 from tests.durable.generated import comparison
 from tests.durable.generated.comparison import Calls, Finding, Verdict
+from tests.durable.generated.forced import ForcedCalls, lengths_of_lanes, retries_own_failure
 from tests.durable.generated.library import CALLS, OUTAGE
-from tests.durable.generated.on_server import RUN_SECONDS_MAX, observe
+from tests.durable.generated.on_server import RUN_SECONDS_MAX, deployment_of, observe
 from tests.durable.generated.programs import Program
+from tests.durable.generated.tree import NUMBER
 
 RERUN_SHARE = 0.15
 """Share of the failed runs that are rerun, after which no rescue may be accepted."""
+CLEANUP_SHARE = 0.5
+"""Share of the failed runs with pending `finally` blocks that are cancelled."""
+MIGRATED_SHARE = 0.3
+"""Share of the first rescues that use a new version."""
+FORCED_SHARE = 0.9
+"""Share of the refused rescues that are forced if they can be."""
 SEVERAL_SHARE = 0.5
 """Share of the outages in a branch that also reach other branches."""
 UNDISTURBED_SECONDS_MAX = 10
@@ -64,6 +76,10 @@ class _Failure:
     draw: random.Random
     events: list[list[str]]
     is_in_branch: bool
+    lane: str
+    deploy_edit: Callable[[], None]
+    lengths: dict[str, int] | None = None
+    """The lengths of its lanes when its rescue was forced."""
 
 
 class Operator:
@@ -115,26 +131,55 @@ class Operator:
             del calls[1:]
         with _outages(lane := new_lane(), calls) as events:
             run = await client.start(flow, lane, *eval(inputs, names), key=lane)
-            failure = _Failure(run, partial(client.run, of=flow), draw, events, is_in_branch=bool(calls[0][0]))
+            edit = partial(self._deploy_edit, program, flow)
+            failure = _Failure(run, partial(client.run, of=flow), draw, events, bool(calls[0][0]), lane, edit)
             verdict, details = await self._repair(failure)
         ending = failure.run.result(timeout=RUN_SECONDS_MAX) if verdict is Verdict.EQUAL else asyncio.sleep(0)
         if expected != (found := await observe(lane, ending)) and verdict is Verdict.EQUAL:
-            if _retries_own_failure(lane, expected[1], found[1]):
-                self.counts["with another failure retried"] += 1
-                return Finding(program, Verdict.HANDLED)
-            verdict, details = Verdict.DIFFERENT, comparison.difference(expected, found)[1]
+            verdict, details = self._judge(failure, dict(calls), expected, found)
         return Finding(program, verdict, "repair", f"with ({inputs}), after outages at {calls}: {details}")
+
+    def _judge(
+        self, failure: _Failure, outages: dict[str, int], expected: tuple[str, Calls], found: tuple[str, Calls]
+    ) -> tuple[Verdict, str]:
+        """Judges an execution that differs from that of CPython."""
+        details = comparison.difference(expected, found)[1]
+        if failure.lengths is not None:
+            calls = ForcedCalls(expected[1], found[1], failure.lengths, outages)
+            if expected[0] == found[0] and not calls.fault():
+                return Verdict.EQUAL, ""
+            if calls.has_shifted_failures or retries_own_failure(failure.lane, found[1], failure.lengths):
+                self.counts["forced with other failures"] += 1
+                return Verdict.HANDLED, ""
+            details = f"forced: {calls.fault() or details}"
+        if _retries_own_failure(failure.lane, expected[1], found[1]):
+            self.counts["with another failure retried"] += 1
+            return Verdict.HANDLED, ""
+        return Verdict.DIFFERENT, details
+
+    def _deploy_edit(self, program: Program, flow: Any) -> None:
+        """Deploys a version whose function has a further statement, and behaves in the same way."""
+        source = str(program.tree).replace(NUMBER, flow.__name__.removeprefix("main_"))
+        edited = re.sub(rf"(async def {flow.__name__}\(.*\n)", r"\1    int()\n", source)
+        with comparison.imported(edited) as module:
+            deployment_of(getattr(module, flow.__name__)).register(self._config)
 
     async def _repair(self, failure: _Failure) -> tuple[Verdict, str]:
         """Repairs a run after each outage. Returns EQUAL if it must now equal CPython."""
         run, draw, rescues = failure.run, failure.draw, 0
         while rescues < len(failure.events) and await _fails_by_outage(run):
-            plan = await self._plan(run)
+            history = await self._history(run)
+            plan = plan_in(history)
+            if plan is None:  # it has raised a business exception, and done too much before
+                return Verdict.HANDLED, ""
+            if history.pending_cleanup and draw.random() < CLEANUP_SHARE:
+                return await self._cancel(failure)
             is_in_child = plan.origin_wf_run_id != run.wf_run_id
             self.counts.update({"in a child": is_in_child, "in a branch": failure.is_in_branch, "again": rescues > 0})
             is_read = plan.refusal or failure.is_in_branch
             nodes = await asyncio.to_thread(self._nodes, run.wf_run_id) if is_read else []
-            if plan.refusal and not await asyncio.to_thread(self._names_handling, plan, nodes, failure):
+            has_steps = history.rescue.refusal
+            if has_steps and not await asyncio.to_thread(self._names_handling, history.rescue, nodes, failure):
                 return Verdict.DIFFERENT, plan.refusal
             if not rescues and draw.random() < RERUN_SHARE and (rerun := await self._rerun(run, draw)):
                 self.counts["rerun"] += 1
@@ -145,17 +190,56 @@ class Operator:
                 # A rerun is asked to repeat a whole child. It neither undoes handlers nor ends other outages.
                 is_exact = not (is_in_child or plan.refusal or len(failure.events) > 1)
                 return Verdict.EQUAL if is_exact else Verdict.HANDLED, ""
-            if await self._rescue(run, draw) == bool(plan.refusal):
+            migrates = not rescues and draw.random() < MIGRATED_SHARE
+            if migrates:
+                failure.deploy_edit()
+            status = await run.status()
+            if await self._rescue(run, draw, migrate=migrates) == bool(plan.refusal):
                 return Verdict.DIFFERENT, f"the rescue contradicts the plan: {plan}"
             self.counts[result := "refused" if plan.refusal else "rescued"] += 1
             self.counts[f"{result} with a cancelled child"] += any(map(_is_cancelled_child, nodes))
-            if plan.refusal:
-                return Verdict.HANDLED if await run.status() == "ERROR" else Verdict.DIFFERENT, "after a refusal"
+            if plan.refusal and await run.status() != status:
+                return Verdict.DIFFERENT, "after a refusal"
+            if plan.refusal and not await self._force(failure, history, migrates):
+                return Verdict.HANDLED, ""
             rescues += 1
             for events in failure.events:
                 del events[1:]
         self.counts.update({"caught": not rescues, "with several": len(failure.events) > 1})
         return Verdict.EQUAL if rescues else Verdict.HANDLED, ""
+
+    async def _force(self, failure: _Failure, history: WfRunHistory, migrates: bool) -> bool:
+        """Forces a rescue that was refused, and returns whether it has."""
+        is_offered = history.HasField("forced_rescue") and not history.forced_rescue.refusal
+        self.counts["refused, and cannot be forced"] += not is_offered
+        if not is_offered or failure.lengths is not None or failure.draw.random() >= FORCED_SHARE:
+            return False
+        failure.lengths = lengths_of_lanes(failure.lane)
+        if not await self._rescue(failure.run, failure.draw, force=True, migrate=migrates):
+            raise Conflict(f"the forced rescue contradicts its plan: {history.forced_rescue}")
+        self.counts["forced"] += 1
+        return True
+
+    async def _cancel(self, failure: _Failure) -> tuple[Verdict, str]:
+        """Cancels a failed run with its cleanup. It must end as cancelled, and begin nothing but cleanup."""
+        run = failure.run
+        earlier = {node.id.SerializeToString() for node in await asyncio.to_thread(self._nodes, run.wf_run_id)}
+        if failure.draw.random() < 0.5:
+            await asyncio.to_thread(lh, ["runs", "cancel", run.id, "--cleanup", "-o", "json"])
+        else:
+            await run.cancel(cleanup=True)
+        try:
+            ending = repr(await run.result(timeout=RUN_SECONDS_MAX))
+        except RunFailed as error:
+            ending = error.name
+        nodes = await asyncio.to_thread(self._nodes, run.wf_run_id)
+        new = [node for node in nodes if node.id.SerializeToString() not in earlier and node.HasField("task")]
+        work = [node for node in new if "@" not in node.node_name]
+        self.counts.update({"cancelled": True, "cancelled with cleanup": bool(work)})
+        others = [node.node_name for node in work if not await asyncio.to_thread(self._is_cleanup, node)]
+        if ending != "cancelled" or others:
+            return Verdict.DIFFERENT, f"after its cancellation, the run has begun {others}, and ended with {ending}"
+        return Verdict.HANDLED, ""
 
     def _nodes(self, id: WfRunId) -> list[NodeRun]:
         """Returns the NodeRuns of a run and of the runs below it."""
@@ -197,20 +281,33 @@ class Operator:
             )
         )
 
-    async def _plan(self, run: AsyncRun[Any]) -> RescuePlan:
-        plan: RescuePlan = (await asyncio.to_thread(self._call, "GetWfRunHistory", run.wf_run_id)).rescue
-        return plan
+    async def _history(self, run: AsyncRun[Any]) -> WfRunHistory:
+        history: WfRunHistory = await asyncio.to_thread(self._call, "GetWfRunHistory", run.wf_run_id)
+        return history
 
-    async def _rescue(self, run: AsyncRun[Any], draw: random.Random) -> bool:
-        """Returns whether the rescue was accepted."""
+    async def _rescue(
+        self, run: AsyncRun[Any], draw: random.Random, force: bool = False, migrate: bool = False
+    ) -> bool:
+        """Returns whether the rescue was accepted. A run that cannot move is rescued on its own version."""
+        before = await asyncio.to_thread(self._call, "GetWfRun", run.wf_run_id)
         if (way := draw.choice(("client", "lh", "page"))) == "lh":
-            return await asyncio.to_thread(lh, ["runs", "rescue", run.id, "-o", "json"]) == 0
-        if way == "page":
-            return await self._press("RescueThreadRun", {"wfRunId": {"id": run.id}})
-        with contextlib.suppress(Conflict):
-            await run.rescue()
-            return True
-        return False
+            flags = ["--force"] * force + ["--migrate"] * migrate
+            is_accepted = await asyncio.to_thread(lh, ["runs", "rescue", run.id, *flags, "-o", "json"]) == 0
+        elif way == "page":
+            request = {"wfRunId": {"id": run.id}, "force": force, "migrate": migrate}
+            is_accepted = await self._press("RescueThreadRun", request)
+        else:
+            is_accepted = False
+            with contextlib.suppress(Conflict):
+                await run.rescue(force=force, migrate=migrate)
+                is_accepted = True
+        if not migrate:
+            return is_accepted
+        after = await asyncio.to_thread(self._call, "GetWfRun", run.wf_run_id)
+        if not is_accepted and (after.status, after.end_time) == (before.status, before.end_time):
+            return await self._rescue(run, draw, force)
+        self.counts["migrated" if is_accepted else "not migrated"] += 1
+        return True
 
     async def _rerun(self, run: AsyncRun[Any], draw: random.Random) -> str:
         """Reruns from the failed step, and returns the id of the new run; nothing if that was refused."""
@@ -227,7 +324,7 @@ class Operator:
         else:
             with contextlib.suppress(Conflict):  # a child run may not have ended
                 await run.rerun(f"{thread}:{position}")
-        return (await self._plan(run)).rerun.id
+        return (await self._history(run)).taken_over_by.id
 
     async def _press(self, rpc: str, request: dict[str, Any]) -> bool:
         return (await asyncio.to_thread(self._browser.change, rpc, request)).status == 200
@@ -256,7 +353,7 @@ async def _fails_by_outage(run: AsyncRun[Any]) -> bool:
     try:
         await run.result(timeout=RUN_SECONDS_MAX)
     except RunFailed as error:
-        return OUTAGE in error.traceback and await run.status() == "ERROR"
+        return OUTAGE in error.traceback
     return False
 
 

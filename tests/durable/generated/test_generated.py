@@ -59,9 +59,7 @@ def test_a_repaired_run_does_what_cpython_does_without_the_failure() -> None:
 
 @pytest.mark.slow
 def test_a_rescue_that_loses_its_step_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(
-        "littlehorse.client.asynchronous.run.planned_request", lambda plan, _: planned_request(plan, True)
-    )
+    monkeypatch.setattr("littlehorse.client.repairs.planned_request", lambda plan, _: planned_request(plan, True))
     monkeypatch.setattr("tests.durable.generated.repairs.TRIES", 1)
     assert faults(on_new_server([generate(seed, may_race=False, is_repaired=True) for seed in range(8)], repairs=True))
 

@@ -52,6 +52,10 @@ class Release:
     increment: int = 1
     step_type: str = "int"
     has_option: bool = False
+    has_spare: bool = False
+    """Whether `make` has an optional parameter, which no call passes."""
+    has_reason: bool = False
+    """Whether `risky` has a further required parameter."""
     child_returns_list: bool = False
     removed: set[str] = field(default_factory=set)
 
@@ -74,13 +78,13 @@ class Release:
         values = ", ".join(f"{it.name}={10 + int(it.name[1])}" for it in self.fields if it.is_set)
         option = ", option: int = 0" * self.has_option
         tasks = {
-            "make": (f") -> {order}", f"return {order}({values})"),
+            "make": (f"{', spare: int = 0' * self.has_spare}) -> {order}", f"return {order}({values})"),
             "change": (
                 f", order: {order}) -> {order}",
                 f"return replace(order, {first}=order.{first} + {self.increment})",
             ),
             "show": (f", order: {order}{option}) -> str", f"return str([int(getattr(order, it)) for it in {names}])"),
-            "risky": (") -> str", f"raise {self.error}_#('no')"),
+            "risky": (f"{', reason: str' * self.has_reason}) -> str", f"raise {self.error}_#('no')"),
             "rate": (") -> Rate_#", f"return Rate_#({self.members[-1]!r})"),
         }
         lines = ["class Rate_#(Enum):", *(f"    {each.upper()} = {each!r}" for each in self.members)]
@@ -104,7 +108,7 @@ class Release:
             "change": f"order = await change_#(run, {at}, order)",
             "show": f"out.append(await show_#(run, {at}, order{', 1' * self.has_option}))",
             "read": f"out.append(str(int(order.{self.fields[at % len(self.fields)].name})))",
-            "risky": f"try:\n    await risky_#(run, {at})\n{catching}",
+            "risky": f"try:\n    await risky_#(run, {at}{', run' * self.has_reason})\n{catching}",
             "rate": f"out.append((await rate_#(run, {at})).value)",
             "child": f"out.append(str((await child_#()){'[0]' * self.child_returns_list} + 1))",
             "fee": "out.append(str(fee_#(100)))",
@@ -139,13 +143,15 @@ EDITS: dict[str, tuple[bool, tuple[str, ...], Callable[[Release, random.Random],
     "moved exception": (True, (), _setting(is_error_moved=True)),
     "child": (True, (), _setting(child_returns_list=True)),
     "exception alias": (True, (), _setting(error="Refused", has_error_alias=True)),
+    "enum member": (True, (), _setting(members="abc")),
+    "rolled back parameter": (True, (), _setting(has_spare=False)),
     "exception name": (False, ("risky",), _setting(error="Refused")),
     "optional field with a value": (False, ("make", "change", "show"), lambda it, _: it.fields.append(Field("f8", 80))),
     "required field": (False, ("change", "show"), lambda it, _: it.fields.append(Field("f9", None))),
     "field name": (False, TASKS[:3], lambda it, choose: _rename_field(it, choose, False)),
     "removed field": (False, TASKS[:3], lambda it, _: it.fields.pop(1)),
     "wider field": (False, ("make", "change"), lambda it, _: setattr(it.fields[0], "type", "float")),
-    "enum member": (False, ("rate",), _setting(members="abc")),
+    "required parameter": (False, ("risky",), _setting(has_reason=True)),
     "removed task": (False, ("risky",), _setting(removed={"risky"})),
 }
 """Whether an edit is harmless, else the tasks through which it can harm, and its function."""
@@ -177,6 +183,7 @@ class Case:
         fields = [Field(f"f{at}", choose.choice((None, at))) for at in range(choose.randint(2, 3))]
         old = Release(seed, steps, {*steps, *choose.sample(TASKS, choose.random() < 0.2)}, fields)
         new, edits = copy.deepcopy(old), choose.sample(list(EDITS), choose.randint(1, 2))
+        old.has_spare = "rolled back parameter" in edits
         for name in edits:
             EDITS[name][2](new, choose)
         held = choose.choice([it for it in steps if it in TASKS] or [""]) * (choose.random() < 0.4)
