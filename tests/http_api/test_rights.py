@@ -59,6 +59,7 @@ def test_rights_and_tenants_apply(locked: tuple[ServerProcess, Callers, Provider
         problem(api.get(f"/runs/{run}", headers=as_caller("shop", "limited")), 404)
         problem(api.get(f"/runs/{run}/follow", headers=as_caller("guest")), 403)
         problem(api.post(f"/runs/{run}/cancel", headers=as_caller("reader")), 403)
+        problem(api.post(f"/runs/{run}/rescue", headers=as_caller("reader")), 403)
         assert ok(api.get(f"/runs/{run}", headers=as_caller("reader")))["status"] == "COMPLETED"
         for headers in ({}, as_caller("expired"), {"Authorization": "Basic c2hvcA=="}):
             for response in (api.post(START, headers=headers), api.get("/openapi.json", headers=headers)):

@@ -139,7 +139,7 @@ def test_a_run_does_not_move_past_a_new_handler(version: Version, client: Client
     version("listen()", WAIT, call("a"), definitions=f"def listen() -> None:\n{textwrap.indent(handler, '    ')}")
     with pytest.raises(Conflict, match="it would lack the handler of note"):
         run.migrate()
-    version(handler, WAIT, call("a"))
+    version("if True:", textwrap.indent(handler, "    "), WAIT, call("a"))
     with pytest.raises(Conflict, match="it would lack the handler of note"):
         run.migrate()
     version(WAIT, handler, call("b"))

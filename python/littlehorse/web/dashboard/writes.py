@@ -10,11 +10,13 @@ from google.protobuf import json_format
 from google.protobuf.json_format import MessageToDict
 from google.protobuf.struct_pb2 import Struct
 
+from littlehorse.client.errors import Conflict
+from littlehorse.client.repairs import execute_rescue, put_plans_of_failed_runs
 from littlehorse.connection.admin.client import request_class
 from littlehorse.connection.admin.struct_form import InvalidStruct, from_struct, to_struct
-from littlehorse.model import RescueThreadRunRequest, WfSpec
+from littlehorse.model import STR, TIMESTAMP, RescueThreadRunRequest, VariableDef, VariableValue, WfSpec
 from littlehorse.runs.fallback.names import node_title
-from littlehorse.runs.story.rescue_target import planned_request, refusal_of_request, rescue_further, rescue_plan
+from littlehorse.runs.story.rescue_target import planned_request, refusal_of_request, rescue_plan
 from littlehorse.web.dashboard.forms import FORMS, FormInput, changed_values, switch_view
 from littlehorse.web.dashboard.graph import inputs_of
 from littlehorse.web.dashboard.query import Query
@@ -71,22 +73,32 @@ def write(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:
         return as_json(MessageToDict(to_struct(reply)))
     if rpc not in RPCS:
         raise RequestError(404, "not found", f"The dashboard cannot call {rpc[:50]!r}.")
+    if rpc == "RescueThreadRun":
+        return as_json(MessageToDict(_rescue(client, body, user)))
     request = _parse(body, request_class(rpc)())
     logger.info("%s asks for %s of %s", user, rpc, _object_of(request))
-    reply = _rescue(client, request) if rpc == "RescueThreadRun" else client.call(rpc, request)
-    return as_json(MessageToDict(reply))
+    return as_json(MessageToDict(client.call(rpc, request)))
 
 
-def _rescue(client: ServerClient, request: RescueThreadRunRequest) -> Any:
-    """Refuses a rescue that would not be exact, and redirects a retry to the child run in which the failure began."""
-    plan = rescue_plan(client.call, request.wf_run_id)
-    if refusal := refusal_of_request(plan, request):
+def _rescue(client: ServerClient, body: bytes, user: str) -> Any:
+    """Refuses a rescue that would not be exact, and redirects a retry to the child run in which the failure began.
+
+    Beside the fields of the contract's request, the body may have `force` and `migrate`.
+    """
+    fields = MessageToDict(_parse(body, Struct()))
+    force = fields.pop("force", False) is True
+    migrate = fields.pop("migrate", False) is True
+    request = _parse(json.dumps(fields).encode(), RescueThreadRunRequest())
+    logger.info("%s asks for RescueThreadRun of %s", user, _object_of(request))
+    plan = rescue_plan(client.call, request.wf_run_id, force=force)
+    if not force and (refusal := refusal_of_request(plan, request)):
         raise RequestError(409, "FAILED_PRECONDITION", refusal)
-    is_redirected = not request.skip_current_node and plan.wf_run_id != request.wf_run_id
-    reply = client.call("RescueThreadRun", planned_request(plan, skips=False) if is_redirected else request)
-    if not request.skip_current_node:
-        rescue_further(client.call, plan)
-    return reply
+    if not request.skip_current_node and plan.wf_run_id != request.wf_run_id:
+        request = planned_request(plan, skips=False)
+    try:
+        return execute_rescue(client.call, plan, request, force=force, migrate=migrate)
+    except Conflict as error:
+        raise RequestError(409, "FAILED_PRECONDITION", error.message) from error
 
 
 def submit(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:
@@ -112,6 +124,7 @@ def submit(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:
 def repair_of(client: ServerClient, body: bytes) -> Struct:
     """Converts `does`, `skips` and `filter`, which has the fields of a list of runs, to a CreateRepair request.
 
+    It may also have `migrates`, `force`, `cleanup`, and a form `task`.
     `rerun` also has the `step` to begin with, and other values as the fields of a `FormInput`.
     Alternatively, `runs` has the ids of selected runs, and `workflow` their workflow if they have only one.
     """
@@ -138,15 +151,36 @@ def repair_of(client: ServerClient, body: bytes) -> Struct:
             "search": {name: value for name, value in search.items() if name != "status"},
         }
     )
-    if arguments.get("does") == "cancel":
+    request.update({choice: True for choice in ("migrates", "force", "cleanup") if arguments.get(choice) is True})
+    if "task" in arguments:
+        request.update({"task": _task_filter(client, arguments["task"]), "previews": True})
+    if arguments.get("migrates") is True:
+        put_plans_of_failed_runs(client.call, query.text("workflow"))  # the repair reports the runs that lack one
+    if arguments.get("does") == "cancel" or search.get("status") == "EXCEPTION":
         request.update({"search": search})
     if arguments.get("does") == "rerun":
         spec = chosen_version(client, query.text("workflow"), query.text("version"))
         declared = (variable.var_def for variable in inputs_of(spec))
         values = changed_values(client, declared, FormInput.from_json(arguments))
         variables = {name: MessageToDict(value) for name, value in values.items()}
-        request.update({"search": search, "step": _step_name(spec, str(arguments.get("step"))), "variables": variables})
+        request.update({"search": search, "variables": variables})
+        if arguments.get("step") or "task" not in arguments:
+            request.update({"step": _step_name(spec, str(arguments.get("step")))})
     return request
+
+
+def _task_filter(client: ServerClient, form: object) -> dict[str, Any]:
+    """Converts the fields `name`, `since`, `until` and `where` of a `FormInput` to those of a TaskFilter."""
+    types = {"name": STR, "since": TIMESTAMP, "until": TIMESTAMP, "where": STR}
+    declared = (VariableDef(name=name, type_def={"primitive_type": kind}) for name, kind in types.items())
+    values = changed_values(client, declared, FormInput.from_json(form if isinstance(form, dict) else {}))
+    name, since, until, where = (values.get(field, VariableValue()) for field in types)
+    return {
+        "name": name.str,
+        "since_ms": since.utc_timestamp.ToMilliseconds(),
+        "until_ms": until.utc_timestamp.ToMilliseconds(),
+        "where": [where.str] if where.str else [],
+    }
 
 
 def _step_name(spec: WfSpec, node: str) -> str:

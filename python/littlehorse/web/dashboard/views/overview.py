@@ -148,6 +148,7 @@ def cause_row(found: FailureCount) -> dict[str, Any]:
         "text": to_json_value(found.last_message, LIST_TEXT_MAX),
         "cause": found.cause,
         "causeId": found.cause_id,
+        "wrapsError": found.wraps_error,
         "count": found.runs,
         "first": found.first_ms,
         "last": found.last_ms,

@@ -4,15 +4,21 @@ from __future__ import annotations
 
 from typing import Any
 
-from littlehorse.connection.admin.admin_pb2 import GetRepairRequest, ListRepairsRequest, ListRepairsResponse, Repair
+from littlehorse.connection.admin.admin_pb2 import (
+    GetRepairRequest,
+    ListRepairsRequest,
+    ListRepairsResponse,
+    Repair,
+    RepairPreview,
+)
 from littlehorse.connection.admin.repair_outcome import is_incomplete
-from littlehorse.model import ERROR, SearchWfRunRequest
+from littlehorse.model import ERROR, EXCEPTION, SearchWfRunRequest
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.story.outcome import outcome_of
-from littlehorse.runs.story.rescue_target import rescue_plan
 from littlehorse.web.dashboard.gaps import first_of
 from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value
 from littlehorse.web.dashboard.query import Query
+from littlehorse.web.dashboard.rescue_choices import rescue_choices
 from littlehorse.web.dashboard.response import RequestError
 from littlehorse.web.dashboard.run_pages import ListedRun, fetch_pages
 from littlehorse.web.dashboard.server_client import ServerClient
@@ -65,8 +71,13 @@ def view_plan(client: ServerClient, query: Query) -> dict[str, Any]:
         if examined >= LOOKED_AT_MAX:
             break
     rows = [run.row() for run in found[:MOST]]
-    refusal = rescue_plan(client.call, found[0].found.wf_run.id).refusal if found and is_failed else ""
-    return {"count": len(found), "isMore": bool(page.bookmark), "rows": rows, "refusal": refusal}
+    may_be_rescued = found and search.status in (ERROR, EXCEPTION)
+    choices = rescue_choices(client.call, found[0].found.wf_run) if may_be_rescued else None
+    ways = choices.to_json() if choices else {"refusal": "", "canForce": False, "isOutdated": False}
+    if choices and not ways["isOutdated"]:  # the oldest run is the most likely to have an earlier version
+        oldest = rescue_choices(client.call, found[-1].found.wf_run)
+        ways["isOutdated"] = oldest is not None and oldest.to_json()["isOutdated"]
+    return {"count": len(found), "isMore": bool(page.bookmark), "rows": rows} | ways
 
 
 def search_of(client: ServerClient, query: Query) -> SearchWfRunRequest:
@@ -94,4 +105,21 @@ def _repair(found: Repair) -> dict[str, Any]:
         "from": node_title(found.step),
         "variables": list(found.variables),
         "open": len(found.watched),
+        "choices": _choices(found),
+        "preview": _preview(found.preview) if found.HasField("preview") else None,
     }
+
+
+def _choices(found: Repair) -> list[str]:
+    texts = {
+        "with the latest version": found.migrates,
+        "forced": found.force,
+        "with finally blocks": found.cleanup,
+        f"only runs with the task {found.task.name}": found.HasField("task"),
+    }
+    return [text for text, is_chosen in texts.items() if is_chosen]
+
+
+def _preview(preview: RepairPreview) -> dict[str, object]:
+    repeats = [{"step": step, "runs": runs} for step, runs in sorted(preview.repeats.items())]
+    return {"isComplete": preview.is_complete, "runs": preview.runs, "repeats": repeats}

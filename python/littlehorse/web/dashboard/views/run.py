@@ -5,7 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+from littlehorse.client.repairs import pending_cleanup
 from littlehorse.model import (
+    ERROR,
     NodeRun,
     NodeRunId,
     RescueThreadRunRequest,
@@ -24,7 +26,7 @@ from littlehorse.runs.story.model import Problem, Step, Task, Thread
 from littlehorse.runs.story.outcome import outcome_of
 from littlehorse.runs.story.positions import positions
 from littlehorse.runs.story.program import Program
-from littlehorse.runs.story.rescue_target import refusal_of_request, rescue_plan
+from littlehorse.runs.story.rescue_target import refusal_of_request
 from littlehorse.runs.story.run_data import archived_thread, count_steps, with_programs
 from littlehorse.runs.story.wait_reasons import handled_events
 from littlehorse.text.run_ids import run_name
@@ -38,6 +40,7 @@ from littlehorse.web.dashboard.json_view import (
     to_milliseconds,
 )
 from littlehorse.web.dashboard.query import Query
+from littlehorse.web.dashboard.rescue_choices import rescue_choices
 from littlehorse.web.dashboard.rows import key_values, summary_of, wait_reason_row, wait_reason_rows
 from littlehorse.web.dashboard.run_calls import run_calls
 from littlehorse.web.dashboard.run_inputs import inputs_of_run
@@ -69,7 +72,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         "about": key_values(client, run),
         "stands": waits[:_WAITS_MAX],
         "handlers": [wait_reason_row(it) for it in handled_events(story)[:_WAITS_MAX]],
-        "rescue": _rescue(client, run) if story.status == "ERROR" else None,
+        "rescue": _rescue(client, run) if story.status in ("ERROR", "EXCEPTION") else None,
         "others": max(0, len(waits) - _WAITS_MAX),
         "threads": [_thread(thread, program) for thread in story.threads],
         "positions": [
@@ -85,11 +88,17 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     }
 
 
-def _rescue(client: ServerClient, run: WfRun) -> dict[str, Any]:
-    """Returns why the failed step of a run cannot be tried again, if so, and whether it can be skipped."""
-    plan, thread = rescue_plan(client.call, run.id), outcome_of(run).failed_thread
+def _rescue(client: ServerClient, run: WfRun) -> dict[str, Any] | None:
+    """Returns how a failed run can continue, or why it cannot; None for an exception that no error has caused."""
+    choices = rescue_choices(client.call, run)
+    if choices is None:
+        return None
+    thread = outcome_of(run).failed_thread
     skip = RescueThreadRunRequest(wf_run_id=run.id, thread_run_number=thread, skip_current_node=True)
-    return {"refusal": plan.refusal, "canSkip": not refusal_of_request(plan, skip)}
+    return choices.to_json() | {
+        "canSkip": not refusal_of_request(choices.plan, skip),
+        "pendingCleanup": pending_cleanup(client.call, run.id) if run.status == ERROR else [],
+    }
 
 
 def _fetch(client: ServerClient, query: Query) -> tuple[RunData, int]:

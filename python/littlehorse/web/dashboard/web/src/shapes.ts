@@ -18,7 +18,7 @@ export interface Row {
 }
 
 export interface Failures {
-  workflow: string; status: string; step: string; failure: string; text: string; cause: string; causeId: string;
+  workflow: string; status: string; step: string; failure: string; text: string; cause: string; causeId: string; wrapsError: boolean;
   count: number; first: number; last: number; sample: string; acknowledged: { at: number; by: string } | null;
 }
 /** `parents`: the runs that failed only because they waited for these. */
@@ -42,7 +42,11 @@ export interface Now {
 /** `parents`: the runs that have started before this page, but have children on it. */
 export interface Runs { rows: Row[]; parents: Row[]; next: string | null; until: number | null; lookedAt: number; total: number | null }
 
+/** `isOutdated`: a rescue could take a newer version. `pendingCleanup`: the finally blocks that a cancellation may execute. */
+export interface Rescue { refusal: string; canSkip: boolean; canForce: boolean; isOutdated: boolean; pendingCleanup: string[] }
 export interface Repair {
+  /** `choices`: its further options in words. `preview`: what it has found before its trial, if it begins with that. */
+  choices: string[]; preview: { isComplete: boolean; runs: number; repeats: { step: string; runs: number }[] } | null;
   id: string; created: number; workflow: string; step: string; cause: string; does: string; skips: boolean;
   plan: string; from: string; variables: string[];
   state: "tries" | "tried" | "works" | "paused" | "stopped" | "done";
@@ -95,7 +99,7 @@ export interface TaskProgress { thread: number; position: number; task: string; 
 
 export interface Run {
   id: string; parent: string | null; workflow: Workflow; status: string; started: number; ended: number | null;
-  result: Value | null; about: Named[]; stands: WaitReason[]; handlers: WaitReason[]; rescue: { refusal: string; canSkip: boolean } | null; others: number; threads: Thread[];
+  result: Value | null; about: Named[]; stands: WaitReason[]; handlers: WaitReason[]; rescue: Rescue | null; others: number; threads: Thread[];
   events: { name: string; guid: string; came: number; content: Value }[];
   children: { id: string; workflow: string; status: string }[];
   origin: { run: string; step: string } | null; reruns: string[]; scheduled: string | null;

@@ -104,6 +104,7 @@ function Parents({ of }: { of: Failures[] }) {
 }
 
 function Buttons({ cause }: { cause: Incident }) {
+  if (cause.wrapsError) return <a class="button" href={to("repair", { ...filterOf(cause), does: "rescue" })}>Repair them</a>;
   if (cause.status !== "ERROR") return null;
   const acknowledge = () => write("AcknowledgeCause", {
     wf_spec: cause.workflow, status: cause.status, step: cause.step, failure_name: cause.failure, cause: cause.cause, withdraw: Boolean(cause.acknowledged),

@@ -12,6 +12,7 @@ import { useView, write } from "../server";
 import { useListView } from "../steady";
 import type { Repair, Row, RunResult, Workflow } from "../shapes";
 import { count, decimalMark, zoneName } from "../text";
+import { Choice, Preview, TaskSelection } from "./rescue";
 
 interface Words { act: string; done: string; trial: string; results: Record<RunResult["result"], [word: string, tone: string]> }
 const WORDS: Record<string, Words> = {
@@ -52,7 +53,7 @@ const OTHER_WORDS: Words = {
 // The choices for runs of a status, the default first.
 const CHOICES: Record<string, string[]> = {
   ERROR: ["rescue", "skip", "rerun", "cancel"], HALTED: ["resume", "rerun", "cancel"], RUNNING: ["stop", "cancel"], STARTING: ["cancel"],
-  COMPLETED: ["rerun"], EXCEPTION: ["rerun"],
+  COMPLETED: ["rerun"], EXCEPTION: ["rerun", "rescue"],
 };
 const CHOICE_TITLES: Record<string, string> = {
   rescue: "rescue them", skip: "rescue them, skipping the failed step", resume: "resume them", rerun: "rerun them from a step",
@@ -69,7 +70,8 @@ function wordsOf(does: string): Words {
 export function RepairPage({ fields }: { fields: URLSearchParams }) {
   const id = fields.get("id");
   if (id) return <RepairDetails id={id} all={Number(fields.get("of") ?? 0)} hasAllResults={fields.has("all")} />;
-  return fields.get("workflow") ? <Plan filter={Object.fromEntries(fields)} /> : <All />;
+  const { does = "", ...filter } = Object.fromEntries(fields);
+  return filter.workflow ? <Plan filter={filter} suggested={does} /> : <All />;
 }
 
 // Actions on selected runs -> the statuses for which they are available.
@@ -145,21 +147,29 @@ function All() {
 }
 
 /** Previews a repair and the runs that it would change. */
-function Plan({ filter }: { filter: Record<string, string> }) {
-  const { data, error } = useView<{ count: number; isMore: boolean; rows: Row[]; refusal: string }>("repair-plan", filter, 10);
+function Plan({ filter, suggested }: { filter: Record<string, string>; suggested: string }) {
+  const { data, error } = useView<{ count: number; isMore: boolean; rows: Row[]; refusal: string; canForce: boolean; isOutdated: boolean }>("repair-plan", filter, 10);
   const choices = CHOICES[filter.status ?? ""] ?? CHOICES.ERROR!;
-  const [chosen, choose] = useState("");
-  const choice = choices.includes(chosen) ? chosen : data?.refusal && !data.rows[0]?.id.includes("_") ? "rerun" : choices[0]!;
+  const [chosen, choose] = useState(suggested);
+  const [migrates, setMigrates] = useState(false);
+  const [force, setForce] = useState(false);
+  const [cleanup, setCleanup] = useState(false);
+  const task = useDraft(`repair task ${filter.workflow}`);
+  const choice = choices.includes(chosen) ? chosen : data?.refusal && !data.canForce && !data.rows[0]?.id.includes("_") ? "rerun" : choices[0]!;
   if (!data) return <Blank error={error} />;
   const does = choice === "skip" ? "rescue" : choice;
   const { act } = wordsOf(does);
   const number = data.isMore ? `more than ${count(data.count, "run")}` : count(data.count, "run");
   const errors = new Map(data.rows.map(({ stands }) => [`${stands?.subject} ${stands?.cause}`, stands]));
   const [first] = errors.values();
-  const button = data.count > 1 ? "Try it with one" : `${act} it`;
+  const hasTask = Boolean(task.texts.name);
+  const button = hasTask ? "Find these runs" : data.count > 1 ? "Try it with one" : `${act} it`;
+  const options = does === "rescue" ? { migrates, force } : does === "cancel" ? { cleanup } : {};
   const begin = async (more: object = {}) => {
-    const { id } = await write<{ id: string }>("CreateRepair", { does, skips: choice === "skip", filter, ...more });
-    go("repair", { id, of: data.isMore ? undefined : String(data.count) });
+    const selection = hasTask ? { task: { texts: task.texts, zone: zoneName(), mark: decimalMark() } } : {};
+    const { id } = await write<{ id: string }>("CreateRepair", { does, skips: choice === "skip", filter, ...options, ...selection, ...more });
+    task.discard();
+    go("repair", { id, of: data.isMore || hasTask ? undefined : String(data.count) });
   };
   return (
     <>
@@ -170,17 +180,21 @@ function Plan({ filter }: { filter: Record<string, string> }) {
       )}
       {data.count > 0 ? (
         <section class="repair" aria-label={act}>
-          {data.refusal && <p>The newest run cannot be rescued. <bdi>{data.refusal}</bdi></p>}
+          {data.refusal && <p>The newest run {data.canForce ? "has reacted to its failure" : "cannot be rescued"}. <bdi>{data.refusal}</bdi></p>}
           {data.count > 1 && <p>The server begins with one run. The others follow only after you have seen the result.</p>}
+          <TaskSelection draft={task} />
           <div class="actions">
             {choices.length > 1 && (
               <label>What to do <select value={choice} onChange={(event) => choose(event.currentTarget.value)}>
                 {choices.map((name) => <option key={name} value={name}>{CHOICE_TITLES[name]}</option>)}
               </select></label>
             )}
-            {does !== "rerun" && <Action isMain act={() => begin()}>{button}</Action>}
+            {does === "rescue" && data.isOutdated && <Choice isOn={migrates} set={setMigrates}>with the latest version</Choice>}
+            {does === "rescue" && <Choice isOn={force} set={setForce}>even if they have reacted to their failure</Choice>}
+            {does === "cancel" && filter.status === "ERROR" && <Choice isOn={cleanup} set={setCleanup}>execute their pending finally blocks</Choice>}
+            {does !== "rerun" && (force || filter.status !== "EXCEPTION") && <Action isMain act={() => begin()}>{button}</Action>}
           </div>
-          {does === "rerun" && <RerunPlan filter={filter} button={button} begin={begin} />}
+          {does === "rerun" && <RerunPlan filter={filter} button={button} begin={begin} hasTask={hasTask} />}
         </section>
       ) : <p class="empty">They may have been repaired already. <a href={to("repair")}>All repairs</a></p>}
       {data.rows.length > 0 && <RunRows lines={flatLines(data.rows)} label="Runs, newest first" />}
@@ -189,7 +203,7 @@ function Plan({ filter }: { filter: Record<string, string> }) {
 }
 
 /** Asks from which step the runs are rerun, and with which other values. */
-function RerunPlan({ filter, button, begin }: { filter: Record<string, string>; button: string; begin: (more: object) => Promise<void> }) {
+function RerunPlan({ filter, button, begin, hasTask }: { filter: Record<string, string>; button: string; hasTask: boolean; begin: (more: object) => Promise<void> }) {
   const { data, error } = useView<{ workflow: Workflow }>("workflow", { name: filter.workflow, version: filter.version }, 60);
   const declared = data?.workflow.threads[0]?.variables.filter(({ isInherited }) => !isInherited) ?? [];
   const draft = useDraft(`rerun-all ${filter.workflow}`, maskedNames(declared));
@@ -205,7 +219,7 @@ function RerunPlan({ filter, button, begin }: { filter: Record<string, string>; 
     <form class="start form" onSubmit={(event) => event.preventDefault()}>
       <p>Each rerun is a new run that keeps the results of the earlier steps, and executes this step and the later ones again. The old runs stay as they are.</p>
       <label>From step <select value={step} onChange={(event) => choose(event.currentTarget.value)}>
-        <option value="">choose one</option>
+        <option value="">{hasTask ? "that of the task" : "choose one"}</option>
         {steps.map(({ name, title, lines }) => <option key={name} value={name}>{[title, ...lines.map(([, line]) => line)].join(":")}</option>)}
       </select></label>
       <ValueChanges declared={declared} values={[]} draft={draft} />
@@ -232,11 +246,13 @@ function RepairDetails({ id, all, hasAllResults }: { id: string; all: number; ha
       <p class="soft">
         {data.workflow ? <a href={to("workflow", { name: data.workflow })}><bdi>{data.workflow}</bdi></a> : "of several workflows"}
         {data.step && <> · <bdi>{data.step}</bdi></>}{data.cause && <> · <bdi>{data.cause}</bdi></>}{data.skips && " · the failed step is skipped"}
+        {data.choices.map((choice) => <span key={choice}> · <bdi>{choice}</bdi></span>)}
         {data.plan && <> · plan <bdi>{data.plan}</bdi></>}{data.from && <> · from <bdi>{data.from}</bdi></>}
         {data.variables.length > 0 && <> with a different <bdi>{data.variables.join(", ")}</bdi></>} · started <Ago at={data.created} />
       </p>
       <Trouble error={error} />
-      <Controls repair={data} all={all} over={over} />
+      <Preview repair={data} />
+      <Controls repair={data} all={all || (data.preview?.runs ?? 0)} over={over} />
       {data.told.length > 0 && (
         <Section title="Results" aside={over > data.told.length && !hasAllResults && (
           <span class="soft">the last {data.told.length} of {over.toLocaleString("en")}, <button type="button" onClick={() => change({ all: "1" })}>Show all</button></span>
@@ -260,9 +276,10 @@ function Controls({ repair, all, over }: { repair: Repair; all: number; over: nu
   const order = (state: string) => () => write("ChangeRepair", { id: repair.id, state, rate });
   const left = Math.max(0, all - over);
   const others = left ? `${act} the other ${left.toLocaleString("en")}` : `${act} the others`;
+  const isUntried = repair.state === "tried" && over === 0;
   const words: Record<Repair["state"], string> = {
-    tries: "Trying one run…",
-    tried: trial,
+    tries: repair.preview?.isComplete === false ? "Finding the runs…" : "Trying one run…",
+    tried: isUntried ? "Nothing has been changed yet." : trial,
     works: `Working, up to ${repair.rate} per second. It stops automatically if a run fails with the same error again.`,
     paused: "Paused.",
     stopped: over > 1 ? "Stopped: a run failed with the same error again." : "The trial run did not continue. No other run was changed.",
@@ -274,7 +291,8 @@ function Controls({ repair, all, over }: { repair: Repair; all: number; over: nu
       {words[repair.state] && <p role="status">{words[repair.state]}</p>}
       {repair.state !== "done" && (
         <div class="actions">
-          {(repair.state === "tried" || repair.state === "paused") && (
+          {isUntried && <Action isMain act={order("tries")}>Try it with one</Action>}
+          {!isUntried && (repair.state === "tried" || repair.state === "paused") && (
             <>
               <label>Speed <select value={String(rate)} onChange={(event) => choose(Number(event.currentTarget.value))}>
                 {[...new Set([...RATES, repair.rate])].sort((one, other) => one - other).map((each) => <option key={each} value={each}>{each} per second</option>)}

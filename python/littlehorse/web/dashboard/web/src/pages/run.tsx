@@ -13,6 +13,7 @@ import { Fields } from "../fields";
 import { EventContent } from "../forms/event";
 import { Action, Ago, Blank, Moment, Section, Status, statusWord, tone, Trouble, Values, Waiting } from "../parts";
 import { Progress } from "../progress";
+import { Choice, RescueActions } from "./rescue";
 import { isCancelled, sentence, shownStatus } from "../rows";
 import { apiAddress, runId, submit, useView, write } from "../server";
 import type { Run, WaitReason, Step, Thread, Value } from "../shapes";
@@ -127,18 +128,14 @@ function choose(thread: number, position: number): void {
 
 function Actions({ run }: { run: Run }) {
   const wfRunId = runId(run.id);
-  const failed = isCancelled(run.stands[0]) ? undefined : run.threads.find(({ number, status }) => status === "ERROR" && number === (run.stands[0]?.rescued ?? 0));
   const awaited = run.stands.filter(({ kind }) => kind === "event");
-  const rescue = (skipCurrentNode: boolean) => () =>
-    write("RescueThreadRun", { wfRunId, threadRunNumber: failed!.number, skipCurrentNode });
-  const refusal = run.rescue?.refusal, rerun = run.stands[0]?.rerun;
+  const rerun = run.stands[0]?.rerun;
   const abandoned = run.stands.find(({ kind }) => kind === "no worker");
   return (
     <div class="actions">
       {rerun && <a class="button" href={to("run", { id: rerun })}>Open the rerun</a>}
       {run.stands[0]?.child && <a class="button" href={to("run", { id: run.stands[0].child })}>Open the failed run</a>}
-      {failed && !refusal && <Action isMain act={rescue(false)} done={() => change({ step: undefined })}>Rescue the run</Action>}
-      {failed && run.rescue?.canSkip && <Action act={rescue(true)} ask={`Continue ${run.id} without ${run.stands[0]?.subject ?? "this step"}?`}>Skip the step</Action>}
+      <RescueActions run={run} />
       {awaited.slice(0, 1).map((stands) => <SendEvent key={stands.subject} run={run} stands={stands} isAwaited />)}
       {run.handlers.map((stands) => <SendEvent key={`on ${stands.subject}`} run={run} stands={stands} />)}
       {abandoned && <a class="button" href={to("tasks", { name: abandoned.queue })}>Open the queue</a>}
@@ -156,16 +153,19 @@ function Actions({ run }: { run: Run }) {
 function CancelRun({ run }: { run: Run }) {
   const draft = useDraft(`cancel ${run.id}`);
   const [isOpen, open] = useState(false);
+  const [cleanup, setCleanup] = useState(false);
+  const pending = run.rescue?.pendingCleanup ?? [];
   if (!isOpen) return <button type="button" onClick={() => open(true)}>Cancel the run</button>;
   const help = "The run and its child runs end for good. Their history stays.";
   const close = () => {
     draft.discard();
     open(false);
   };
-  const cancel = () => write("CancelWfRun", { wfRunId: runId(run.id), reason: draft.texts.reason ?? "" });
+  const cancel = () => write("CancelWfRun", { wfRunId: runId(run.id), reason: draft.texts.reason ?? "", cleanup });
   return (
     <div class="inline-form">
       <Fields fields={[{ name: "reason", title: "Reason", help, type: "STR", isRequired: false }]} draft={draft} />
+      {pending.length > 0 && <Choice isOn={cleanup} set={setCleanup}>{`Execute the pending finally blocks of ${pending.join(", ")}`}</Choice>}
       <Action isMain act={cancel} done={close}>Cancel it for good</Action>
       <button type="button" onClick={close}>Keep it</button>
     </div>

@@ -1,0 +1,38 @@
+"""Finds the ways in which the pages offer to rescue a run."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from littlehorse.connection.admin.admin_pb2 import RescuePlan, WfRunHistory
+from littlehorse.connection.reads import UNIMPLEMENTED, Call, ignoring
+from littlehorse.model import ERROR, WfRun
+from littlehorse.runs.story.rescue_target import plan_in, rescue_plan
+
+
+@dataclass(frozen=True)
+class RescueChoices:
+    """The plan of a plain rescue, and that of a forced one if only that can continue the run."""
+
+    plan: RescuePlan
+    forced: RescuePlan | None
+
+    def to_json(self) -> dict[str, object]:
+        """Returns what the buttons depend on."""
+        outdated = (self.forced or self.plan).outdated
+        return {
+            "refusal": self.plan.refusal,
+            "canForce": self.forced is not None,
+            "isOutdated": any(not run.is_moving for run in outdated),
+        }
+
+
+def rescue_choices(call: Call, run: WfRun) -> RescueChoices | None:
+    """Returns None for a run that no rescue applies to."""
+    history = WfRunHistory()
+    with ignoring(UNIMPLEMENTED):
+        history = call("GetWfRunHistory", run.id)
+    plan = plan_in(history)
+    if plan is None:
+        return RescueChoices(rescue_plan(call, run.id), None) if run.status == ERROR else None
+    return RescueChoices(plan, history.forced_rescue if history.HasField("forced_rescue") else None)

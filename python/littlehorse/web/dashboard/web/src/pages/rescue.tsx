@@ -1,0 +1,64 @@
+// The ways to continue a failed run, and the further choices of a repair of many runs.
+
+import { change } from "../address";
+import type { Draft } from "../drafts";
+import { Fields } from "../fields";
+import { Action } from "../parts";
+import { isCancelled } from "../rows";
+import { runId, write } from "../server";
+import type { Repair, Run } from "../shapes";
+import { count } from "../text";
+
+/** Retries the failed step, with the run's own version or the latest one, or skips it. */
+export function RescueActions({ run }: { run: Run }) {
+  const { rescue, stands: [failure] } = run;
+  if (!rescue || isCancelled(failure)) return null;
+  const failed = run.threads.find(({ number, status }) => status === run.status && number === (failure?.rescued ?? 0));
+  if (!failed) return null;
+  const send = (choices: object) => () => write("RescueThreadRun", { wfRunId: runId(run.id), threadRunNumber: failed.number, ...choices });
+  const done = () => change({ step: undefined });
+  const force = rescue.canForce;
+  const question = force ? { ask: "What it has done since its failure will not be undone." } : {};
+  const isOffered = force || !rescue.refusal;
+  const title = force ? "Rescue it anyway" : "Rescue the run";
+  return (
+    <>
+      {isOffered && rescue.isOutdated && <Action isMain={!force} act={send({ force, migrate: true })} done={done} {...question}>{`${title} with the latest version`}</Action>}
+      {isOffered && <Action isMain={!force && !rescue.isOutdated} act={send({ force })} done={done} {...question}>{title}</Action>}
+      {rescue.canSkip && <Action act={send({ skipCurrentNode: true })} ask={`Continue ${run.id} without ${failure?.subject ?? "this step"}?`}>Skip the step</Action>}
+    </>
+  );
+}
+
+export function Choice({ children, isOn, set }: { children: string; isOn: boolean; set: (isOn: boolean) => void }) {
+  return <label><input type="checkbox" checked={isOn} onChange={(event) => set(event.currentTarget.checked)} /> {children}</label>;
+}
+
+const TASK_FIELDS = [
+  { name: "name", title: "Task", help: "Only the runs that have executed it, or whose children have.", type: "STR", isRequired: false },
+  { name: "since", title: "Scheduled since", help: "", type: "TIMESTAMP", isRequired: false },
+  { name: "until", title: "Scheduled until", help: "", type: "TIMESTAMP", isRequired: false },
+  { name: "where", title: "Condition", help: "For example input.currency=EUR or result.cents<100.", type: "STR", isRequired: false },
+];
+
+/** Narrows a repair to the runs that a task has touched. */
+export function TaskSelection({ draft }: { draft: Draft }) {
+  return (
+    <details open={Boolean(draft.texts.name)}>
+      <summary>Only runs that a task has touched</summary>
+      <div class="start form"><Fields fields={TASK_FIELDS} draft={draft} /></div>
+    </details>
+  );
+}
+
+/** Says which runs a repair has selected, and which steps their reruns would repeat. */
+export function Preview({ repair: { preview, does } }: { repair: Repair }) {
+  if (!preview?.isComplete) return null;
+  const repeats = preview.repeats.map(({ step, runs }) => `${step} in ${count(runs, "run")}`).join(", ");
+  return (
+    <p>
+      {count(preview.runs, "run")} selected.
+      {does === "rerun" && (repeats ? <> These later steps would run again, with new idempotency keys: <bdi>{repeats}</bdi>.</> : " No later step would run again.")}
+    </p>
+  );
+}
