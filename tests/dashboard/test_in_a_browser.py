@@ -145,7 +145,7 @@ def test_a_click_on_a_value_filters(open_page: Callable[..., Any]) -> None:
 def test_a_manager_sees_where_orders_get_stuck(open_page: Callable[..., Any]) -> None:
     """In a sentence and in the diagram; both have links to the runs."""
     page = open_page("workflow?name=order")
-    page.get_by_role("button", name=re.compile(r"^charge-card, task, .*\d+ failed")).click()
+    page.get_by_role("button", name=re.compile(r"^charge-card, task.*, \d+ failed")).click()
     page.get_by_role("definition").get_by_role("link", name=re.compile("runs?$")).first.wait_for()
     page.locator(".stuck").get_by_role("link", name="charge-card").click()
     page.get_by_role("button", name="No longer filter by failed at").wait_for()

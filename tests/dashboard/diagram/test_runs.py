@@ -235,14 +235,14 @@ def test_the_diagram_on_a_phone_and_by_keyboard(page: Any, served: Dashboard) ->
     def is_in_view(part: Any) -> bool:
         return contains(area(pane.bounding_box()), area(part.bounding_box()))
 
-    assert is_in_view(pane.get_by_role("button", name="charge, task, failed"))
+    assert is_in_view(pane.get_by_role("button", name="charge, failed"))
     assert not page.evaluate("document.documentElement.scrollWidth > innerWidth")
     assert "WfRun" not in page.locator("main").inner_text()
     assert axe.Axe().run(page, options={"resultTypes": ["violations"]}).violations_count == 0
     for width in (1280, 320):  # as when a phone is turned
         page.set_viewport_size({"width": width, "height": 800})
         eventually(
-            lambda: is_in_view(pane.get_by_role("button", name="charge, task, failed")), "the step stays in view"
+            lambda: is_in_view(pane.get_by_role("button", name="charge, failed")), "the step stays in view"
         )
     pane.focus()
     for key in ("ArrowDown", "ArrowDown", "Enter"):
@@ -252,4 +252,4 @@ def test_the_diagram_on_a_phone_and_by_keyboard(page: Any, served: Dashboard) ->
     eventually(lambda: is_in_view(page.locator(".diagram .sheet")), "the whole diagram is in view")
     pane.get_by_role("button", name="Steps of payment").press("Enter")
     page.locator("[aria-expanded=false]:focus").wait_for()
-    assert pane.get_by_role("button", name="charge, task").count() == 0
+    assert pane.get_by_role("button", name="charge, failed").count() == 0

@@ -33,12 +33,14 @@ def parts_of(definition: WorkflowDefinition[..., object]) -> dict[str, object]:
     assert compiled.code is not None
     assert compiled.source is not None
     bundle = compiled.code.bundle
+    source = MessageToDict(compiled.source)
+    source.pop("formDescriptions", None)  # later releases add these; they are in no digest and make no version
     return {
         "code": bundle.code,
         "data": bundle.data,
         "lines": bundle.lines,
         "wf_spec": compiled.request.SerializeToString(deterministic=True).hex(" ", 32).split(),
-        "source": MessageToDict(compiled.source),
+        "source": source,
         "definitions": [request.SerializeToString(deterministic=True).hex() for request in compiled.definitions],
     }
 

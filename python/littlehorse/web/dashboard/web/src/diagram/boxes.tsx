@@ -43,10 +43,12 @@ export function Card({ box, isChosen, numbers, choose, set }: BoxProps) {
   const state = stateOf(box);
   const isUsual = !box.status || (box.status === "COMPLETED" && !box.isHandled);
   const parts = isUsual ? [box.note || kind, took] : [state, box.note];
+  const about = parts.filter(Boolean).join(" · ");
+  const unseen = [kind, state, ...marks.map(({ text }) => text), took, timesOf(box)].filter((text) => !parts.includes(text));
   // It begins with the visible text, which users of voice control say.
-  const label = [...new Set([box.title, ...parts, kind, state, ...marks.map(({ text }) => text), took, timesOf(box)])].filter(Boolean).join(", ");
+  const label = [box.title, about, ...unseen].filter(Boolean).join(", ");
   const canChoose = box.place || (box.node && box.status === undefined);
-  const content = <><bdi class="title" style={{ WebkitLineClamp: box.lines }}>{box.title}</bdi> <span class="about">{parts.filter(Boolean).join(" · ")}</span></>;
+  const content = <><bdi class="title" style={{ WebkitLineClamp: box.lines }}>{box.title}</bdi> <span class="about">{about}</span></>;
   return (
     <div class={`node ${toneOf(box)}${box.isOpen === false ? " closed" : ""}`} style={bounds(box)}>
       <button type="button" tabIndex={-1} aria-pressed={isChosen} aria-disabled={!canChoose} aria-label={label} title={label} onClick={choose}>{content}</button>
