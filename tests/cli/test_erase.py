@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import random
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -58,6 +59,23 @@ def erase(lh: Lh, where: str, *flags: str) -> dict[str, Any]:
     assert result.exit_code == 0, result.err
     found: dict[str, Any] = json.loads(result.out)
     return found
+
+
+def test_a_value_is_found_although_it_is_stored_in_slices(client: Client, real_lh: Lh) -> None:
+    """01/E-2050: the beginning of the value is in the record of an earlier result, and only its end in its own."""
+    earlier, key = (random.Random(size).randbytes(size).hex() for size in (20_000, 3_000))
+
+    async def write(length: int) -> str:
+        return f"{earlier} {key[:length]}"
+
+    writing = client.work("write", write)
+
+    def entrypoint(thread: WorkflowThread) -> None:
+        thread.execute(writing, len(key) - 10)
+        thread.execute(writing, len(key))
+
+    run = client.run(client.deploy("grows", entrypoint))
+    assert erase(real_lh, f"key={key}", "--mentions")["wf_runs"] == [run.id.id]
 
 
 def test_a_person_is_erased(client: Client, real_lh: Lh, tmp_path: Path) -> None:

@@ -34,7 +34,7 @@ impl<'a> Salvage<'a> {
     }
 
     /// Processes the next entry of the damaged store, and passes the resulting entries of the new one to `keep`. `whole` is
-    /// the value with its large values (`run/encoding/large_values.rs`).
+    /// the value with its large values (`run/encoding/large_values/`).
     pub fn entry(&mut self, key: &[u8], value: &[u8], whole: &[u8], keep: &mut dyn FnMut(Vec<u8>, Vec<u8>)) {
         match key.first() {
             Some(&key::TABLE_INDEX) => self.toggle(fingerprint(key, index::normalized_value(key, value))),

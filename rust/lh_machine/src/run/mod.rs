@@ -149,7 +149,7 @@ impl StoreState {
         is_timer_stored: bool,
         large_values: Option<internal::LargeValues>,
     ) -> Self {
-        let large_values = large_values.as_ref().map(LargeValues::of_record).unwrap_or_default();
+        let large_values = large_values.map(LargeValues::of_record).unwrap_or_default();
         Self { record_bytes, is_timer_stored, large_values, ..Self::default() }
     }
 
@@ -182,7 +182,8 @@ impl Run {
         let threads = self.wf_run.thread_runs.len() * (size_of::<pb::ThreadRun>() + size_of::<internal::ThreadState>());
         let nodes = self.nodes.len() * (size_of::<internal::NodeRecord>() + EACH_BYTES);
         let variables = self.variables.len() * (size_of::<pb::Variable>() + EACH_BYTES);
-        size_of::<Self>() + FIXED_BYTES + threads + nodes + variables + record + short + self.stored.grown_bytes
+        let values = self.stored.grown_bytes + self.stored.large_values.footprint();
+        size_of::<Self>() + FIXED_BYTES + threads + nodes + variables + record + short + values
     }
 
     /// Adds the size of a new value to the estimate.

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::run::{
     Run,
-    encoding::{archived_parts, record::CLOSED_NODE_RUNS_INLINE_MAX},
+    encoding::{archived_parts, large_values::SharingLevel, record::CLOSED_NODE_RUNS_INLINE_MAX},
     events::WORKFLOW_EVENTS_INLINE_MAX,
 };
 
@@ -51,7 +51,7 @@ impl State {
             let set = FlushSetOptions {
                 number: self.flush_progress.started_set + 1,
                 is_short: self.flush_progress.is_short,
-                shares_values: false,
+                sharing: SharingLevel::None,
                 is_last: true,
             };
             let bytes = encode_run(&mut run, set, &mut self.pending_writes, &mut self.count_changes);

@@ -21,7 +21,7 @@ use crate::{
         NodeRunRef, Run,
         encoding::{
             archived_parts,
-            large_values::LARGE_VALUE_BYTES,
+            large_values::{LARGE_VALUE_BYTES, SharingLevel},
             record::{self, CLOSED_NODE_RUNS_INLINE_MAX},
             value_places::MessageKind,
         },
@@ -61,8 +61,8 @@ pub(super) struct FlushProgress {
     pub(super) is_short: bool,
     /// Whether all servers of the cluster support archived parts.
     pub(super) archives_parts: bool,
-    /// Whether all servers of the cluster support records that refer to large values.
-    pub(super) shares_values: bool,
+    /// The references to large values that all servers of the cluster support.
+    pub(super) sharing: SharingLevel,
     /// Last queue sequence that was assigned when the last set was started. Entries
     /// with later ones are not in the store.
     pub(super) queue_sequence: u64,
@@ -103,8 +103,7 @@ impl FlushProgress {
 
     /// Returns the properties of the set that was started last.
     fn options(&self) -> FlushSetOptions {
-        let (is_short, shares_values) = (self.is_short, self.shares_values);
-        FlushSetOptions { number: self.started_set, is_short, shares_values, is_last: false }
+        FlushSetOptions { number: self.started_set, is_short: self.is_short, sharing: self.sharing, is_last: false }
     }
 
     /// Encodes a run that is about to be changed, if the open set needs its current state. Its NodeRuns are not
@@ -182,7 +181,7 @@ impl State {
             let unflushed = &mut self.run_cache.workflow_events.unflushed;
             bytes += spill_workflow_events(run, &set, &mut open_set.writes, unflushed);
             if self.flush_progress.archives_parts {
-                bytes += archived_parts::archive(run, set.shares_values, &mut open_set.writes);
+                bytes += archived_parts::archive(run, set.sharing, &mut open_set.writes);
             }
             let before = run.stored.bytes;
             bytes += encode_run(run, set, &mut open_set.writes, &mut open_set.count_changes);
@@ -226,8 +225,8 @@ pub(super) struct FlushSetOptions {
     pub(super) number: u64,
     /// Whether short records are used.
     pub(super) is_short: bool,
-    /// Whether large values of runs get records of their own.
-    pub(super) shares_values: bool,
+    /// The data that the records of a run share.
+    pub(super) sharing: SharingLevel,
     /// Whether the run is removed from memory afterwards, so that its list of index keys is not needed.
     pub(super) is_last: bool,
 }
@@ -272,8 +271,9 @@ pub(super) fn encode_run(
     run.stored.bytes = run.footprint();
     run.stored.dirty = false;
     run.stored.flush = set.number;
-    if set.shares_values && !run.is_auxiliary() {
-        record = run.stored.large_values.extract_from_run(&run.key, record, writes);
+    if !run.is_auxiliary() {
+        let has_ended = run.is_terminal();
+        record = run.stored.large_values.extract_from_run(&run.key, (record, has_ended), set.sharing, writes);
     }
     let bytes = record.len() + run.stored.large_values.take_written_bytes();
     writes.insert(run.key.clone(), Some(record));
@@ -303,7 +303,7 @@ fn spill(
     unflushed: &mut SpilledRecords<internal::NodeRecord>,
 ) -> usize {
     let has_many = run.nodes.len() > CLOSED_NODE_RUNS_INLINE_MAX;
-    let has_reason = has_many || set.shares_values && run.may_have_large_values();
+    let has_reason = has_many || set.sharing != SharingLevel::None && run.may_have_large_values();
     if !has_reason {
         return 0;
     }
@@ -328,10 +328,8 @@ fn spill(
             writes.insert(key, Some(value));
         }
         let key = key::node(&run.tenant, &id, node_ref);
-        let mut encoded = record::with_format(&record);
-        if set.shares_values {
-            encoded = run.stored.large_values.extract(&run.key, MessageKind::NodeRecord, encoded, writes);
-        }
+        let whole = (MessageKind::NodeRecord, record::with_format(&record));
+        let encoded = run.stored.large_values.extract(&run.key, whole, set.sharing, writes);
         bytes += encoded.len() + record.encoded_len();
         writes.insert(key.clone(), Some(encoded));
         unflushed.insert(key, *record);
@@ -363,10 +361,8 @@ fn spill_workflow_events(
         }
         let Some(event_id) = &event.id else { continue };
         let key = key::workflow_event(&run.tenant, &id, workflow_event_def_name(event_id), event_id.number);
-        let mut encoded = record::with_format(&event);
-        if set.shares_values {
-            encoded = run.stored.large_values.extract(&run.key, MessageKind::WorkflowEvent, encoded, writes);
-        }
+        let whole = (MessageKind::WorkflowEvent, record::with_format(&event));
+        let encoded = run.stored.large_values.extract(&run.key, whole, set.sharing, writes);
         bytes += encoded.len() + event.encoded_len();
         writes.insert(key.clone(), Some(encoded));
         unflushed.insert(key, event);

@@ -31,7 +31,11 @@ use crate::{
     mutants::{self, Mutant},
     pb,
     placement::{PARKED, SlotTable},
-    run::{Run, encoding::record, related_runs::RelatedRuns},
+    run::{
+        Run,
+        encoding::{large_values::SharingLevel, record},
+        related_runs::RelatedRuns,
+    },
     step_queues,
     trace::Span,
 };
@@ -268,7 +272,7 @@ impl State {
         let machine_version = MachineVersion::from_stamp(stamp);
         self.flush_progress.is_short = machine_version.shortens_records();
         self.flush_progress.archives_parts = machine_version.archives_parts();
-        self.flush_progress.shares_values = machine_version.shares_values();
+        self.flush_progress.sharing = SharingLevel::of_version(machine_version);
         if machine_version.is_stored() {
             self.applied.machine_version = self.applied.machine_version.max(machine_version.number());
         }

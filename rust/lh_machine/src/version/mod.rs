@@ -40,6 +40,12 @@ impl MachineVersion {
         self.0 >= 14
     }
 
+    /// Returns whether a large value can borrow the data that it has in common with earlier ones. Before version 18, only
+    /// equal values were stored once (01/E-2050).
+    pub fn shares_common_data(self) -> bool {
+        self.0 >= 18
+    }
+
     /// Returns whether users can work on tasks through an inbox. Before version 10, the command for it was rejected
     /// (06/U-90).
     pub fn has_inboxes(self) -> bool {

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from littlehorse.server.engine_port import KeyLayout
 from littlehorse.server.storage.tree_keys import KIND_LARGE_VALUE, KIND_RUN, TREES, run_and_kind
 
 PIECE_BYTES = 8 << 20
 """Data at which a piece takes no further record. A message between servers can have 64 MiB."""
+
+DECODED_BYTES = 64 << 20
+"""The same for the data that the target decodes in one command, in which a large value counts once per reference."""
 
 PIECES_SINCE = 12
 """First machine version that imports trees in pieces."""
@@ -20,13 +23,19 @@ def pieces_of(keys: KeyLayout, records: Mapping[bytes, bytes]) -> Iterator[tuple
     The last one has the records of the runs themselves. The earlier ones have their separate records, each with that of
     its run, from which its index entries follow. A large value is in every piece that refers to it.
     """
-    if sum(map(len, records.values())) <= PIECE_BYTES:
+
+    def size_of(of_records: Iterable[bytes]) -> int:
+        return sum(len(records.get(key, b"")) for key in of_records)
+
+    referenced = (value_key for key, value in records.items() for value_key in keys.large_value_keys(key, value))
+    if sum(map(len, records.values())) <= PIECE_BYTES and size_of(referenced) <= DECODED_BYTES:
         yield list(records), False
         return
     order = {key: at for at, key in enumerate(records)}
     own: dict[bytes, list[bytes]] = {}
     piece: set[bytes] = set()
-    sent, size = set[bytes](), 0
+    sent: set[bytes] = set()
+    size = decoded_size = 0
     for key, value in records.items():
         run, kind = run_and_kind(key) if key.startswith(TREES) else (b"", KIND_LARGE_VALUE)
         if kind == KIND_LARGE_VALUE:
@@ -35,11 +44,13 @@ def pieces_of(keys: KeyLayout, records: Mapping[bytes, bytes]) -> Iterator[tuple
         if kind <= KIND_RUN:
             own.setdefault(run, []).extend(needed)
         elif run in own:
+            size += size_of(set(needed) - piece)
+            decoded_size += size_of(needed)
             piece.update(own[run], needed)
-            size += sum(len(records.get(each, b"")) for each in needed)
-        if size >= PIECE_BYTES:
+        if size >= PIECE_BYTES or decoded_size >= DECODED_BYTES:
             yield sorted(piece & order.keys(), key=order.__getitem__), True
             sent |= piece
-            piece, size = set(), 0
+            piece = set()
+            size = decoded_size = 0
     sent -= piece.union(*own.values())
     yield [key for key in records if key not in sent], False

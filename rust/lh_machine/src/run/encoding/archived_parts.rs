@@ -9,7 +9,11 @@ use std::{borrow::Cow, collections::BTreeMap};
 
 use prost::Message;
 
-use super::{large_values::read_whole, record, value_places::MessageKind};
+use super::{
+    large_values::{SharingLevel, read_whole},
+    record,
+    value_places::MessageKind,
+};
 use crate::{
     index, internal, key, pb,
     run::{Run, VariableRef, events::names},
@@ -123,8 +127,8 @@ pub(super) fn format_bytes(record: &[u8]) -> usize {
 }
 
 /// Moves archived data to a new part if there is much of it. Adds the part and its index entries, which are final, to
-/// `writes`, and returns its size in bytes. `shares_values` as in [`State`](crate::State)'s flush sets.
-pub fn archive(run: &mut Run, shares_values: bool, writes: &mut Writes) -> usize {
+/// `writes`, and returns its size in bytes.
+pub fn archive(run: &mut Run, sharing: SharingLevel, writes: &mut Writes) -> usize {
     if run.is_auxiliary() || run.is_being_deleted() || waiting(run) <= ARCHIVED_INLINE_MAX {
         return 0;
     }
@@ -136,14 +140,12 @@ pub fn archive(run: &mut Run, shares_values: bool, writes: &mut Writes) -> usize
     };
     let external_events = run.events.external_events().filter(is_new).cloned().collect();
     let part = internal::RunRecord { external_events, ..part_of_threads(run, &threads) };
-    let mut value = record::with_format(&part);
+    let value = record::with_format(&part);
     let key = key::archived_part(&run.key, run.stored.archived.count);
     let entries = index::of_part(run, &part);
     run.stored.index.retain(|stored| !entries.contains_key(stored));
     run.stored.archived.add(&part, value.len());
-    if shares_values {
-        value = run.stored.large_values.extract(&run.key, MessageKind::RunRecord, value, writes);
-    }
+    let value = run.stored.large_values.extract(&run.key, (MessageKind::RunRecord, value), sharing, writes);
     let bytes = value.len();
     writes.extend(entries.into_iter().chain([(key, value)]).map(|(key, value)| (key, Some(value))));
     bytes

@@ -6,7 +6,8 @@ use std::ops::Range;
 
 use prost::encoding::{WireType, decode_key, decode_varint};
 
-/// A message that contains VariableValues.
+/// A message that contains VariableValues. A variant without documentation has the name of its message.
+#[allow(missing_docs)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MessageKind {
     /// `internal.RunRecord`
@@ -41,14 +42,18 @@ pub enum MessageKind {
     PendingOutcome,
     /// An entry of a map of UserTaskRuns.
     UserTaskEntry,
+    BranchStep,
     /// `VariableValue`
     Value,
+    /// The serialized arguments of a step, which count as one value.
+    Arguments,
 }
 
 use MessageKind::{
-    Activations, ChildRun, EndedChild, KeptStep, MapIn, NodeRecord, NodeRun, OriginalInputs, PendingOutcome,
-    PostedEvent, Reminder, RunChildWfNodeRun, RunHistory, RunRecord, Savepoint, TaskAttempt, TaskRun, ThreadState,
-    UserTaskEntry, UserTaskEvent, UserTaskRun, UserTaskState, Value, ValueIn, VariableChange, WfRun, WorkflowEvent,
+    Activations, Arguments, BranchStep, ChildRun, EndedChild, KeptStep, MapIn, NodeRecord, NodeRun, OriginalInputs,
+    PendingOutcome, PostedEvent, Reminder, RunChildWfNodeRun, RunHistory, RunRecord, Savepoint, TaskAttempt, TaskRun,
+    ThreadState, UserTaskEntry, UserTaskEvent, UserTaskRun, UserTaskState, Value, ValueIn, VariableChange, WfRun,
+    WorkflowEvent,
 };
 
 /// `Failure` and `LHTaskException`.
@@ -73,6 +78,8 @@ impl MessageKind {
             (RunRecord, 11) => MapIn(2),
             (RunRecord, 20) => PostedEvent,
             (RunRecord, 21) => WorkflowEvent,
+            // LargeValues.
+            (RunRecord, 80) => ValueIn(205),
             (RunRecord, 110) => RunHistory,
             (RunHistory, 7) => EndedChild,
             (RunHistory, 260) => OriginalInputs,
@@ -99,6 +106,8 @@ impl MessageKind {
             (NodeRecord, 22) => Reminder,
             // An ActivationRecord.
             (NodeRecord, 115) => ValueIn(5),
+            (NodeRecord, 116) => BranchStep,
+            (BranchStep, 5) => Arguments,
             // A VariableBefore.
             (NodeRecord, 111) | (OriginalInputs, 2) => ValueIn(3),
             (NodeRun, 24) => RunChildWfNodeRun,
@@ -137,7 +146,7 @@ impl MessageKind {
             let content_start = start + message.len() - rest.len();
             if wire_type == WireType::LengthDelimited && length >= bytes {
                 match self.field(number) {
-                    Some(Value) => found.push(content_start..content_start + length),
+                    Some(Value | Arguments) => found.push(content_start..content_start + length),
                     Some(kind) => kind.find(content, content_start, bytes, found)?,
                     None => {}
                 }
@@ -193,7 +202,7 @@ mod tests {
             return true;
         }
         path.push(name.to_owned());
-        let mut has_values = false;
+        let mut has_values = kind == BranchStep;
         for field in types[name].field.iter().filter(|field| types.contains_key(field.type_name())) {
             let field_name = format!("{}.{}", &name[1..], field.name());
             if LEFT_OUT.contains(&field_name.as_str()) {

@@ -30,7 +30,7 @@ from littlehorse.server.internal.record_pb2 import Changes, Correlation, NodeRec
 from littlehorse.server.rpc.runs.erasure import series, server_records
 from littlehorse.server.rpc.runs.erasure.feed_records import feed_records, runs_in
 from littlehorse.server.rpc.runs.erasure.matching import Evidence, Subject
-from littlehorse.server.search.run_index import RunIndex, open_index, whole_record
+from littlehorse.server.search.run_index import RunIndex, open_index, whole_record, with_large_values
 from littlehorse.server.search.store_views import SEARCH_SECONDS
 from littlehorse.server.search.tree_lookup import count_shards_with_runs
 from littlehorse.server.services import Services
@@ -125,12 +125,18 @@ class _Page:
                         return next(of_run)[0]
                     root, erased = path[0], set()
                 is_chosen = "_".join(path) in self._chosen or any(path[:end] in erased for end in range(1, len(path)))
-                is_examined = is_chosen or any(
-                    self.subject.may_be_in(key + value) or _ACTIVATION in value for key, value in of_run
-                )
+                is_examined = is_chosen or any(self._may_have_subject(view, key, value) for key, value in of_run)
                 if is_examined and self._add_run(index, view, path, is_chosen=is_chosen):
                     erased.add(path)
         return None
+
+    def _may_have_subject(self, view: View, key: bytes, record: bytes) -> bool:
+        """Returns False if a stored record cannot contain the value.
+
+        It needs its large values for that, because the value may be divided between the records of their slices.
+        """
+        whole = with_large_values(self._services.keys, view, key, record)
+        return self.subject.may_be_in(key + whole) or _ACTIVATION in whole
 
     def _add_run(self, index: RunIndex, view: View, path: tuple[str, ...], *, is_chosen: bool) -> bool:
         """Examines the records of a run, a schedule or a correlation key. Returns whether it is erased."""

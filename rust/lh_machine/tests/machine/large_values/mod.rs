@@ -1,5 +1,7 @@
 //! Tests that each large value of a run is stored once, and that nothing else depends on it (01/SIZ-6).
 
+mod growth;
+
 use std::collections::BTreeMap;
 
 use lh_machine::{
@@ -82,13 +84,18 @@ impl World {
 
     /// Posts an event with a large value, which nothing claims and which expires after a second.
     fn post_brief(&mut self, letter: char) -> Effects {
+        self.post(&letter.to_string(), text(letter))
+    }
+
+    /// Does the same with any content.
+    fn post(&mut self, guid: &str, content: pb::VariableValue) -> Effects {
         let key = key::meta(MetaKind::ExternalEventDef, TENANT, "brief", &[]);
         self.define(key, language::event_def(&["brief", "STR", "retention=1"]).encode_to_vec());
         self.apply(Kind::PutExternalEvent(pb::PutExternalEventRequest {
             wf_run_id: Some(id()),
             external_event_def_id: Some(pb::ExternalEventDefId { name: "brief".to_owned() }),
-            guid: Some(letter.to_string()),
-            content: Some(text(letter)),
+            guid: Some(guid.to_owned()),
+            content: Some(content),
             ..Default::default()
         }))
     }
