@@ -108,6 +108,21 @@ async def test_another_worker_continues_after_the_last_step() -> None:
 
 
 @in_event_loop
+async def test_a_replay_leaves_past_messages_as_they_were() -> None:
+    """01/E-2050: that includes their times, so that the server stores only the new messages of a conversation."""
+    model = ScriptedModel([("find_order", {"number": 7})], [("refund", {"amount": 9.5})], "You have your money.")
+    tools = [Tool(Refunds().refund, requires_approval=True), Tool(lambda number: f"tea, {number}", name="find_order")]
+    async with serving(DurableAgent(Agent(model, name="support", tools=tools))) as client:
+        run = await client.start("support", inputs=HI)
+        task = await approval(client)
+        before = (await run.variable("conversation"))["messages"]
+        await task.complete("ada", {"approved": True})
+        await run.result(str, timeout=30)
+        after = (await run.variable("conversation"))["messages"]
+    assert (len(before), after[:4]) == (4, before)
+
+
+@in_event_loop
 async def test_the_model_reads_why_a_call_was_denied() -> None:
     """The tool is not called."""
     refunds = Refunds()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from datetime import UTC, datetime
 from typing import Any
 
 from pydantic import TypeAdapter
@@ -24,18 +25,25 @@ class RecordedRequests:
         self._steps = steps
         self._request = ModelRequest(parts=[])
         self._first_parts: list[Any] = []
+        self._timestamp: str | None = None
+        """The time at which the turn first began. Records of earlier releases have none."""
 
     def begin_turn(self, request: ModelRequest) -> None:
         """Handles the request as the previous turn has produced it."""
         key = f"{self._steps.turn}/request"
         if (record := self._steps.journal.records.get(key)) is None:
-            self._steps.journal.note(key, _as_read(request.parts))
+            record = _as_read(request.parts) | {"timestamp": datetime.now(UTC).isoformat()}
+            self._steps.journal.note(key, record)
         else:
             request.parts = _recorded_parts(request, record)
+        self._timestamp = record.get("timestamp")
         self._request, self._first_parts = request, list(request.parts)
 
     def before_sending(self, *, is_replayed: bool) -> None:
         """Handles the notices that were added since. If a release has other tools, the next new request gets one."""
+        if self._timestamp:
+            # Pydantic AI has just dated the request. With that time, each replay would change every past message.
+            self._request.timestamp = datetime.fromisoformat(self._timestamp)
         key = f"{self._steps.turn}/notices"
         first = set(map(id, self._first_parts))
         notices = [part for part in self._request.parts if part.part_kind == _NOTICE and id(part) not in first]
