@@ -8,6 +8,7 @@
 //! A target returns if every property holds and panics otherwise. `rust/fuzz` passes them to libFuzzer.
 #![forbid(unsafe_code)]
 
+mod activations;
 mod cron;
 mod disk;
 mod expression;

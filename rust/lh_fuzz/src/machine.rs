@@ -10,6 +10,7 @@ use lh_machine::{
 use prost::Message;
 
 use crate::{
+    activations,
     source::Source,
     specs::{self, DefinitionSet, TASK_DEFS},
     values,
@@ -21,14 +22,27 @@ use crate::{
 struct EffectHistory {
     tasks: Vec<pb::ScheduledTask>,
     timers: Vec<TimerUpdate>,
+    /// The rows that the scripted worker has written.
+    rows: lh_scripted::RowCache,
 }
+
+/// Last byte of the inputs that concern a scripted workflow, modulo 4.
+const SCRIPTED_INPUT: u8 = 3;
 
 /// Puts WfSpecs, applies commands and compares the two machines.
 pub fn machine(bytes: &[u8]) {
     let mut source = Source::new(bytes);
     let (mut steady, mut restarted) = (World::new(), World::new());
     let mut definitions = DefinitionSet::default();
-    for number in 0..1 + source.below(2) {
+    let is_scripted = bytes.last().is_some_and(|last| last % 4 == SCRIPTED_INPUT);
+    if is_scripted {
+        let (entries, start) = (activations::definitions(&mut source), activations::start(&mut source));
+        for world in [&mut steady, &mut restarted] {
+            entries.iter().for_each(|(key, value)| world.define(key.clone(), Some(value.clone())));
+            world.apply(START_MS, start.clone());
+        }
+    }
+    for number in 0..if is_scripted { 0 } else { 1 + source.below(2) } {
         let request = specs::put_wf_spec(&mut source, &format!("spec{number}"));
         let Ok(checked) = check::put_wf_spec(request, &definitions, START_MS) else { continue };
         let spec = checked.wf_spec.expect("an accepted WfSpec is answered");
@@ -42,8 +56,12 @@ pub fn machine(bytes: &[u8]) {
     let mut history = EffectHistory::default();
     let mut now_ms = START_MS;
     while !source.is_empty() {
-        now_ms = now_ms.saturating_add(source.pick(&[0, 1, 1_000, 61_000, 40_000_000_000]));
-        let command = command(&mut source, &history);
+        let command = if is_scripted && source.below(6) != 1 {
+            activations::command(&mut source, &history.tasks, &mut history.rows)
+        } else {
+            now_ms = now_ms.saturating_add(source.pick(&[0, 1, 1_000, 61_000, 40_000_000_000]));
+            command(&mut source, &history)
+        };
         let effects = steady.apply(now_ms, command.clone());
         let restarted_effects = restarted.apply(now_ms, command.clone());
         assert_eq!(format!("{effects:?}"), format!("{restarted_effects:?}"), "after a restart: {command:?}");

@@ -48,11 +48,13 @@ fn stored_inputs_hold() {
     }
 }
 
-/// Runs random inputs of fixed seeds.
+/// Runs random inputs of fixed seeds. `FUZZ_TARGET=machine FUZZ_INPUTS=100000` runs more of them for one target.
 #[test]
 fn random_inputs_hold() {
-    for (name, target) in TARGETS {
-        for seed in 0..RANDOM_INPUTS {
+    let only = std::env::var("FUZZ_TARGET").ok();
+    let inputs = std::env::var("FUZZ_INPUTS").map_or(RANDOM_INPUTS, |text| text.parse().expect("it is a number"));
+    for (name, target) in TARGETS.into_iter().filter(|(name, _)| only.as_ref().is_none_or(|only| only == name)) {
+        for seed in 0..inputs {
             run(target, &format!("{name}, seed {seed}"), &random(seed));
         }
     }

@@ -153,11 +153,25 @@ pub enum Mutant {
     LimitKeyOutlivesErasure,
     /// A value that is computed from a masked result is not masked.
     MaskLostWithResult,
+    /// An early activation is taken although its worker has assumed another request.
+    EarlyActivationUnchecked,
+    /// An activation removes the outcomes that have arrived while a worker had it.
+    LateOutcomeDropped,
+    /// An activation that has got several outcomes leaves the last one in the inbox.
+    OutcomeDeliveredAgain,
+    /// The rows of an activation count as a whole state although they continue another one.
+    RowsLoseTheirBase,
+    /// The result of an activation is committed although a client has corrected the run since its claim.
+    OutdatedResultCommitted,
+    /// A rescue delivers the outcomes since its savepoint again, but to the latest state.
+    RescueKeepsLaterState,
+    /// A rescue returns to its savepoint although an operation has begun since.
+    RescueForgetsEffect,
 }
 
 impl Mutant {
     /// All mutants that the simulator finds.
-    pub const ALL: [Self; 55] = [
+    pub const ALL: [Self; 60] = [
         Self::AckBeforeSync,
         Self::FailedSyncIgnored,
         Self::TornTailAccepted,
@@ -213,6 +227,11 @@ impl Mutant {
         Self::ParkedMessageLost,
         Self::TimerLostByMove,
         Self::QueueLostByMove,
+        Self::EarlyActivationUnchecked,
+        Self::LateOutcomeDropped,
+        Self::OutcomeDeliveredAgain,
+        Self::RowsLoseTheirBase,
+        Self::RescueKeepsLaterState,
     ];
 
     /// Mutants that are tested with several servers, most of them because they have no effect on a single one.
@@ -241,6 +260,18 @@ impl Mutant {
         Self::ParkedMessageLost,
         Self::TimerLostByMove,
         Self::QueueLostByMove,
+    ];
+
+    /// Mutants in `run/activation/`, which are tested with scripted workflows. `tests/machine/control/activations` finds
+    /// them all.
+    pub const OF_ACTIVATIONS: [Self; 7] = [
+        Self::EarlyActivationUnchecked,
+        Self::LateOutcomeDropped,
+        Self::OutcomeDeliveredAgain,
+        Self::RowsLoseTheirBase,
+        Self::OutdatedResultCommitted,
+        Self::RescueKeepsLaterState,
+        Self::RescueForgetsEffect,
     ];
 
     /// Mutants that the generator of operations on runs finds (`tests/machine/control`). They are not in [`Self::ALL`].

@@ -63,14 +63,19 @@ pub enum FaultKind {
     ReplicaCopied,
     /// Hash slots moved to another shard.
     SlotsMoved,
+    /// A worker read rows that the request of its activation lacked.
+    RowsRead,
+    /// A worker sent a part of its rows before its report.
+    RowsStaged,
 }
 
 impl FaultKind {
-    /// Returns whether the moves of a scenario allow this kind.
+    /// Returns whether a scenario allows this kind.
     fn fits(self, scenario: Scenario) -> bool {
         match self {
             Self::ReplicaCopied => scenario.moves_replicas,
             Self::SlotsMoved => scenario.moves_slots,
+            Self::RowsRead | Self::RowsStaged => scenario.has_scripts,
             Self::MajorityLost | Self::LargeClockSkew | Self::ClusterTimeUsed => !scenario.moves_replicas,
             _ => true,
         }
@@ -78,7 +83,7 @@ impl FaultKind {
 }
 
 /// All kinds, with their names and the least number of servers with which they can occur.
-const ALL: [(FaultKind, &str, u64); 26] = [
+const ALL: [(FaultKind, &str, u64); 28] = [
     (FaultKind::Killed, "killed", 1),
     (FaultKind::PowerLost, "without power", 1),
     (FaultKind::EndedDuringOperation, "ended during an operation", 1),
@@ -105,6 +110,8 @@ const ALL: [(FaultKind, &str, u64); 26] = [
     (FaultKind::ClusterTimeUsed, "time of the others", 3),
     (FaultKind::ReplicaCopied, "new replica", 4),
     (FaultKind::SlotsMoved, "moved slots", 1),
+    (FaultKind::RowsRead, "read rows", 1),
+    (FaultKind::RowsStaged, "staged rows", 1),
 ];
 
 /// Counters of a running simulation.

@@ -100,6 +100,13 @@ pub enum HistoryEvent {
         /// Number of the attempt.
         attempt: usize,
     },
+    /// The request of an activation did not fit the state of its run, so that its worker gave it up.
+    Misled {
+        /// The TaskRun, as in `Delivered`.
+        task: String,
+        /// What was wrong.
+        reason: String,
+    },
     /// `ReportTask` was sent.
     Report {
         /// Number of the call.
@@ -400,6 +407,9 @@ pub struct TaskView {
     pub task: String,
     /// Its status.
     pub status: String,
+    /// Whether it is an activation, whose result no read shows.
+    #[serde(skip_serializing_if = "is_false")]
+    pub is_activation: bool,
     /// Timeout of an attempt.
     pub timeout_ms: i64,
     /// Pools in which its attempts count, as in [`RunView`].

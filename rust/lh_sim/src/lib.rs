@@ -6,6 +6,7 @@
 //!                                       │           (process faults, clock, disk, store, background jobs)
 //!                                       │  load/clients, workers, event_awaiters: define, start, read, report, await;
 //!                                       │           some crash, are late or report falsely
+//!                                       │  load/scripts: executes the activations of scripted workflows
 //!                                       │  load/user_task_users, run_operators: do user tasks; stop, resume, delete
 //!                                       │  load/schedules: start runs by the clock;  events.rs: sends events
 //!                                       │  unblock.rs: after the faults, gives waiting runs what they wait for

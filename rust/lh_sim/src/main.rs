@@ -2,7 +2,8 @@
 //!
 //! `lh_sim --seed N` simulates one seed twice and prints its trace hash. `lh_sim --seeds N [--first N]` simulates many.
 //! Both take `--servers N` for a cluster, `--moves` for one in which three servers store each shard and replicas move,
-//! and `--slots` for runs that move between shards. `lh_sim check FILE` checks a recorded history (with `--acknowledged N
+//! `--slots` for runs that move between shards, and `--scripts` for resumable workflows.
+//! `lh_sim check FILE` checks a recorded history (with `--acknowledged N
 //! --ended N` it must show at least so many acknowledged calls and ended servers). `lh_sim mutants --seeds N [--only NAME]`
 //! runs every planted bug with N seeds. The exit code is 1 if a rule was violated, or if a planted bug was not found.
 
@@ -34,7 +35,7 @@ const VIOLATIONS_PRINTED_MAX: usize = 5;
 const SEEDS_FOR_FULL_COVERAGE: u64 = 200;
 
 /// Rules which ensure that acknowledged work exists and was done once.
-const SAFETY_RULES: [&str; 10] = ["I1", "I2", "I3", "I4", "I7", "I8", "I10", "I12", "I15", "I17"];
+const SAFETY_RULES: [&str; 11] = ["I1", "I2", "I3", "I4", "I7", "I8", "I10", "I12", "I15", "I17", "I26"];
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -47,6 +48,7 @@ fn main() -> ExitCode {
         servers: number("--servers").unwrap_or(1).max(1),
         moves_replicas: words.contains(&"--moves"),
         moves_slots: words.contains(&"--slots"),
+        has_scripts: words.contains(&"--scripts"),
     };
     if scenario.moves_replicas && scenario.servers < 4 {
         eprintln!("--moves needs --servers 4 or more: three servers store each shard");
@@ -68,8 +70,8 @@ fn main() -> ExitCode {
         (_, _, Some(seeds)) => many(number("--first").unwrap_or(1), seeds, scenario),
         _ => {
             eprintln!(
-                "usage: lh_sim --seed N [--servers N [--moves]] [--slots] [--history] | --seeds N [--first N] \
-                 [--servers N [--moves]] [--slots] | check FILE [--acknowledged N] [--ended N]"
+                "usage: lh_sim --seed N [--servers N [--moves]] [--slots] [--scripts] [--history] | --seeds N [--first N] \
+                 [--servers N [--moves]] [--slots] [--scripts] | check FILE [--acknowledged N] [--ended N]"
             );
             ExitCode::from(2)
         }
@@ -126,10 +128,11 @@ fn many(first: u64, seeds: u64, scenario: Scenario) -> ExitCode {
     );
     println!("happened: {}", totals.fault_counts);
     println!(
-        "{} unknown calls, {} deliveries, {} ended servers, {} other disturbances; \
+        "{} unknown calls, {} deliveries, {} early activations, {} ended servers, {} other disturbances; \
          answers {:.1} s after the faults at most, {} steps at most; {:.1} seeds/s, {:.0} simulated seconds per second",
         totals.unknown,
         totals.delivered,
+        totals.early_activations,
         totals.ended,
         totals.disturbed,
         totals.answered_ms as f64 / 1_000.0,
@@ -153,6 +156,7 @@ struct Totals {
     acknowledged: usize,
     unknown: usize,
     delivered: usize,
+    early_activations: usize,
     ended: usize,
     disturbed: usize,
     fault_counts: FaultCounts,
@@ -177,6 +181,7 @@ impl Totals {
             acknowledged: report.coverage.acknowledged,
             unknown: report.coverage.unknown,
             delivered: report.coverage.delivered,
+            early_activations: report.coverage.early_activations,
             ended: report.coverage.server_exits,
             disturbed: report.coverage.disturbances,
             fault_counts: report.fault_counts,
@@ -191,6 +196,7 @@ impl Totals {
         self.acknowledged += other.acknowledged;
         self.unknown += other.unknown;
         self.delivered += other.delivered;
+        self.early_activations += other.early_activations;
         self.ended += other.ended;
         self.disturbed += other.disturbed;
         self.fault_counts += other.fault_counts;

@@ -27,6 +27,8 @@ pub struct Plan {
     pub moves_replicas: bool,
     /// Whether runs move between the run shards, of which there are several then.
     pub moves_slots: bool,
+    /// Whether most WfSpecs are scripted workflows, which workers execute in activations.
+    pub has_scripts: bool,
     /// Mean time between two pauses of a server, in ms.
     pub pause_ms: Option<u64>,
     /// Largest initial offset of a server's clock, in ms.
@@ -105,6 +107,7 @@ impl Plan {
             change_ms: None,
             moves_replicas: false,
             moves_slots: false,
+            has_scripts: false,
             pause_ms: None,
             skew_ms: 0,
             drift_ppm: 0,
@@ -166,6 +169,12 @@ impl Plan {
         // One entry may have all runs of a shard.
         let log = LogConfig { segment_bytes: 4 * self.log.segment_bytes, ..self.log };
         Self { moves_slots: true, run_shards: self.run_shards.max(2), log, ..self }
+    }
+
+    /// Returns this plan with scripted workflows. They have twice as many tasks, and their rows fill the log.
+    pub fn with_scripts(self) -> Self {
+        let log = LogConfig { segment_bytes: 4 * self.log.segment_bytes, ..self.log };
+        Self { has_scripts: true, workers: self.workers + 2, log, ..self }
     }
 
     /// Returns this plan with replicas that move all the time.

@@ -64,12 +64,14 @@ pub struct Scenario {
     pub moves_replicas: bool,
     /// Whether runs move between shards.
     pub moves_slots: bool,
+    /// Whether most workflows are resumable, and the scripted worker executes their activations.
+    pub has_scripts: bool,
 }
 
 impl Scenario {
     /// Returns the scenario in which this number of servers store all shards, and no runs move.
     pub const fn of(servers: u64) -> Self {
-        Self { servers, moves_replicas: false, moves_slots: false }
+        Self { servers, moves_replicas: false, moves_slots: false, has_scripts: false }
     }
 }
 
@@ -100,6 +102,8 @@ pub struct Report {
 pub fn run_mutant(seed: u64, mutant: Mutant) -> Report {
     let scenario = if Mutant::OF_SLOT_MOVES.contains(&mutant) {
         Scenario { moves_slots: true, ..Scenario::of(1) }
+    } else if Mutant::OF_ACTIVATIONS.contains(&mutant) {
+        Scenario { has_scripts: true, ..Scenario::of(1) }
     } else if Mutant::OF_MOVES.contains(&mutant) {
         Scenario { moves_replicas: true, ..Scenario::of(SERVERS_WITH_MOVES) }
     } else {
@@ -119,6 +123,7 @@ pub fn run(seed: u64, scenario: Scenario) -> Report {
     let mut random = Random::new(seed);
     let plan = Plan::new(&mut random);
     let plan = if scenario.moves_slots { plan.with_slot_moves() } else { plan };
+    let plan = if scenario.has_scripts { plan.with_scripts() } else { plan };
     let plan = if scenario.servers > 1 { plan.with_servers(scenario.servers, &mut random) } else { plan };
     let plan = if scenario.moves_replicas { plan.with_moves(&mut random) } else { plan };
     run_on(&SimulatedDisk::default(), seed, plan, random)

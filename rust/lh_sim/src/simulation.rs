@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use lh_scripted::RowCache;
 use tokio::sync::Notify;
 
 use crate::{
@@ -46,6 +47,7 @@ pub struct Simulation {
     pub fault_counters: Arc<FaultCounters>,
     is_finished: AtomicBool,
     observed: Mutex<ObservedState>,
+    row_cache: Mutex<RowCache>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -69,6 +71,7 @@ impl Simulation {
             fault_counters: Arc::default(),
             is_finished: AtomicBool::new(false),
             observed: Mutex::default(),
+            row_cache: Mutex::default(),
         }
     }
 
@@ -228,6 +231,11 @@ impl Simulation {
     /// Returns all acknowledged schedules.
     pub fn schedules(&self) -> Vec<String> {
         lock(&self.observed).schedules.clone()
+    }
+
+    /// Returns the rows that the workers of scripted workflows have written.
+    pub fn row_cache(&self) -> MutexGuard<'_, RowCache> {
+        lock(&self.row_cache)
     }
 
     /// Marks the simulation as finished, which ends all waiting clients.

@@ -13,6 +13,9 @@ const CLUSTERS: [(u64, u64); 2] = [(4, 2), (2, 3)];
 /// Seeds in which runs move between shards, as seed and number of servers.
 const SLOT_MOVES: [(u64, u64); 3] = [(1, 1), (2, 1), (1, 3)];
 
+/// Seeds with scripted workflows, as seed and number of servers. `make sim SCRIPTS=1` runs more of them.
+const SCRIPTS: [(u64, u64); 2] = [(1, 1), (1, 3)];
+
 /// A seed in which several replicas move.
 const MOVING_SEED: u64 = 1;
 
@@ -21,13 +24,15 @@ const SEEDS_WITHOUT_REPAIRS: u64 = 30;
 
 #[test]
 fn no_seed_finds_a_violation() {
-    let (mut acknowledged, mut ended) = (0, 0);
+    let (mut acknowledged, mut ended, mut results) = (0, 0, 0);
     for seed in 1..=SEEDS {
         let report = run::run(seed, Scenario::of(1));
         assert!(report.violations.is_empty(), "seed {seed}: {:?}", report.violations);
         acknowledged += report.coverage.acknowledged;
         ended += report.coverage.server_exits;
+        results += report.coverage.results;
     }
+    assert!(results > 20, "runs get beyond their first steps: completed ones have {results} results");
     assert!(acknowledged > 500 && ended > 30, "the seeds did something: {acknowledged} calls, {ended} ended servers");
 }
 
@@ -51,7 +56,7 @@ fn no_seed_of_a_cluster_finds_a_violation() {
 /// The same with three copies of each shard on five servers, while replicas and runs move (I24).
 #[test]
 fn no_seed_with_moving_replicas_finds_a_violation() {
-    let report = run::run(MOVING_SEED, Scenario { servers: 5, moves_replicas: true, moves_slots: true });
+    let report = run::run(MOVING_SEED, Scenario { moves_replicas: true, moves_slots: true, ..Scenario::of(5) });
     assert!(report.violations.is_empty(), "{:?}", report.violations);
     assert!(report.coverage.acknowledged > 50, "the seed did something: {}", report.coverage.acknowledged);
 }
@@ -63,6 +68,16 @@ fn no_seed_with_moving_runs_finds_a_violation() {
         let report = run::run(seed, Scenario { moves_slots: true, ..Scenario::of(servers) });
         assert!(report.violations.is_empty(), "seed {seed}: {:?}", report.violations);
         assert!(report.coverage.acknowledged > 20, "the seed did something: {}", report.coverage.acknowledged);
+    }
+}
+
+/// The same with resumable workflows, on one server and in a cluster whose runs move between shards (I26).
+#[test]
+fn no_seed_with_activations_finds_a_violation() {
+    for (seed, servers) in SCRIPTS {
+        let report = run::run(seed, Scenario { has_scripts: true, moves_slots: servers > 1, ..Scenario::of(servers) });
+        assert!(report.violations.is_empty(), "seed {seed}: {:?}", report.violations);
+        assert!(report.coverage.early_activations > 0, "the seed did something: {:?}", report.coverage);
     }
 }
 

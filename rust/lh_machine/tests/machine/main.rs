@@ -1,6 +1,7 @@
 //! Tests the public interface of the machine. All tests are one program, so that their dependencies are linked once.
 #![allow(clippy::unwrap_used, clippy::expect_used, missing_docs)]
 
+mod activations;
 mod archived_parts;
 mod check;
 mod control;

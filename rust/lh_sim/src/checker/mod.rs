@@ -2,7 +2,7 @@
 //!
 //! `limits` I23 · `starts` I1-I3 · `searches` I18 · `deletions` I1, I10 · `tasks` I4, I7, I9 · `states` with `edges` I13 and times ·
 //! `threads` handlers, children and stopped runs · `events` I15 · `user_tasks` user tasks · `timers` I10, I11 ·
-//! `heartbeats` I25 · `liveness` whether everything finishes
+//! `heartbeats` I25 · `scripts` I26 · `liveness` whether everything finishes
 //!
 //! Calls about one run take effect in the order in which they were sent, or never.
 
@@ -12,6 +12,7 @@ mod events;
 mod heartbeats;
 mod limits;
 mod liveness;
+mod scripts;
 mod searches;
 mod starts;
 mod states;
@@ -52,6 +53,10 @@ pub struct Coverage {
     pub unknown: usize,
     /// Number of delivered attempts.
     pub delivered: usize,
+    /// Number of the results in the trails of completed runs.
+    pub results: usize,
+    /// Number of activations that the server has taken with the report of a task.
+    pub early_activations: usize,
     /// Number of servers that ended.
     pub server_exits: usize,
     /// Number of other faults and of membership changes.
@@ -221,6 +226,7 @@ pub fn check(lines: &[HistoryRecord]) -> Vec<Violation> {
     deletions::check(&index, &mut violations);
     tasks::check(&index, &mut violations);
     heartbeats::check(&index, &mut violations);
+    scripts::check(&index, &mut violations);
     limits::check(&index, &mut violations);
     states::check(&index, &mut violations);
     threads::check(&index, &mut violations);
@@ -238,7 +244,10 @@ pub fn deleted(lines: &[HistoryRecord]) -> Vec<String> {
 
 /// Returns the coverage of a history.
 pub fn coverage(lines: &[HistoryRecord]) -> Coverage {
-    let mut coverage = Coverage::default();
+    let index = HistoryIndex::new(lines);
+    let completed = index.last_views().filter(|(_, view)| view.status == "COMPLETED");
+    let results = completed.filter_map(|(_, view)| view.trail.as_ref()).map(Vec::len).sum();
+    let mut coverage = Coverage { results, early_activations: scripts::count_early(&index), ..Coverage::default() };
     for line in lines {
         match &line.event {
             HistoryEvent::Answered { outcome, .. } => match outcome {

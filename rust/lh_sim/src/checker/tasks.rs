@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{HistoryIndex, Violation};
+use super::{HistoryIndex, Violation, scripts};
 use crate::history::{AttemptView, CallOutcome, HistoryEvent, RunView, TaskView, is_final, is_final_attempt};
 
 /// A TaskRun and the number of an attempt.
@@ -40,7 +40,8 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Vec<Violation>) {
         }
     }
     // While the simulation is active, the parts of a view need not be consistent.
-    for (run, view) in index.last_views().filter(|_| index.finished_ms.is_some()) {
+    for (run, view) in index.last_views().filter(|(_, view)| index.finished_ms.is_some() && !scripts::is_scripted(view))
+    {
         check_trail(run, view, violations);
     }
     violations.dedup();
@@ -104,7 +105,13 @@ fn check_visible(
         }
         return;
     }
-    if matches!(attempt.status.as_str(), "TASK_SUCCESS" | "TASK_FAILED" | "TASK_EXCEPTION") {
+    let is_hidden = task.is_activation && attempt.status == "TASK_SUCCESS";
+    // The server itself ends an attempt whose step is cancelled before a worker has it (03/E-1007).
+    let is_withdrawn = attempt.start_ms.is_none() && attempt.token.as_deref() == Some("The step was cancelled.");
+    if !is_hidden
+        && !is_withdrawn
+        && matches!(attempt.status.as_str(), "TASK_SUCCESS" | "TASK_FAILED" | "TASK_EXCEPTION")
+    {
         let token = attempt.token.as_deref().unwrap_or_default();
         match sent.iter().find(|report| report.status == attempt.status && report.token == token) {
             None => add_violation(format!("{token:?} was never reported")),

@@ -90,8 +90,7 @@ pub async fn call_until_known(
 pub async fn define(simulation: Arc<Simulation>, mut random: Random) {
     let plan = simulation.plan;
     record_limits(&simulation);
-    let definitions: Vec<_> =
-        (0..plan.specs).map(|number| specs::definitions(number, plan.task_defs, &mut random)).collect();
+    let definitions: Vec<_> = (0..plan.specs).map(|number| specs::definitions(number, &plan, &mut random)).collect();
     for (number, (_, retention_ms)) in (0..).zip(&definitions) {
         simulation.set_retention(&specs::spec_name(number), *retention_ms);
     }

@@ -5,5 +5,6 @@ pub(super) mod event_awaiters;
 mod heartbeats;
 pub(super) mod run_operators;
 pub(super) mod schedules;
+mod scripts;
 pub(super) mod user_task_users;
 pub(super) mod workers;

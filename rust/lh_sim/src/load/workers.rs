@@ -6,6 +6,7 @@ use std::{sync::Arc, time::Duration};
 
 use lh_core::ports::{Delivery, PollService};
 use lh_machine::{internal::command::Kind, pb};
+use lh_scripted::definitions::{ACTIVATION_TASK, TASK};
 use tokio::{
     sync::mpsc::UnboundedReceiver,
     time::{sleep, timeout},
@@ -13,7 +14,7 @@ use tokio::{
 
 use crate::{
     history::{CallOutcome, HistoryEvent},
-    load::{clients::call, heartbeats},
+    load::{clients::call, heartbeats, scripts::ScriptedAttempt},
     random::Random,
     server::ServerProcess,
     simulation::Simulation,
@@ -81,10 +82,16 @@ impl PollingWorker<'_> {
     /// Polls and runs tasks until the stream breaks.
     async fn serve(&mut self, random: &mut Random) {
         loop {
-            let task_def = specs::task_def(random.within(0..self.simulation.plan.task_defs));
+            let plan = self.simulation.plan;
+            let task_def = if plan.has_scripts && random.chance(75) {
+                (*random.pick(&[ACTIVATION_TASK, TASK])).to_owned()
+            } else {
+                specs::task_def(random.within(0..plan.task_defs))
+            };
             let request = pb::PollTaskRequest {
                 task_def_id: Some(pb::TaskDefId { name: task_def }),
                 client_id: self.worker.to_owned(),
+                takes_preview: plan.has_scripts && random.chance(75),
                 ..Default::default()
             };
             let credits = if self.has_session && random.chance(10) { 2 } else { 1 };
@@ -170,10 +177,18 @@ impl TaskReporter {
         let is_success = !random.chance(if self.simulation.is_fault_free() { 0 } else { 20 });
         self.report(is_success, 0, &mut random).await;
         match behavior {
+            // The rows of a second result would be mixed with the staged ones of the first.
+            WorkerBehavior::ReportsTwice | WorkerBehavior::ReportsFalsely if self.is_activation() => {
+                self.report(false, 1, &mut random).await;
+            }
             WorkerBehavior::ReportsTwice => self.report(is_success, 0, &mut random).await,
             WorkerBehavior::ReportsFalsely => self.report(random.chance(50), 1, &mut random).await,
             WorkerBehavior::Honest | WorkerBehavior::Crashes | WorkerBehavior::ReportsLate => {}
         }
+    }
+
+    fn is_activation(&self) -> bool {
+        self.task.task_def_id.as_ref().is_some_and(|id| id.name == ACTIVATION_TASK)
     }
 
     /// Sends one report until its outcome is known.
@@ -181,7 +196,7 @@ impl TaskReporter {
         let task = task_name(self.task.task_run_id.as_ref());
         let attempt = self.task.attempt_number.max(0) as usize;
         let token = format!("{} {task} {attempt} {version}", self.worker);
-        let is_exception = random.chance(40);
+        let is_exception = random.chance(40) && !self.is_activation();
         let (status, result) = result(is_success, is_exception, &token);
         let report = pb::ReportTaskRun {
             task_run_id: self.task.task_run_id.clone(),
@@ -192,6 +207,8 @@ impl TaskReporter {
             ..Default::default()
         };
         let run = task.split('/').next().unwrap_or_default();
+        let scripted = ScriptedAttempt { simulation: &self.simulation, task: &self.task, run, random };
+        let Some(report) = (if is_success { scripted.complete(report).await } else { Some(report) }) else { return };
         let kind = Kind::ReportTask(report);
         for _ in 0..ATTEMPTS_MAX {
             let server = self.simulation.wait_for_server().await;

@@ -17,16 +17,16 @@ use prost::Message;
 
 pub use self::steps::shared_key;
 use self::thread::ThreadBuilder;
-use crate::random::Random;
+use crate::{plan::Plan, random::Random};
 
 /// The tenant of all runs.
 pub const TENANT: &str = "default";
 
 /// Variable to which the outputs of tasks and the contents of events and forms are appended.
-pub const TRAIL: &str = "trail";
+pub const TRAIL: &str = lh_scripted::definitions::TRAIL;
 
 /// Input that decides between branches.
-pub const INPUT: &str = "input";
+pub const INPUT: &str = lh_scripted::definitions::INPUT;
 
 /// Input with the run's own correlation key.
 pub const OWN_KEY: &str = "own-key";
@@ -38,7 +38,7 @@ pub const OWN_GROUP: &str = "own-group";
 pub const RESULT: &str = "result";
 
 /// ExternalEventDef for which NodeRuns wait.
-pub const AWAITED_EVENT: &str = "paid";
+pub const AWAITED_EVENT: &str = lh_scripted::definitions::EVENT;
 
 /// ExternalEventDef that interrupts threads.
 pub const INTERRUPT_EVENT: &str = "stop";
@@ -56,7 +56,7 @@ pub const THROWN_EVENT: &str = "told";
 pub const SHARED_KEYS: u64 = 3;
 
 const COUNTER: &str = "counter";
-const ENTRYPOINT: &str = "entrypoint";
+const ENTRYPOINT: &str = lh_scripted::definitions::THREAD;
 const FORM: &str = "form";
 
 /// Features that a generated thread may use.
@@ -85,12 +85,12 @@ pub fn spec_name(number: u64) -> String {
 
 /// Returns the command that defines a random WfSpec `number` with everything that WfSpecs use, and the time for which
 /// its finished runs are retained, in ms.
-pub fn definitions(number: u64, task_defs: u64, random: &mut Random) -> (Kind, Option<i64>) {
+pub fn definitions(number: u64, plan: &Plan, random: &mut Random) -> (Kind, Option<i64>) {
     let mut writes = Vec::new();
     let mut write = |kind, name: &str, numbers: &[i32], value: Vec<u8>| {
         writes.push(meta_write::Write { key: key::meta(kind, TENANT, name, numbers), value: Some(value) });
     };
-    for number in 0..task_defs {
+    for number in 0..plan.task_defs {
         let name = task_def(number);
         let definition = pb::TaskDef {
             id: Some(pb::TaskDefId { name: name.clone() }),
@@ -99,6 +99,9 @@ pub fn definitions(number: u64, task_defs: u64, random: &mut Random) -> (Kind, O
             ..Default::default()
         };
         write(MetaKind::TaskDef, &name, &[], definition.encode_to_vec());
+    }
+    for definition in lh_scripted::definitions::task_defs().into_iter().filter(|_| plan.has_scripts) {
+        write(MetaKind::TaskDef, definition.id.as_ref().map_or("", |id| &id.name), &[], definition.encode_to_vec());
     }
     for limit in limits::limits() {
         write(MetaKind::Limit, &limit.name, &[], limit.encode_to_vec());
@@ -112,8 +115,9 @@ pub fn definitions(number: u64, task_defs: u64, random: &mut Random) -> (Kind, O
     write(MetaKind::UserTaskDef, FORM, &[0], builders::form().encode_to_vec());
     let name = spec_name(number);
     let retention_s = random.chance(15).then(|| random.within(1..6) as i64);
-    let wf_spec =
-        pb::WfSpec { retention_policy: retention_s.map(builders::retention), ..wf_spec(number, task_defs, random) };
+    let is_scripted = plan.has_scripts && random.chance(75);
+    let wf_spec = if is_scripted { scripted(number, random) } else { wf_spec(number, plan.task_defs, random) };
+    let wf_spec = pb::WfSpec { retention_policy: retention_s.map(builders::retention), ..wf_spec };
     write(MetaKind::WfSpec, &name, &[0, 0], wf_spec.encode_to_vec());
     (Kind::MetaWrite(internal::MetaWrite { writes, ..Default::default() }), retention_s.map(|seconds| seconds * 1_000))
 }
@@ -151,6 +155,25 @@ pub fn unused_definitions(name: &str) -> Kind {
     Kind::MetaWrite(internal::MetaWrite { writes, ..Default::default() })
 }
 
+/// Returns a resumable WfSpec with the variables of all others. Its children are runs of `spec-0`, of either kind.
+fn scripted(number: u64, random: &mut Random) -> pb::WfSpec {
+    let text = lh_scripted::random_script(4, number > 0, &mut |limit| random.within(0..limit as u64) as usize);
+    let mut wf_spec = lh_scripted::definitions::wf_spec(&spec_name(number), 0, &text, &spec_name(0));
+    wf_spec.thread_specs.entry(ENTRYPOINT.to_owned()).or_default().variable_defs = variables();
+    wf_spec
+}
+
+/// Returns the variables of the first thread of every WfSpec.
+fn variables() -> Vec<pb::ThreadVarDef> {
+    vec![
+        builders::variable(TRAIL, pb::VariableType::JsonArr, Value::JsonArr("[]".to_owned())),
+        builders::variable(COUNTER, pb::VariableType::Int, Value::Int(0)),
+        builders::variable(INPUT, pb::VariableType::Int, Value::Int(0)),
+        builders::variable(OWN_KEY, pb::VariableType::Str, Value::Str("nobody".to_owned())),
+        builders::variable(OWN_GROUP, pb::VariableType::Int, Value::Int(0)),
+    ]
+}
+
 fn wf_spec(number: u64, task_defs: u64, random: &mut Random) -> pb::WfSpec {
     let mut thread_specs = BTreeMap::new();
     let all = SpecFeatures {
@@ -163,13 +186,7 @@ fn wf_spec(number: u64, task_defs: u64, random: &mut Random) -> pb::WfSpec {
         has_user_tasks: random.chance(50),
     };
     let mut thread = body(all, 1..6, random);
-    thread.variable_defs = vec![
-        builders::variable(TRAIL, pb::VariableType::JsonArr, Value::JsonArr("[]".to_owned())),
-        builders::variable(COUNTER, pb::VariableType::Int, Value::Int(0)),
-        builders::variable(INPUT, pb::VariableType::Int, Value::Int(0)),
-        builders::variable(OWN_KEY, pb::VariableType::Str, Value::Str("nobody".to_owned())),
-        builders::variable(OWN_GROUP, pb::VariableType::Int, Value::Int(0)),
-    ];
+    thread.variable_defs = variables();
     let basic =
         SpecFeatures { child: None, handler: None, child_runs: 0, has_events: false, has_user_tasks: false, ..all };
     if random.chance(30) {

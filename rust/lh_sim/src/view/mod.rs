@@ -208,6 +208,7 @@ fn task_view(task: &pb::TaskRun) -> TaskView {
     let run = task.id.as_ref().and_then(|id| id.wf_run_id.as_ref()).map(run_name).unwrap_or_default();
     TaskView {
         task: task_name(task.id.as_ref()),
+        is_activation: task_def == lh_scripted::definitions::ACTIVATION_TASK,
         pools: limits::pools_of_task(task_def, &run),
         status: task.status().as_str_name().to_owned(),
         timeout_ms: i64::from(task.timeout_seconds) * 1_000,

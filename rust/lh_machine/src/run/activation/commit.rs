@@ -11,6 +11,7 @@ use crate::{
     admin::{ActivationFailure, ActivationResult, ActivationVariable, BranchStep, branch_step::Action},
     extensions::{ACTIVATION_NODE, RAISE},
     internal::{ActivationRecord, Decision, StoredState},
+    mutants::{self, Mutant},
     node::{self, NodeProgress},
     pb::{self, LhStatus, node::Node, variable_value::Value},
     run::{
@@ -156,6 +157,7 @@ fn finish(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
         node_run.end_time = Some(timestamp(context.now_ms));
     }
     let mut activation = record.activation.replace(Box::default()).unwrap_or_default();
+    activation.is_outdated &= !mutants::is_on(Mutant::OutdatedResultCommitted);
     let result = activation.result.take().and_then(|result| ActivationResult::decode(result.as_slice()).ok());
     if let Some(failure) = result.as_ref().and_then(|it| it.failure.as_ref()).filter(|_| !activation.is_outdated) {
         retries::void_earlier_failures(run, failure);
@@ -248,7 +250,8 @@ pub(super) fn store(run: &mut Run, node_ref: NodeRunRef, mut activation: Activat
     activations.needs_cleanup = result.needs_cleanup;
     if let Some(change) = &result.change {
         let state = StoredState { id: change.id.clone(), activation: Some(position_of(node_ref)) };
-        activation.base = activations.state.replace(state).filter(|_| !change.base.is_empty());
+        let is_whole = change.base.is_empty() || mutants::is_on(Mutant::RowsLoseTheirBase);
+        activation.base = activations.state.replace(state).filter(|_| !is_whole);
         activation.state.clone_from(&change.id);
     }
     if let Some(record) = run.nodes.get_mut(&node_ref) {

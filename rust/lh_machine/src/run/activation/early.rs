@@ -11,6 +11,7 @@ use crate::{
     admin::{ActivationRequest, EarlyActivation, OperationOutcome, operation_outcome::Kind},
     command::CommandBehavior,
     extensions::ACTIVATION_NODE,
+    mutants::{self, Mutant},
     next_tasks,
     node::task,
     pb::{self, TaskStatus, node::Node, variable_assignment::Source},
@@ -159,5 +160,6 @@ fn confirm(
     let canonical = || ingress::task_output(return_type, output.clone(), &definitions.of(&run.tenant));
     let is_reported = outcome.value.take().is_some_and(|it| it == *output || canonical() == Ok(it))
         && NodeRunRef::new(outcome.thread_run_number, outcome.position) == reported.node_run;
-    (is_reported && activations.inbox.len() == 1 && request == assumed).then_some((node_ref, request))
+    let is_assumed = request == assumed || mutants::is_on(Mutant::EarlyActivationUnchecked);
+    (is_reported && activations.inbox.len() == 1 && is_assumed).then_some((node_ref, request))
 }

@@ -16,6 +16,7 @@ use crate::{
     extensions::{RENEWING, title_of},
     internal::{PendingOutcome, Savepoint},
     key,
+    mutants::{self, Mutant},
     node::user_task,
     pb::{self, LhStatus, node_run::NodeType},
     run::{
@@ -58,6 +59,8 @@ pub(super) fn consume(
     result: &ActivationResult,
     context: &Context<'_>,
 ) {
+    let outcomes = if mutants::is_on(Mutant::LateOutcomeDropped) { usize::MAX } else { outcomes };
+    let outcomes = outcomes - usize::from(mutants::is_on(Mutant::OutcomeDeliveredAgain) && outcomes > 1);
     let is_postponed = |it: &PendingOutcome| failure_of(it).is_some_and(|it| result.postponed.contains(&it.operation));
     let mut given = activations_mut(run).inbox.iter().take(outcomes);
     if result.has_timed_out || given.any(|pending| failure_of(pending).is_some() && !is_postponed(pending)) {
@@ -94,7 +97,7 @@ pub(super) fn keep_variables(run: &mut Run, variables: Vec<ActivationVariable>, 
 /// Gives the savepoint up, because a node has done something that cannot be undone.
 pub(super) fn record_effect(run: &mut Run, node_name: &str) {
     let activations = activations_mut(run);
-    let savepoint = activations.savepoint.take();
+    let savepoint = activations.savepoint.take_if(|_| !mutants::is_on(Mutant::RescueForgetsEffect));
     if savepoint.is_some() || !activations.later_nodes.is_empty() {
         later_nodes::add(&mut activations.later_nodes, node_name);
     }
@@ -400,7 +403,9 @@ fn return_to(
     savepoint.cancelled_children.retain(|child| !skipped.iter().any(|id| id.id == *child));
     cancelled_children::continue_all(run, savepoint.cancelled_children, context);
     let activations = activations_mut(run);
-    activations.state = savepoint.state;
+    if !mutants::is_on(Mutant::RescueKeepsLaterState) {
+        activations.state = savepoint.state;
+    }
     activations.uncancelled.extend(savepoint.cancelled);
     let later = activations.threads.iter().filter(|(_, thread)| **thread > savepoint.greatest_thread);
     for branch in later.map(|(branch, _)| *branch).collect::<Vec<_>>() {

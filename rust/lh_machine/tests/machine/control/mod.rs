@@ -8,8 +8,11 @@
 //!                                  model/, spans.rs
 //! ```
 //!
+//! `activations/` does the same for resumable workflows.
+//!
 //! `make control-seeds` runs more seeds (`SEEDS=100000 FIRST=0`), or prints one (`SEED=7`).
 
+mod activations;
 mod client;
 mod compile;
 mod keys;
@@ -33,6 +36,9 @@ use crate::properties::random::Random;
 
 /// Number of seeds of `make test-rest`.
 const SEEDS_DEFAULT: u64 = 300;
+
+/// The same for resumable workflows.
+const SCRIPT_SEEDS_DEFAULT: u64 = 40;
 
 /// Number of operations and other occurrences of a seed, before everything is brought to its end.
 const MOVES: usize = 90;
@@ -62,6 +68,9 @@ const EXAMPLES_MAX: usize = 5;
 fn setting(name: &str) -> Option<u64> {
     std::env::var(name).ok().filter(|text| !text.is_empty()).map(|text| text.parse().unwrap())
 }
+
+/// Runs one seed, prints it if it is traced, and adds its operations to the counts.
+type RunSeed = fn(u64, bool, &mut Counts) -> Checked;
 
 /// Runs one seed, and adds its operations to `counts`.
 fn run_seed(seed: u64, is_traced: bool, counts: &mut Counts) -> Checked {
@@ -112,7 +121,11 @@ fn play(scenario: &mut Scenario<'_>) -> Checked {
 }
 
 /// Returns the number of seeds that break each rule with some of them, and the number of operations.
-fn run_seeds(seeds: Range<u64>, is_traced: bool) -> (BTreeMap<&'static str, (usize, Vec<String>)>, Counts) {
+fn run_seeds(
+    run_seed: RunSeed,
+    seeds: Range<u64>,
+    is_traced: bool,
+) -> (BTreeMap<&'static str, (usize, Vec<String>)>, Counts) {
     let (mut violations, mut counts) = (BTreeMap::<_, (usize, Vec<String>)>::new(), Counts::new());
     for seed in seeds {
         let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| run_seed(seed, is_traced, &mut counts)));
@@ -128,14 +141,25 @@ fn run_seeds(seeds: Range<u64>, is_traced: bool) -> (BTreeMap<&'static str, (usi
 
 #[test]
 fn operations_keep_the_rules_in_every_combination() {
+    check_seeds(run_seed, SEEDS_DEFAULT, &OPERATIONS);
+}
+
+/// 03/E-1102, E-1103, E-1107, E-1110 to E-1112, E-1120, E-1121, E-1153, E-1156, E-1181
+#[test]
+fn resumable_runs_keep_the_rules_in_every_combination() {
+    check_seeds(activations::run_seed, SCRIPT_SEEDS_DEFAULT, &activations::OCCURRENCES);
+}
+
+/// Checks that no seed breaks a rule, and that each of the `operations` is accepted at least once in ten seeds.
+fn check_seeds(run_seed: RunSeed, seeds_default: u64, operations: &[&'static str]) {
     let (only, first) = (setting("CONTROL_SEED"), setting("CONTROL_FIRST").unwrap_or(0));
-    let count = setting("CONTROL_SEEDS").unwrap_or(crate::seeds::count(SEEDS_DEFAULT));
+    let count = setting("CONTROL_SEEDS").unwrap_or(crate::seeds::count(seeds_default));
     let seeds = only.map_or(first..first + count, |seed| seed..seed + 1);
-    let (violations, counts) = run_seeds(seeds.clone(), only.is_some());
+    let (violations, counts) = run_seeds(run_seed, seeds.clone(), only.is_some());
     println!("seeds {seeds:?}; operations (name, accepted): {counts:?}");
     assert!(violations.is_empty(), "{violations:#?}");
     // A machine that refuses everything breaks no rule.
-    for operation in OPERATIONS.iter().filter(|_| only.is_none()) {
+    for operation in operations.iter().filter(|_| only.is_none()) {
         let accepted = counts.get(&(operation, true)).copied().unwrap_or(0);
         assert!(accepted * 10 >= seeds.clone().count(), "{operation} was accepted {accepted} times");
     }
@@ -143,6 +167,16 @@ fn operations_keep_the_rules_in_every_combination() {
 
 #[test]
 fn each_planted_fault_is_found() {
+    find_planted_faults(run_seed, &Mutant::OF_CONTROL);
+}
+
+#[test]
+fn each_planted_fault_of_activations_is_found() {
+    find_planted_faults(activations::run_seed, &Mutant::OF_ACTIVATIONS);
+}
+
+/// Checks that each fault breaks a rule in some seed that keeps all rules without it.
+fn find_planted_faults(run_seed: RunSeed, faults: &[Mutant]) {
     let first_seed = |mutant| {
         let violation = |seed, mutant| {
             mutants::switch(mutant);
@@ -151,7 +185,7 @@ fn each_planted_fault_is_found() {
         let found = (0..SEEDS_FOR_MUTANTS).find_map(|seed| Some((seed, violation(seed, Some(mutant))?.rule)));
         found.filter(|(seed, _)| violation(*seed, None).is_none())
     };
-    let found = Mutant::OF_CONTROL.map(|mutant| (mutant, first_seed(mutant)));
+    let found: Vec<_> = faults.iter().map(|mutant| (mutant, first_seed(*mutant))).collect();
     found.iter().for_each(|found| println!("{found:?}"));
     assert!(found.iter().all(|(_, seed)| seed.is_some()));
 }

@@ -193,7 +193,7 @@ impl<'a> Scenario<'a> {
 }
 
 /// Prints a message without its empty fields.
-fn brief(message: &impl std::fmt::Debug) -> String {
+pub fn brief(message: &impl std::fmt::Debug) -> String {
     let noise = ["Some(", "WfRunId { id: ", ", parent_wf_run_id: None }", "VariableValue { value: ", ")", "\""];
     noise.iter().fold(format!("{message:?}"), |text, noise| text.replace(noise, ""))
 }
