@@ -61,7 +61,7 @@ pub fn mutation(
 
 /// Returns an edge that appends a value to the trail.
 pub fn appending(right: pb::VariableAssignment) -> pb::Edge {
-    let mutations = vec![mutation(TRAIL, pb::VariableMutationType::Extend, right)];
+    let mutations = vec![mutation(TRAIL, pb::VariableMutationType::Add, right)];
     pb::Edge { variable_mutations: mutations, ..Default::default() }
 }
 
