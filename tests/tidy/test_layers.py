@@ -38,7 +38,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "model",
     ),
     "runs.": ("display versions titles", "calls", "story", "fallback"),
-    "values.": ("compiled", "readers", "schemas", "passing", "converter"),
+    "values.": ("compiled", "readers", "schemas", "passing", "notes", "registry", "converter"),
     "web.": (
         "__main__ in_process arguments",
         "application",

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Self
@@ -13,7 +12,8 @@ from littlehorse.model import CorrelatedEvent, ExternalEvent, ExternalEventId, P
 from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.runs.story.run_data import Call
 from littlehorse.text.run_ids import run_name
-from littlehorse.values.passing.contents import read_data
+from littlehorse.values.passing.contents import content_of, read_data
+from littlehorse.values.passing.sending import CLIENT_RULES
 
 if TYPE_CHECKING:
     # Callers may declare the result as bool, which Python does not allow as a base class.
@@ -109,12 +109,12 @@ def repeated_event(request: PutExternalEventRequest, conflict: Conflict) -> Exte
 
 def read_reply(event: ExternalEvent, annotation: Any, run: str, name: str) -> Any:
     """Returns the result in the reply to a request. Raises RequestFailed, Conflict and SerdeException."""
-    reply = json.loads(event.content.json_obj)
+    reply = content_of(event.content, "result")
     if failure := reply.get("failure"):
         raise RequestFailed(f"{run} refused the request {name}: {failure['classes'][0]}: {failure['text']}", failure)
     if "result" not in reply:
         raise Conflict(f"{run} ended or continued as new without replying to the request {name}")
-    return read_data(reply["result"], annotation, f"The reply to {name}")
+    return read_data(reply["result"], annotation, f"The reply to {name}", CLIENT_RULES)
 
 
 def require_sent(call: Call, reply: ExternalEventId, guid: str, name: str) -> None:

@@ -122,7 +122,9 @@ def answers_for(fields: tuple[Field, ...], answers: Mapping[str, Any]) -> dict[s
     if unknown := sorted(answers.keys() - by_name.keys()):
         raise InvalidRequest(f"The form has no field {', '.join(unknown)}; it has {', '.join(by_name) or 'none'}")
     return {
-        name: to_request_value(float(value) if by_name[name].type is float and type(value) is int else value, name)
+        name: to_request_value(
+            float(value) if by_name[name].type is float and type(value) is int else value, name, has_notes=False
+        )
         for name, value in answers.items()
         if value is not None
     }

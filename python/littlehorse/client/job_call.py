@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from inspect import Parameter
 from typing import Any, Protocol
 
@@ -18,9 +19,12 @@ from littlehorse.durable.options import TaskOptions, whole_seconds
 from littlehorse.durable.replacements import task_behind
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TaskDef, VariableDef, VariableType, VariableValue
-from littlehorse.values.converter.type_hints import value_writer
+from littlehorse.values.converter.type_hints import has_type, value_writer
+from littlehorse.values.notes.annotations import accepts_anything, is_passable
+from littlehorse.values.notes.format import Kind, notes_of, with_notes
 from littlehorse.values.passing.booleans import written_with_numbers
 from littlehorse.values.passing.passage import is_checked
+from littlehorse.values.passing.sending import send_to_other_program
 from littlehorse.worker.task_arguments import in_order_of
 from littlehorse.worker.task_definition import (
     default_name,
@@ -140,18 +144,27 @@ class JobCall:
         if missing := [it for it in keywords if it not in values and not by_keyword[it].HasField("default_value")]:
             raise TypeError(f"{name} needs its input {', '.join(missing)}")
         keywords = [keyword for keyword in keywords if keyword in values]
-        annotations = {parameter.name: parameter.annotation for parameter in parameters}
-        if not (isinstance(self.task, TaskDefinition) and self.task.is_external):
-            for keyword in keywords:
-                if is_checked(annotations.get(keyword)) and not isinstance(values[keyword], VariableValue):
-                    value = values[keyword] if isinstance(self.task, TaskDefinition) else _in_utc(values[keyword])
-                    checked_input(value, annotations[keyword], keyword)
-                    require_valid(value, next(each for each in parameters if each.name == keyword))
-        inputs = {
-            by_keyword[it].name: _to_value(values[it], annotations.get(it, Any), by_keyword[it]) for it in keywords
-        }
+        by_name = {parameter.name: parameter for parameter in parameters}
+        inputs = {by_keyword[it].name: self._input(values[it], by_name.get(it), by_keyword[it]) for it in keywords}
         options.pop("key", None)  # it determines the id of the run only
         return _job(inputs, self.task.options if isinstance(self.task, TaskDefinition) else None, **options)
+
+    def _input(self, value: Any, parameter: Parameter | None, declared: VariableDef) -> VariableValue:
+        """Converts an argument. Raises InvalidRequest."""
+        annotation = Any if parameter is None else parameter.annotation
+        is_external = isinstance(self.task, TaskDefinition) and self.task.is_external
+        if parameter is None or is_external or isinstance(value, VariableValue) or accepts_anything(annotation):
+            return _to_value(value, annotation, declared)
+        if not isinstance(self.task, TaskDefinition):
+            if is_checked(annotation):
+                _require_no_notes(checked_input(_in_utc(value), annotation, parameter.name), parameter.name)
+                require_valid(_in_utc(value), parameter)
+            return _to_value(value, annotation, declared)
+        written = checked_input(value, annotation, parameter.name)
+        require_valid(value, parameter)
+        if has_type(written, declared.type_def):
+            return written
+        return with_notes(_to_value(value, annotation, declared), notes_of(written))  # the TaskDef is an earlier one
 
     def _parameters(self) -> list[Parameter]:
         function = self.function
@@ -194,6 +207,11 @@ def _job(
     )
 
 
+def _require_no_notes(written: VariableValue, name: str) -> None:
+    if notes_of(written)[:1] in (Kind.REQUIRED.value, Kind.SECRET.value):
+        raise InvalidRequest(f"{name} would arrive changed, because its function gets only JSON: give that @task")
+
+
 def _in_utc(value: Any) -> Any:
     """Returns a value with its times outside records in UTC. A plain function takes those of any zone as instants."""
     if type(value) in (list, tuple, set, frozenset):
@@ -211,7 +229,10 @@ def _to_value(value: Any, annotation: Any, input: VariableDef) -> VariableValue:
         value = float(value)
     if annotation is Any or isinstance(value, VariableValue):
         return to_request_value(value, input.name, declared)
+    write = value_writer(annotation, declared)
+    if is_passable(annotation) and not is_checked(annotation):
+        write = partial(send_to_other_program, annotation=annotation, declared=declared)
     try:
-        return written_with_numbers(value_writer(annotation, declared), value, annotation)
+        return written_with_numbers(write, value, annotation)
     except (SerdeException, ValueError, TypeError) as error:
         raise InvalidRequest(f"{input.name} cannot be sent: {error}") from error

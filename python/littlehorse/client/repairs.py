@@ -9,12 +9,14 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 
 import grpc
 
-from littlehorse.client.errors import Conflict
+from littlehorse.client.errors import Conflict, InvalidRequest
 from littlehorse.client.migration import fetch_migration
+from littlehorse.client.values import to_request_value
 from littlehorse.client.waiting import poll_delay
 from littlehorse.connection.admin.admin_pb2 import CancelWfRunRequest, CountWfRunsRequest, OutdatedRun, RescuePlan
 from littlehorse.connection.reads import ABSENT_CODES, Call, find, ignoring
@@ -26,6 +28,8 @@ from littlehorse.model import (
     GetLatestWfSpecRequest,
     RescueThreadRunRequest,
     SearchWfRunRequest,
+    TypeDefinition,
+    VariableValue,
     WfRun,
     WfRunId,
     WfSpecId,
@@ -35,8 +39,10 @@ from littlehorse.runs.story.rescue_target import (
     plan_request,
     planned_request,
     refusal_of_request,
+    refusal_of_result,
     rescue_further,
     rescue_plan,
+    supplying_request,
     with_options,
 )
 from littlehorse.runs.story.run_data import fetch_history
@@ -51,15 +57,34 @@ _FAILED_CHILDREN_MAX = 50
 _REFUSALS = (grpc.StatusCode.FAILED_PRECONDITION, grpc.StatusCode.INVALID_ARGUMENT)
 
 
-def rescue_run(call: Call, id: WfRunId, *, skip: bool = False, force: bool = False, migrate: bool = False) -> None:
-    """Retries or skips the step at which the failure of a run began. Raises Conflict if that is refused."""
+def rescue_run(
+    call: Call, id: WfRunId, *, skip: bool = False, result: object = ..., force: bool = False, migrate: bool = False
+) -> None:
+    """Retries or skips the step at which the failure of a run began, or gives it a result; `...` stands for none.
+
+    Raises Conflict if that is refused.
+    """
+    if skip and result is not ...:
+        raise InvalidRequest("A rescue either skips the failed step or supplies its result")
     plan = rescue_plan(call, id, force=force)
-    request = planned_request(plan, skip)
-    if not force and (refusal := refusal_of_request(plan, request)):
-        raise Conflict(refusal)
-    execute_rescue(call, plan, request, force=force, migrate=migrate)
+    if result is ...:
+        request = planned_request(plan, skip)
+        if not force and (refusal := refusal_of_request(plan, request)):
+            raise Conflict(refusal)
+        execute_rescue(call, plan, request, force=force, migrate=migrate)
+    else:
+        supply_result(call, plan, partial(to_request_value, result, "The result"), force=force, migrate=migrate)
     if not migrate and (versions := staying_runs(plan)):
         _log.warning("Run %s was rescued. %s To continue with that one, pass migrate=True", run_name(id), versions)
+
+
+def supply_result(
+    call: Call, plan: RescuePlan, write: Callable[[TypeDefinition], VariableValue], *, force: bool, migrate: bool
+) -> None:
+    """Continues after the failed task of a plan with the result that `write` converts. Raises Conflict."""
+    if refusal := refusal_of_result(plan):
+        raise Conflict(refusal)
+    execute_rescue(call, plan, supplying_request(call, plan, write), force=force, migrate=migrate)
 
 
 def execute_rescue(

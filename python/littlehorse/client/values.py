@@ -14,9 +14,12 @@ from littlehorse.client.errors import InvalidRequest
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TypeDefinition, VariableValue, WfSpec
 from littlehorse.utils import with_escaped_json
+from littlehorse.values.compiled import Reader, converter_for
 from littlehorse.values.converter.json_values import is_pydantic_model
-from littlehorse.values.converter.type_hints import from_typed_value, to_typed_value
+from littlehorse.values.converter.type_hints import to_typed_value
+from littlehorse.values.notes.format import notes_of
 from littlehorse.values.passing.booleans import written_with_numbers
+from littlehorse.values.passing.sending import send_content
 from littlehorse.values.passing.unions import has_validators
 
 T = TypeVar("T")
@@ -40,10 +43,13 @@ def by_annotation(examine: Callable[[Any], T]) -> Callable[[Any], T]:
     return cached
 
 
-def to_request_value(value: Any, name: str, definition: TypeDefinition = _ANY_TYPE) -> VariableValue:
+def to_request_value(
+    value: Any, name: str, definition: TypeDefinition = _ANY_TYPE, *, has_notes: bool = True
+) -> VariableValue:
     """Converts a value for a request; raises InvalidRequest that contains `name`."""
+    write = partial(send_content, declared=definition) if has_notes else partial(to_typed_value, definition=definition)
     try:
-        written = written_with_numbers(partial(to_typed_value, definition=definition), value)
+        written = written_with_numbers(write, value)
     except (SerdeException, ValueError, TypeError) as error:
         raise InvalidRequest(f"{name} cannot be sent: {error}") from error
     require_valid_model(value, name)
@@ -64,7 +70,9 @@ def require_valid_model(value: Any, name: str) -> None:
     cls: Any = type(value)
     if _validates_own_json(cls):
         try:
-            value.model_validate_json(value.model_dump_json(round_trip=True), by_alias=True, by_name=True)
+            value.model_validate_json(
+                value.model_dump_json(round_trip=True, exclude_unset=True), by_alias=True, by_name=True
+            )
         except ValueError as error:
             # The server checks the rest by the receiver's class, which may be another one.
             for each in getattr(error, "errors", list)():
@@ -73,9 +81,9 @@ def require_valid_model(value: Any, name: str) -> None:
                     raise InvalidRequest(f"Invalid value of {path}: {each['msg']}") from None
 
 
-def to_request_values(inputs: Mapping[str, Any]) -> dict[str, VariableValue]:
+def to_request_values(inputs: Mapping[str, Any], *, has_notes: bool = True) -> dict[str, VariableValue]:
     """Converts the inputs of a run, each by its Python type."""
-    return {name: to_request_value(value, name) for name, value in inputs.items()}
+    return {name: to_request_value(value, name, has_notes=has_notes) for name, value in inputs.items()}
 
 
 def to_scheduled_values(values: Mapping[str, VariableValue]) -> dict[str, VariableValue]:
@@ -94,9 +102,14 @@ def inputs_as_declared(inputs: Mapping[str, Any], wf_spec: WfSpec) -> dict[str, 
 
 def read(value: VariableValue, annotation: Any = Any) -> Any:
     """Converts to the annotated Python type; times are in UTC. Raises SerdeException if the value does not match."""
-    if annotation is Any and value.HasField("utc_timestamp"):
+    if annotation is Any and value.HasField("utc_timestamp") and not notes_of(value):
         return moment(value.utc_timestamp)
-    return from_typed_value(value, annotation)
+    return _reader_of(annotation)(value)
+
+
+@by_annotation
+def _reader_of(annotation: Any) -> Reader:
+    return converter_for(annotation).read_in_client
 
 
 def moment(timestamp: Timestamp) -> datetime:

@@ -13,12 +13,11 @@ from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableValue
 from littlehorse.utils import to_variable_value
+from littlehorse.values.compiled import converter_for
 from littlehorse.values.converter import ValueMismatch
-from littlehorse.values.converter.type_hints import type_definition, value_writer
-from littlehorse.values.passing.arguments import Floats, received
+from littlehorse.values.passing.arguments import received
 from littlehorse.values.passing.booleans import written_with_numbers
 from littlehorse.values.passing.conditions import has_own_code, require_conditions
-from littlehorse.values.passing.passage import Passage, is_checked
 from littlehorse.worker.task_definition import input_name
 
 AnyWorkflow = str | WorkflowDefinition[..., Any]
@@ -67,13 +66,13 @@ def require_valid(value: Any, parameter: Parameter) -> None:
     """Raises InvalidRequest if a validator in the annotation refuses an argument. The server checks the rest."""
     try:
         if has_own_code(parameter):
-            require_conditions(received(value, parameter.annotation, Floats.OUTSIDE_JSON), parameter)
+            require_conditions(received(value, parameter.annotation), parameter)
     except ValueMismatch as mismatch:
         raise InvalidRequest(f"Invalid value of {mismatch}") from mismatch
 
 
 def checked_input(value: Any, annotation: Any, name: str) -> VariableValue:
-    """Returns an argument of a decorated function. Raises InvalidRequest unless it would arrive unchanged."""
+    """Returns an argument of a decorated function. Raises InvalidRequest if it cannot be passed."""
     try:
         if type(value) is annotation and annotation in (str, int, bool):
             return to_variable_value(value)
@@ -84,9 +83,8 @@ def checked_input(value: Any, annotation: Any, name: str) -> VariableValue:
 
 @by_annotation
 def _writer_of(annotation: Any) -> Callable[[Any], VariableValue]:
-    if is_checked(annotation):
-        return partial(written_with_numbers, Passage(annotation, "the argument").send, annotation=annotation)
-    return value_writer(annotation, type_definition(annotation))
+    write = converter_for(annotation).argument_writer("the argument")
+    return partial(written_with_numbers, lambda value: VariableValue.FromString(write(value)), annotation=annotation)
 
 
 def require_clear_options(workflow: WorkflowDefinition[..., Any], positional: Sequence[Any], has_inputs: bool) -> None:

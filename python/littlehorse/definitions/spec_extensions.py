@@ -5,13 +5,14 @@ The contract has no fields for it. Each name has an `@`, which the names of publ
 
 from __future__ import annotations
 
-import functools
 import sys
-from pathlib import Path
 from typing import Any
 
 from littlehorse.model.service_pb2 import PutWfSpecRequest
 from littlehorse.model.wf_spec_pb2 import FailureHandlerDef, WfSpec
+from littlehorse.text.class_names import FROZEN_MODULE as FROZEN_MODULE
+from littlehorse.text.class_names import class_name as class_name
+from littlehorse.text.class_names import stable_module_name as stable_module_name
 
 COMPUTING_TASK = "python-step"
 """End of the names of the TaskDefs that compute for Python workflows."""
@@ -103,17 +104,9 @@ REQUEST_PREFIX = "request-"
 REPLY_PREFIX = "reply_"
 """Precedes that id in the guid of the reply, which is an object with `result` or `failure`; empty if there is none."""
 
-FROZEN_MODULE = "__frozen_module__"
-"""Attribute of a module of frozen code: the name that its file had at the deployment."""
-
 CODE_RIGHT = "code/"
 """Start of the name in an ACL that grants the right to deploy code; the name of the workflow follows (08/A-12)."""
 
-_RELEASED_MODULES = {
-    "littlehorse.values.converter.": "littlehorse.converter.",
-    "littlehorse.values.passing.passage": "littlehorse.durable.values.passing",
-    "littlehorse.values.passing.": "littlehorse.durable.values.",
-}
 _STORE = "@store:"
 _CANCEL = "@cancel:"
 
@@ -182,43 +175,6 @@ def stored_variable(handler: FailureHandlerDef) -> str | None:
 def cancel_by(variable: str) -> str:
     """Returns the `specific_failure` of a handler whose node is cancelled by a variable: a BOOL or a time."""
     return _CANCEL + variable
-
-
-def class_name(cls: type) -> str:
-    """Returns the name of an exception class in failures: `ValueError`, `shop.payments.CardDeclined`.
-
-    It depends on the file of the class, because a deployment and a worker may import that under different names.
-    """
-    if cls.__module__ == "builtins":
-        return cls.__qualname__
-    return f"{stable_module_name(cls.__module__)}.{cls.__qualname__}"
-
-
-def stable_module_name(name: str) -> str:
-    """Returns the name of an imported module that depends only on its file."""
-    attributes = getattr(sys.modules.get(name), "__dict__", {})
-    file = attributes.get("__file__")
-    if file is None or name.partition(".")[0] in sys.stdlib_module_names:
-        return str(attributes.get(FROZEN_MODULE, name))
-    # Stored workflows catch the converter's errors by their released names.
-    name = _module_name(file)
-    for present, released in _RELEASED_MODULES.items():
-        if name.startswith(present):
-            return released + name.removeprefix(present)
-    return name
-
-
-@functools.cache
-def _module_name(file: str) -> str:
-    """Returns the name of a file with those of the packages around it."""
-    path = Path(file).absolute()
-    stem = path.name.partition(".")[0]
-    parts = [] if stem == "__init__" else [stem]
-    for folder in path.parents:
-        if not (folder / "__init__.py").exists():
-            break
-        parts.insert(0, folder.name)
-    return ".".join(parts)
 
 
 def other_class_names(cls: type) -> list[str]:

@@ -55,6 +55,7 @@ from littlehorse.durable.primitives import (
     until,
 )
 from littlehorse.exceptions import RetryAfter
+from littlehorse.values.registry import register_context_variable, register_type
 
 if TYPE_CHECKING:
     from littlehorse.durable.compiler import CompileError
@@ -83,6 +84,8 @@ __all__ = [
     "on",
     "on_request",
     "receive",
+    "register_context_variable",
+    "register_type",
     "send_event",
     "task",
     "until",

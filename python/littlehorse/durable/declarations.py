@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import itertools
+import sys
 from collections.abc import Callable
 from contextvars import ContextVar
 from functools import cached_property
 from inspect import Signature
 from typing import TYPE_CHECKING, Any, NoReturn
 from weakref import WeakValueDictionary
+
+from littlehorse.durable.awaited_calls import require_await
 
 _declared: WeakValueDictionary[int, Any] = WeakValueDictionary()
 _numbers = itertools.count()
@@ -44,7 +47,10 @@ class NeedsCall:
 
 
 class CallOfTask:
-    """The `__call__` of a task. For `called_as_function`, it is the plain function, which `async def` cannot be."""
+    """The `__call__` of a task. For `called_as_function`, it is the plain function, which `async def` cannot be.
+
+    It also notices a forgotten `await`. A wrapper would hide from frameworks that it is a coroutine function.
+    """
 
     def __init__(self, method: Callable[..., Any]) -> None:
         self._method = method
@@ -52,4 +58,6 @@ class CallOfTask:
     def __get__(self, task: Any, owner: type | None = None) -> Any:
         if task is not None and task is called_as_function.get():
             return task.function
+        if task is not None:
+            require_await(task, sys._getframe(1))
         return self._method.__get__(task, owner)

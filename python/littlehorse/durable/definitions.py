@@ -14,7 +14,6 @@ from inspect import Signature
 from types import MethodType
 from typing import (
     TYPE_CHECKING,
-    Annotated,
     Any,
     Final,
     Generic,
@@ -30,6 +29,7 @@ from typing import (
 )
 
 from littlehorse.definitions.workflow_release import checked_release
+from littlehorse.durable.awaited_calls import require_await
 from littlehorse.durable.declarations import CallOfTask, InstanceSignature, NeedsCall, declare
 from littlehorse.durable.direct import (
     UNFINISHED_HANDLER,
@@ -58,16 +58,17 @@ from littlehorse.durable.options import (
     whole_seconds,
     workflow_overrides,
 )
+from littlehorse.durable.signatures import as_passed, inner_parameters, parameter_names, with_mask
 from littlehorse.model.common_wfspec_pb2 import TaskNode, VariableAssignment
 from littlehorse.model.object_id_pb2 import TaskDefId
 from littlehorse.text.keys import Key
-from littlehorse.values.passing.arguments import Floats, received, with_received_arguments
-from littlehorse.values.passing.direct_calls import (
+from littlehorse.values.compiled.direct_calls import (
     as_one_run,
-    check_arguments,
-    check_task_result,
-    check_workflow_result,
+    passed_task_result,
+    passed_workflow_result,
+    with_passed_arguments,
 )
+from littlehorse.values.notes.annotations import has_secrets
 from littlehorse.values.schemas import function_schemas
 from littlehorse.worker.calling.heartbeat_timeout import checked_heartbeat_timeout
 from littlehorse.worker.calling.task_function import is_coroutine_function
@@ -75,7 +76,6 @@ from littlehorse.worker.calling.traits import TaskTraits, set_traits
 from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.task_definition import (
     DeclaredTask,
-    LHType,
     default_name,
     function_name,
     input_name,
@@ -133,17 +133,30 @@ class _Definition(NeedsCall):
         """The resolved signature with its masks. It is computed late, since annotations may name later classes."""
         signature = resolved_signature(self.function)
         parameters = [
-            each.replace(annotation=_masked(each.annotation, input_name(each))) if each.name in self._masked else each
+            each.replace(annotation=with_mask(each.annotation, input_name(each))) if each.name in self._masked else each
             for each in signature.parameters.values()
         ]
         result = signature.return_annotation
-        result = _masked(result, RESULT) if RESULT in self._masked else result
+        result = with_mask(result, RESULT) if RESULT in self._masked else result
         return signature.replace(parameters=parameters, return_annotation=result)
+
+    @cached_property
+    def _passed_signature(self) -> Signature:
+        """The same with the annotations by which the arguments are passed."""
+        signature: Signature = self.__signature__
+        parameters = [
+            as_passed(parameter, parameter.name in self._masked) for parameter in signature.parameters.values()
+        ]
+        result = signature.return_annotation
+        is_secret = getattr(self, "is_external", False) and has_secrets(result)  # it has them in its JSON
+        return signature.replace(
+            parameters=parameters, return_annotation=with_mask(result, RESULT) if is_secret else result
+        )
 
     @cached_property
     def signature(self) -> Signature:
         """The signature that callers see: without a WorkerContext, and with masks as `Annotated[..., LHType]`."""
-        whole: Signature = self.__signature__
+        whole = self._passed_signature
         return whole.replace(parameters=[p for p in whole.parameters.values() if p.annotation is not WorkerContext])
 
     @property
@@ -151,23 +164,6 @@ class _Definition(NeedsCall):
         """The annotation of the result; Any if there is none."""
         annotation = self.signature.return_annotation
         return Any if annotation in (Signature.empty, None, type(None)) else annotation
-
-
-def _parameter_names(function: Callable[..., Any]) -> list[str]:
-    """Returns the names without evaluating annotations, which may name later classes from Python 3.14 on."""
-    if sys.version_info >= (3, 14):
-        from annotationlib import Format
-
-        return list(inspect.signature(function, annotation_format=Format.FORWARDREF).parameters)
-    return list(inspect.signature(function).parameters)
-
-
-def _masked(annotation: Any, name: str) -> Any:
-    if annotation in (Signature.empty, None, type(None)) or isinstance(annotation, str):
-        return annotation  # there is no value, or the registration reports the missing type
-    plain = annotation.__origin__ if hasattr(annotation, "__metadata__") else annotation
-    others = [each for each in getattr(annotation, "__metadata__", ()) if not isinstance(each, LHType)]
-    return Annotated[(plain, LHType(name, masked=True), *others)]
 
 
 class _Implementation(partial[Any]):
@@ -191,7 +187,7 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
         masked = name_set(options.get("masked", ()))
         super().__init__(function, options.get("name"), "task", masked)
         _require_known(options, _TaskArguments.__annotations__, "task")
-        if unknown := sorted(masked - {RESULT, *_parameter_names(function)}):
+        if unknown := sorted(masked - {RESULT, *parameter_names(function)}):
             raise ValueError(f"masked names {', '.join(unknown)}, but {function_name(function)} has no such parameter")
         timeout = options.get("timeout")
         self.options = TaskOptions(
@@ -264,19 +260,17 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
     async def _call(self, call: partial[Any]) -> R:
         await asyncio.sleep(0)  # as in a run, other branches continue during every task
         call = with_direct_context(call, self.__signature__, self.name)
-        check_arguments(call, self.__signature__, self.__name__)
-        call = with_received_arguments(call, self.__signature__, Floats.EVERYWHERE)
+        call = with_passed_arguments(call, self._passed_signature, self.__name__, is_task=True)
         result: Any = call() if is_coroutine_function(self.function) else await asyncio.to_thread(call)
         result = await result if inspect.isawaitable(result) else result
-        check_task_result(result, self.signature.return_annotation, self.__name__)
-        return cast(R, received(result, self.signature.return_annotation, Floats.OUTSIDE_JSON))
+        return cast(R, passed_task_result(result, self.signature.return_annotation, self.__name__))
 
     @cached_property
     def implementation(self) -> Callable[..., Any]:
         """The function for workers and for the registration of the TaskDef."""
         implementation = _Implementation(self.function)
         update_wrapper(implementation, self.function, updated=())
-        vars(implementation).update(definition=self, __signature__=self.__signature__)
+        vars(implementation).update(definition=self, __signature__=self._passed_signature)
         traits = TaskTraits(
             schemas=self.schemas,
             result_name=f"the result of {self.__name__}",
@@ -355,7 +349,7 @@ class _BoundTask(TaskDefinition[P, R]):
 
 def _define_task(function: Any, options: _TaskArguments, is_external: bool) -> TaskDefinition[..., Any]:
     owner = function.__qualname__.rpartition(".")[0] if inspect.isfunction(function) else ""
-    is_method = owner and not owner.endswith("<locals>") and _parameter_names(function)[:1] == ["self"]
+    is_method = owner and not owner.endswith("<locals>") and parameter_names(function)[:1] == ["self"]
     return (TaskMethod if is_method else TaskDefinition)(function, options, is_external)
 
 
@@ -382,24 +376,24 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
         )
         code = inspect.unwrap(function).__code__
         searched = {name.partition(".")[0] for name in self.options.searchable}
-        if unknown := sorted((masked - {RESULT} | searched) - {*code.co_varnames, *code.co_cellvars}):
+        names = (masked - {RESULT} - inner_parameters(code)) | searched
+        if unknown := sorted(names - {*code.co_varnames, *code.co_cellvars}):
             raise ValueError(f"{function_name(function)} has no parameter or variable {', '.join(unknown)}")
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R]:
         call = self._checked(partial(self.function, *args, **kwargs))
+        require_await(self, sys._getframe(1))
 
         async def run() -> R:
             with as_one_run():
                 result = await run_directly(self.name, self.overrides.get("key"), call)
-                check_workflow_result(result, self.signature.return_annotation, self.__name__)
-            return cast(R, received(result, self.signature.return_annotation, Floats.NOWHERE))
+                return cast(R, passed_workflow_result(result, self.signature.return_annotation, self.__name__))
 
         run.__qualname__ = self.__qualname__  # for the warning about a missing `await`
         return run()
 
     def _checked(self, call: partial[Any]) -> partial[Any]:
-        check_arguments(call, self.signature, self.__name__)
-        return with_received_arguments(call, self.signature, Floats.OUTSIDE_JSON)
+        return with_passed_arguments(call, self.signature, self.__name__, is_task=False)
 
     def with_options(self, *, key: Key | None = None) -> Self:
         """Returns the workflow with a key for its run: `await ship.with_options(key=order.number)(order)`."""
@@ -588,7 +582,8 @@ def workflow(function: Any = None, /, **options: Unpack[_WorkflowArguments]) -> 
 
     Args:
         name: Name of the WfSpec; by default that of the function, with hyphens for underscores.
-        masked: Parameters and variables whose values only workers may read, and "return" for the result.
+        masked: Parameters and variables whose values only workers may read, also the parameters of handlers, and
+            "return" for the result.
         searchable: Parameters and variables that runs can be searched by, or their fields: "order.customer.email".
         retention: How long a run is kept after it ends, in seconds or as a timedelta; forever by default.
         limits: Limits on its runs, such as `Limit("one-each", by="customer", running=1)`.

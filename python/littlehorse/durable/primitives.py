@@ -14,7 +14,7 @@ from typing import Any, TypeVar, overload
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.durable.direct import POLL_SECONDS, Mailbox, RunIdentity, current_call, current_mailbox, mailboxes
 from littlehorse.text.keys import Key
-from littlehorse.values.passing.contents import as_sent, read_data, recipient
+from littlehorse.values.passing.contents import NotedContent, as_sent, read_data, recipient
 from littlehorse.worker.task_definition import resolved_signature
 
 T = TypeVar("T")
@@ -34,7 +34,9 @@ def _mailbox(what: str) -> Mailbox:
 
 def _read_event(name: str, content: Any, annotation: Any) -> Any:
     if isinstance(annotation, str) or annotation is inspect.Parameter.empty:  # the type is a local name, or missing
-        return content
+        if type(content) is not NotedContent:
+            return content
+        annotation = Any
     return read_data(as_sent(content), annotation, f"The event {name}".capitalize())
 
 

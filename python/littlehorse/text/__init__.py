@@ -1,1 +1,1 @@
-"""Reads text that people write: ids of runs, properties files, and anything else from a keyboard or an editor."""
+"""Reads text that people write, such as ids of runs and properties files, and names classes."""

@@ -18,7 +18,7 @@ from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 from littlehorse.utils import to_type, unwrap_annotation
 from littlehorse.values.compiled import Writer, converter_for
-from littlehorse.values.converter.type_hints import type_definition
+from littlehorse.values.notes.annotations import accepts_anything
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.expected_schemas import OwnSchemas
 from littlehorse.worker.calling.hooks import Hook
@@ -30,6 +30,7 @@ from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.task_arguments import TaskArguments, in_order_of
 from littlehorse.worker.task_definition import (
     KnownTask,
+    contract_type,
     function_name,
     remember_task,
     resolved_signature,
@@ -80,8 +81,8 @@ class LHTask:
         inputs = parameters[:-1] if self.takes_context else parameters
         traits = traits_of(callable)
         is_decorated = traits.schemas is not None
-        _check_inputs(task_def, in_order_of(task_def, inputs), converts_numbers=is_decorated)
-        _check_result(task_def, signature.return_annotation)
+        _check_inputs(task_def, in_order_of(task_def, inputs), is_decorated, converts_numbers=is_decorated)
+        _check_result(task_def, signature.return_annotation, is_decorated)
         self.inputs = TaskArguments(inputs, task_def, is_decorated)
         self.schemas = None if traits.schemas is None else OwnSchemas(traits.schemas(), self.inputs.names)
         """Those of a function with the decorator `littlehorse.durable.task`."""
@@ -165,10 +166,11 @@ def check_declaration(function: Callable[..., Any], task_def: TaskDef) -> None:
     signature = resolved_signature(function)
     parameters = list(signature.parameters.values())
     _check_parameters(parameters)
-    _check_inputs(task_def, [parameter.replace(default=Parameter.empty) for parameter in parameters])
-    if signature.return_annotation in (Signature.empty, None, NoneType):
+    _check_inputs(task_def, [parameter.replace(default=Parameter.empty) for parameter in parameters], is_decorated=True)
+    if signature.return_annotation in (None, NoneType) or accepts_anything(signature.return_annotation):
         return
-    expected, declared = type_definition(signature.return_annotation), task_def.return_type
+    expected = contract_type(signature.return_annotation, is_decorated=True)
+    declared = task_def.return_type
     if not declared.HasField("return_type"):
         raise TaskSchemaMismatchException(f"It has no result there, and {type_text(expected)} here")
     if not (_is_accepted(declared.return_type, expected) and _is_accepted(expected, declared.return_type)):
@@ -213,7 +215,9 @@ def _check_parameters(parameters: list[Parameter]) -> None:
         )
 
 
-def _check_inputs(task_def: TaskDef, inputs: list[Parameter], converts_numbers: bool = False) -> None:
+def _check_inputs(
+    task_def: TaskDef, inputs: list[Parameter], is_decorated: bool, converts_numbers: bool = False
+) -> None:
     """Compares the parameters with the inputs of a TaskDef, by position. Additional ones of either need defaults.
 
     With `converts_numbers`, a deployment may have widened an `int` to a `float`, or be about to (02/E-1312).
@@ -234,14 +238,14 @@ def _check_inputs(task_def: TaskDef, inputs: list[Parameter], converts_numbers: 
     for variable, parameter in zip(expected, inputs, strict=False):
         is_number = variable.type_def.primitive_type in (VariableType.INT, VariableType.DOUBLE)
         if not (converts_numbers and is_number and unwrap_annotation(parameter.annotation) in (int, float)):
-            _check_type(variable, parameter)
+            _check_type(variable, parameter, is_decorated)
 
 
 _TEXT_SOURCES = (VariableType.INT, VariableType.DOUBLE, VariableType.BOOL, VariableType.BYTES, VariableType.WF_RUN_ID)
 """Types whose values the server accepts for a STR (04/TW-46b)."""
 
 
-def _check_result(task_def: TaskDef, annotation: Any) -> None:
+def _check_result(task_def: TaskDef, annotation: Any, is_decorated: bool) -> None:
     """Raises TaskSchemaMismatchException for an annotated result that the server would reject.
 
     Otherwise, that would be found out only after the function has done its work.
@@ -249,8 +253,10 @@ def _check_result(task_def: TaskDef, annotation: Any) -> None:
     declared = task_def.return_type.return_type
     if declared.WhichOneof("defined_type") is None or annotation in (Signature.empty, Any, None, NoneType):
         return
+    if is_decorated and accepts_anything(annotation):
+        return
     try:
-        found = type_definition(annotation)
+        found = contract_type(annotation, is_decorated)
     except ValueError:  # not supported by `create_task_def`: the value determines its type
         return
     if not _is_accepted(found, declared):
@@ -295,7 +301,7 @@ def _python_type(definition: TypeDefinition) -> Any:
     return to_type(definition.primitive_type)
 
 
-def _check_type(variable: VariableDef, parameter: Parameter) -> None:
+def _check_type(variable: VariableDef, parameter: Parameter, is_decorated: bool) -> None:
     """Raises TaskSchemaMismatchException if a parameter does not accept the values of an input."""
     plain = unwrap_annotation(parameter.annotation)
     declared = variable.type_def
@@ -308,7 +314,7 @@ def _check_type(variable: VariableDef, parameter: Parameter) -> None:
             )
         return
     try:
-        found = type_definition(plain)
+        found = contract_type(parameter.annotation if is_decorated else plain, is_decorated)
     except ValueError:
         found = TypeDefinition()
     found_kind = found.WhichOneof("defined_type")

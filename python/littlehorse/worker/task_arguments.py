@@ -18,7 +18,8 @@ from littlehorse.model.task_run_pb2 import VarNameAndVal
 from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.utils import extract_value
 from littlehorse.values.compiled import converter_for
-from littlehorse.values.converter import ValueMismatch, codec_for
+from littlehorse.values.converter import ValueMismatch
+from littlehorse.values.notes.annotations import full_codec_for
 from littlehorse.values.passing.conditions import has_conditions, require_conditions
 from littlehorse.values.passing.factories import with_varying_defaults
 from littlehorse.values.schemas.builder import is_completed_by_reader
@@ -105,7 +106,7 @@ class TaskArguments:
         found = {}
         for at in (each for each in self.with_factories if each < self._matching(variables)):
             value = arguments[at if self._positions is None else self._positions.index(at)]
-            codec = codec_for(self._parameters[at].annotation)
+            codec = full_codec_for(self._parameters[at].annotation)
             if (completed := with_varying_defaults(variables[at].value, value, codec)) is not None:
                 if self._readers[at](completed) != value:
                     raise ValueError("a default does not arrive unchanged")

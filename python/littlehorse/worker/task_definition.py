@@ -18,7 +18,9 @@ from littlehorse.model.service_pb2 import PutTaskDefRequest
 from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.model.type_definition_pb2 import ReturnType, TypeDefinition, VariableValue
 from littlehorse.utils import unwrap_annotation
-from littlehorse.values.converter.type_hints import has_type, type_definition, value_writer
+from littlehorse.values.converter.type_hints import has_type, type_definition
+from littlehorse.values.notes.annotations import accepts_anything, declared_type
+from littlehorse.values.passing.sending import default_value
 from littlehorse.worker.calling.traits import traits_of
 from littlehorse.worker.context import WorkerContext
 
@@ -171,7 +173,22 @@ def _metadata_of(annotation: Any) -> LHType | None:
     return None
 
 
-def _type_definition(annotation: Any) -> TypeDefinition:
+def contract_type(annotation: Any, is_decorated: bool) -> TypeDefinition:
+    """Returns the type of the contract for an annotation. Raises ValueError if there is none.
+
+    A function with `@task` may have any annotation whose values can be passed with type notes.
+    """
+    has_notes = (
+        is_decorated and unwrap_annotation(annotation) not in (None, NoneType) and not isinstance(annotation, str)
+    )
+    return declared_type(annotation) if has_notes else type_definition(annotation)
+
+
+def _is_decorated(function: Callable[..., Any]) -> bool:
+    return traits_of(function).schemas is not None
+
+
+def _type_definition(annotation: Any, is_decorated: bool) -> TypeDefinition:
     """Returns the type of the contract for an annotation; raises ValueError if there is none."""
     if isinstance(annotation, str):
         raise ValueError(
@@ -179,12 +196,12 @@ def _type_definition(annotation: Any) -> TypeDefinition:
             "only under `if TYPE_CHECKING`"
         )
     metadata = _metadata_of(annotation)
-    definition = type_definition(annotation)
+    definition = contract_type(annotation, is_decorated)
     definition.masked = metadata is not None and metadata.masked
     return definition
 
 
-def _variable_def(parameter: Parameter) -> VariableDef:
+def _variable_def(parameter: Parameter, is_decorated: bool) -> VariableDef:
     """Returns the definition of the input for a parameter (PY-26)."""
     if parameter.kind in (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD):
         raise ValueError(
@@ -194,7 +211,7 @@ def _variable_def(parameter: Parameter) -> VariableDef:
         raise ValueError("a method without its object is not supported: write Courier().deliver, not Courier.deliver")
     if parameter.annotation is Parameter.empty:
         raise ValueError(f"a parameter without a type is not supported: write, for example, `{parameter.name}: str`")
-    return VariableDef(name=input_name(parameter), type_def=_type_definition(parameter.annotation))
+    return VariableDef(name=input_name(parameter), type_def=_type_definition(parameter.annotation, is_decorated))
 
 
 def input_name(parameter: Parameter) -> str:
@@ -208,7 +225,7 @@ def _default_value(parameter: Parameter, definition: TypeDefinition) -> Variable
     if parameter.default is Parameter.empty:
         return None
     try:
-        value = value_writer(parameter.annotation, definition)(parameter.default)
+        value = default_value(parameter.default, parameter.annotation, definition)
     except (SerdeException, TypeError, ValueError):  # e.g. a sentinel
         return None
     # Every reader of a TaskDef sees its defaults, and a struct may have masked fields.
@@ -216,11 +233,13 @@ def _default_value(parameter: Parameter, definition: TypeDefinition) -> Variable
     return value if parameter.default is None or (has_type(value, definition) and not may_be_secret) else None
 
 
-def _return_type(annotation: Any) -> ReturnType | None:
+def _return_type(annotation: Any, is_decorated: bool) -> ReturnType | None:
     """Returns the return type; None for functions without result or annotation (PY-27)."""
     if annotation is None or annotation is NoneType or annotation is Signature.empty:
         return None
-    return ReturnType(return_type=_type_definition(annotation))
+    if is_decorated and accepts_anything(annotation):
+        return None
+    return ReturnType(return_type=_type_definition(annotation, is_decorated))
 
 
 def task_inputs(function: Callable[..., Any]) -> list[tuple[Parameter, VariableDef]]:
@@ -232,7 +251,7 @@ def task_inputs(function: Callable[..., Any]) -> list[tuple[Parameter, VariableD
     for parameter in resolved_signature(function).parameters.values():
         if parameter.annotation is not WorkerContext:
             try:
-                inputs.append((parameter, _variable_def(parameter)))
+                inputs.append((parameter, _variable_def(parameter, _is_decorated(function))))
             except ValueError as error:
                 raise ValueError(f"{function_name(function)}, parameter '{parameter.name}': {error}") from error
     return inputs
@@ -241,7 +260,7 @@ def task_inputs(function: Callable[..., Any]) -> list[tuple[Parameter, VariableD
 def task_result(function: Callable[..., Any]) -> ReturnType | None:
     """Returns the return type of a function, or None. Raises ValueError, which names the function."""
     try:
-        return _return_type(resolved_signature(function).return_annotation)
+        return _return_type(resolved_signature(function).return_annotation, _is_decorated(function))
     except ValueError as error:
         raise ValueError(f"{function_name(function)}, result: {error}") from error
 

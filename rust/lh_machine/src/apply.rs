@@ -13,6 +13,7 @@ pub fn apply(state: &mut State, stamp: &Stamp, command: &Command) -> Effects {
     let mut effects = Effects::default();
     state.record_time(stamp);
     value::select_limit(MachineVersion::from_stamp(stamp));
+    value::type_notes::select_version(MachineVersion::from_stamp(stamp));
     let outcome = execute(state, stamp, command, &mut effects);
     outbox::send_pending(state, &mut effects);
     effects.ended_runs = std::mem::take(&mut state.ended_runs);

@@ -345,7 +345,9 @@ pub fn scalar_text(value: &Value) -> Option<String> {
         Value::Bool(flag) => Some(format!("bool:{flag}")),
         Value::Int(number) => Some(format!("int:{number}")),
         Value::Double(_) => {
-            let text = values::convert::to_text(&pb::VariableValue { value: Some(value.clone()) }).ok()?;
+            let text =
+                values::convert::to_text(&pb::VariableValue { value: Some(value.clone()), type_notes: Vec::new() })
+                    .ok()?;
             Some(format!("double:{text}"))
         }
         _ => None,

@@ -13,13 +13,17 @@ use crate::{
     internal::TaskState,
     node::task::{task_def_name, truncate_message},
     pb::{self, task_attempt},
-    run::Run,
+    run::{Run, TaskRunRef, activation::request},
     schema,
     state::definitions::Definitions,
+    value::type_notes,
 };
 
 /// Separates the TaskDef from the key in the name of a side queue. No TaskDef has it in its name.
 const SEPARATOR: char = '@';
+
+/// The key of the tasks with values that depend on their type notes. No version has it, since it has no `/`.
+const TYPE_NOTES_KEY: &str = "type-notes";
 
 /// Returns the name of a side queue.
 pub fn side_queue(task_def: &str, key: &str) -> String {
@@ -36,9 +40,27 @@ pub(crate) fn decode(fit: &[u8]) -> WorkerFit {
     WorkerFit::decode(fit).unwrap_or_default()
 }
 
-/// Returns whether a poll lists a key.
+/// Returns whether a poll lists a key, or cannot take the tasks that have it.
 pub fn declines(fit: &[u8], key: &str) -> bool {
-    decode(fit).declined.iter().any(|misfit| misfit.key == key)
+    let fit = decode(fit);
+    fit.declined.iter().any(|misfit| misfit.key == key) || key == TYPE_NOTES_KEY && !fit.reads_type_notes
+}
+
+/// Returns why a worker of an earlier release must not get a task, if it would misread a value (04/E-2206). A worker
+/// without schemas takes the contract's values as they are, like a published one.
+pub(crate) fn unread_type_notes(run: &Run, at: TaskRunRef, fit: &WorkerFit) -> Option<Misfit> {
+    if fit.reads_type_notes {
+        return None;
+    }
+    let inputs = || run.task(at).into_iter().flat_map(|task_run| &task_run.input_variables);
+    let would_misread = match request::is_current(run, at.node_run) {
+        true => request::requires_type_notes(run),
+        false => !fit.schemas_id.is_empty() && inputs().flat_map(|input| &input.value).any(type_notes::are_required),
+    };
+    would_misread.then(|| Misfit {
+        key: TYPE_NOTES_KEY.to_owned(),
+        reason: "A worker of an earlier release would misread a value of this step: upgrade the worker".to_owned(),
+    })
 }
 
 fn version_of(task_run: &pb::TaskRun) -> Option<&pb::WfSpecId> {

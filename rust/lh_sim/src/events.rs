@@ -92,7 +92,7 @@ pub async fn post(
 }
 
 fn content(token: &str) -> pb::VariableValue {
-    pb::VariableValue { value: Some(pb::variable_value::Value::Str(token.to_owned())) }
+    pb::VariableValue { value: Some(pb::variable_value::Value::Str(token.to_owned())), type_notes: Vec::new() }
 }
 
 /// Puts a correlated event, named as `definition/key`, until one is known to exist. Returns false if none is.

@@ -13,7 +13,7 @@ import pytest
 from littlehorse.client import AsyncClient, other_versions, workflow_call
 from littlehorse.durable import workflow
 from littlehorse.model import VariableValue, WfSpec
-from littlehorse.values.passing.passage import Passage
+from littlehorse.values.compiled import converter_for
 from littlehorse.values.schemas import schema_of
 from tests.client.test_many_calls import FakeServer
 
@@ -62,10 +62,10 @@ def test_concurrent_starts_share_the_read_of_their_version(monkeypatch: pytest.M
 def test_annotations_are_examined_once(annotation: Any) -> None:
     """09/E-1873"""
     with (
-        mock.patch.object(workflow_call, "Passage", wraps=Passage) as passage,
+        mock.patch.object(workflow_call, "converter_for", wraps=converter_for) as converter,
         mock.patch.object(other_versions, "schema_of", wraps=schema_of) as schema,
     ):
         for _ in range(3):
             workflow_call.checked_input([Parcel(1)], annotation, "parcels")
             assert other_versions.may_have_other_names(VariableValue(json_arr='[{"weight": 1}]'), annotation)
-    assert (passage.call_count, schema.call_count) == (1, 1)
+    assert (converter.call_count, schema.call_count) == (1, 1)

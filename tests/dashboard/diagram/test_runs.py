@@ -241,9 +241,7 @@ def test_the_diagram_on_a_phone_and_by_keyboard(page: Any, served: Dashboard) ->
     assert axe.Axe().run(page, options={"resultTypes": ["violations"]}).violations_count == 0
     for width in (1280, 320):  # as when a phone is turned
         page.set_viewport_size({"width": width, "height": 800})
-        eventually(
-            lambda: is_in_view(pane.get_by_role("button", name="charge, failed")), "the step stays in view"
-        )
+        eventually(lambda: is_in_view(pane.get_by_role("button", name="charge, failed")), "the step stays in view")
     pane.focus()
     for key in ("ArrowDown", "ArrowDown", "Enter"):
         page.keyboard.press(key)

@@ -120,7 +120,7 @@ async def failing_grandchild(kind: str) -> None:
 
 def facts(error: Any, kind: str) -> Any:
     if isinstance(error, httpx.HTTPError):
-        return error.response.text if kind == "http-text" else error.response.status_code
+        return error.request.headers["authorization"] if kind == "http-request" else error.response.status_code
     if isinstance(error, json.JSONDecodeError):
         return error.msg, error.pos
     if isinstance(error, pydantic.ValidationError):
@@ -167,7 +167,7 @@ def test_an_exception_arrives_as_in_cpython(client: Client, kind: str, depth: in
     ("kind", "what"),
     [
         ("large", "Declined.body"),
-        ("http-text", "HTTPStatusError.response.text"),
+        ("http-request", "HTTPStatusError.request.headers"),
         ("crowd", "ExceptionGroup.exceptions"),
     ],
 )

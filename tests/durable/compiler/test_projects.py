@@ -13,7 +13,7 @@ from unittest import mock
 import pytest
 
 from littlehorse.durable.activation.program import Program
-from littlehorse.durable.values.failures import json_data
+from littlehorse.values.notes.messages import data_of_message
 from tests.durable.compiler.projects import PROJECTS, SECRET, imported, write
 from tests.durable.simulated import workers
 from tests.durable.simulated.runs import Failed, SimulatedRun, compiled, simulate
@@ -42,7 +42,7 @@ def test_a_version_does_what_its_source_did(name: str, tmp_path: Path) -> None:
     ):
         run = SimulatedRun(flows.main, Mode.RELOADED)
         vars(run)["_nodes"] = bundle.code["nodes"]
-        assert json_data(run.run({})) == expected
+        assert data_of_message(run.run({})) == expected
 
 
 def digests(folder: Path) -> dict[str, str]:

@@ -29,7 +29,7 @@ async def download() -> None: await CLIENT.aclose()
 async def decorated() -> None: ...
 @dataclass
 class Form:
-    items: complex
+    items: asyncio.Lock
 @task
 async def sort_in_place(tags: list[str]) -> None: tags.sort()
 """
@@ -155,8 +155,7 @@ def test_a_refusal_in_a_helper_names_its_caller(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("parameters", "reason"),
     [
-        ("n", "the parameter n of main has no annotation"),
-        ("n: asyncio.Lock", "cannot store values of the class Lock"),
+        ("n: asyncio.Lock", "values of the class Lock cannot be passed"),
         ("*ns: int", "name each parameter"),
     ],
 )

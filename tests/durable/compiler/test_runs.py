@@ -57,11 +57,11 @@ async def test_arithmetic_and_the_text_of_numbers_are_those_of_cpython(tmp_path:
 
 
 @pytest.mark.parametrize("expression", ["n + 1", "n**2", "-(-n - 1)"])
-async def test_an_integer_that_leaves_64_bits_fails_the_run(expression: str, tmp_path: Path) -> None:
+async def test_an_integer_that_leaves_64_bits_is_computed_by_a_worker(expression: str, tmp_path: Path) -> None:
     """01/FUN-4"""
     body = f"try:\n    return {expression}\nexcept Exception:\n    return 0"
-    with pytest.raises(RunFailed, match="more than 64 bits"):
-        await result_of(module_of(main_with(body, "n: int", "int"), tmp_path).main, 2**63 - 1)
+    workflow = module_of(main_with(body, "n: int", "int"), tmp_path).main
+    assert await result_of(workflow, 2**63 - 1) == eval(expression, {"n": 2**63 - 1})
 
 
 @pytest.mark.slow

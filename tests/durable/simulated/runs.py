@@ -22,11 +22,11 @@ from littlehorse.durable.activation.borders import read_value
 from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.machine.operations import HANDLE
-from littlehorse.durable.values.failures import json_data
 from littlehorse.model import VariableAssignment, VariableValue
 from littlehorse.model.wf_spec_pb2 import Node
+from littlehorse.values.compiled import converter_for
 from littlehorse.values.converter.type_hints import json_value
-from littlehorse.values.passing.passage import Passage
+from littlehorse.values.notes.messages import data_of_message
 from littlehorse.worker.calling.exception_details import describe
 from littlehorse.worker.task_definition import input_name
 from tests.durable.simulated.schedule import Open, Schedule
@@ -58,11 +58,15 @@ def simulate(definition: WorkflowDefinition[..., Any], *args: Any, **options: An
     bound = definition.signature.bind(*args)
     bound.apply_defaults()
     inputs = {
-        input_name(parameters[name]): Passage(parameters[name].annotation, name).send(value)
+        input_name(parameters[name]): _written(value, parameters[name].annotation)
         for name, value in bound.arguments.items()
     }
     result = SimulatedRun(definition, **options).run(inputs)
     return read_value(result, definition.signature.return_annotation, "the result")
+
+
+def _written(value: Any, annotation: Any) -> VariableValue:
+    return VariableValue.FromString(converter_for(annotation).write(value))
 
 
 def _given(assignment: VariableAssignment) -> VariableValue:
@@ -98,7 +102,7 @@ def _execute_task(task: TaskDefinition[..., Any], given: Sequence[VariableAssign
         raise Failed(
             {"name": getattr(error, "exception_name", "TASK_FAILURE"), "message": details.text} | described
         ) from None
-    return VariableValue() if value is None else Passage(result, "the result").send(value)
+    return VariableValue() if value is None else _written(value, result)
 
 
 class SimulatedRun:
@@ -205,4 +209,4 @@ class SimulatedRun:
 
     def variable(self, name: str) -> Any:
         """Returns what people see of a variable, as JSON data."""
-        return json_data(self.variables[name])
+        return data_of_message(self.variables[name])

@@ -2,6 +2,7 @@
 
 import contextlib
 import importlib.util
+import sys
 import textwrap
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -32,7 +33,11 @@ def module_of(source: str, folder: Path) -> ModuleType:
     spec = importlib.util.spec_from_file_location("flows", path)
     assert spec is not None
     module = importlib.util.module_from_spec(spec)
-    exec(compile(path.read_text(), str(path), "exec"), vars(module))
+    sys.modules["flows"] = module  # Pydantic stores generic models there
+    try:
+        exec(compile(path.read_text(), str(path), "exec"), vars(module))
+    finally:
+        del sys.modules["flows"]
     return module
 
 

@@ -48,7 +48,7 @@ _MEANINGS = {
     ("int", "5.0"): "5",
     ("Decimal", "1.123456789012345678"): '"1.123456789012345678"',
 }
-"""With omitted nulls, the differences from Pydantic that this JSON can show (docs/workflow-values.md)."""
+"""With omitted nulls, the differences from Pydantic that this JSON can show (03/E-2212)."""
 
 
 class Sample(NamedTuple):

@@ -17,10 +17,12 @@ from pydantic import BaseModel, Field, field_validator
 
 from littlehorse.model import TypeDefinition, VariableValue
 from littlehorse.values.compiled import converter_for, variable_form
-from littlehorse.values.converter import UnsupportedAnnotation, json_text
-from littlehorse.values.converter.type_hints import from_typed_value, json_value, type_definition
+from littlehorse.values.converter import json_text
+from littlehorse.values.converter.type_hints import json_value, type_definition
 from littlehorse.values.passing.losses import Unstorable
-from littlehorse.values.passing.passage import Passage, RejectedResult
+from littlehorse.values.passing.passage import RejectedResult
+from littlehorse.values.passing.sending import Border, Sender
+from tests.durable.values.borders import parameter_type
 from tests.durable.values.modules import module_of
 from tests.durable.values.random_values import DEFINITIONS, Shapes
 
@@ -103,8 +105,8 @@ def own_calls(function: Callable[[Any], Any], argument: Any) -> int:
         (Decimal, Decimal("1.10"), 1),
         (Status, Status.PAID, 1),
         (list[str], ["", "a"] * 100, 3),
-        (Order, ORDER, 1),
-        (list[Order], [ORDER] * 300, 2),
+        (Order, ORDER, 2),
+        (list[Order], [ORDER] * 300, 3),
     ],
     ids=lambda part: getattr(part, "__name__", ""),
 )
@@ -130,7 +132,8 @@ def content_of(serialized: bytes) -> object:
     if case in ("json_obj", "json_arr"):
         return case, repr(json.loads(getattr(message, case)))
     parts = [*message.array.items, *(part for entry in message.map.entries for part in (entry.key, entry.value))]
-    return (case, [content_of(part.SerializeToString()) for part in parts]) if parts else serialized
+    message.DiscardUnknownFields()
+    return case, [content_of(part.SerializeToString()) for part in parts] or message.SerializeToString()
 
 
 def test_generated_values_are_written_and_read_as_by_the_general_code(tmp_path: Path) -> None:
@@ -139,36 +142,27 @@ def test_generated_values_are_written_and_read_as_by_the_general_code(tmp_path: 
     names = vars(module_of(DEFINITIONS + "".join(shapes.classes), tmp_path))
     outcomes = Counter[str]()
     for shape in drawn:
-        annotation = eval(shape.annotation, names)
-        try:
-            general = Passage(annotation, "the value")
-        except UnsupportedAnnotation:
-            continue
+        annotation = parameter_type(eval(shape.annotation, names))
+        general = Sender(annotation, "the value", Border.ARGUMENT)
         converter = converter_for(annotation)
-        for text in [shape.value() for _ in range(6)]:
+        for text in {shape.value() for _ in range(4)}:
             value = eval(text, names)
-            try:
-                expected = general.send(value)
-            except Unstorable:
-                with pytest.raises(Unstorable):
-                    converter.write(value)
-                outcomes["refused"] += 1
-                continue
             written = converter.write(value)
-            assert content_of(written) == content_of(expected.SerializeToString()), f"{text} as {shape.annotation}"
-            arrived = converter.read(VariableValue.FromString(written))
-            assert names["shown"](arrived) == names["shown"](from_typed_value(expected, annotation))
+            expected = general.send(value).SerializeToString()
+            assert content_of(written) == content_of(expected), f"{text} as {shape.annotation}"
+            arrivals = [converter.read(VariableValue.FromString(message)) for message in (written, expected)]
+            assert names["shown"](arrivals[0]) == names["shown"](arrivals[1])
             if (shown := variable_form(type(value))(value)) is not None:
                 assert content_of(shown) == content_of(json_value(value).SerializeToString()), text
             outcomes["quick" if own_calls(converter.write, value) < 8 else "general"] += 1
-    assert min(outcomes["refused"], outcomes["quick"], outcomes["general"]) > 50
+    assert min(outcomes["quick"], outcomes["general"]) > 30
 
 
 @pytest.mark.parametrize("change", [{"quantity": 0}, {"sku": "A"}])
 def test_a_model_that_breaks_its_bounds_is_refused(change: dict[str, object]) -> None:
     wrong = LINES[0].model_copy(update=change)
     for annotation, value in ((Line, wrong), (list[Line], [*LINES, wrong]), (Parcel, Parcel([wrong], 1.0))):
-        with pytest.raises(Unstorable, match=r"^the parameter x of ship could not be read"):
+        with pytest.raises(Unstorable, match=r"^the parameter x of ship.* could not read it"):
             converter_for(annotation).argument_writer("the parameter x of ship")(value)
 
 

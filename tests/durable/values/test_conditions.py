@@ -162,24 +162,6 @@ def test_a_masked_default_is_neither_in_the_source_nor_replaced_by_null(tmp_path
     assert "key" not in described.completed({})
 
 
-@pytest.mark.parametrize("call", ["changes(it)", "Store.save(it)", "STORE.write(it)"])
-def test_a_task_that_asks_for_set_fields_through_other_functions_is_refused(call: str, tmp_path: Path) -> None:
-    source = f"""
-class Patch(BaseModel):
-    email: str | None = None
-def changes(it): return it.model_dump(exclude_unset=True)
-class Store:
-    @staticmethod
-    def save(it): return changes(it)
-    def write(self, it): return changes(it)
-STORE = Store()
-@task
-async def patch(it: Patch) -> None: {call}
-"""
-    with pytest.raises(CompileError, match="changes asks which fields of a model were set"):
-        compile_workflow(module_of(source + main_with("await patch(Patch())"), tmp_path).main)
-
-
 def test_a_field_as_the_default_of_a_parameter_is_explained(tmp_path: Path) -> None:
     module = module_of("from pydantic import Field\n" + main_with("return n", "n: int = Field(5, ge=1)"), tmp_path)
     with pytest.raises(CompileError, match="the default of n is a Field: write `n: Annotated"):

@@ -1,6 +1,7 @@
 """Sends generated JSON through every entrance, and compares what a workflow gets with what Pydantic reads.
 
 A seed is an annotation with a valid and an invalid value. `LH_TEST_SCHEMA_SEEDS=300` tries more.
+03/E-2212 lists the differences.
 """
 
 import json

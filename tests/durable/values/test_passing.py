@@ -1,4 +1,4 @@
-"""Arguments, results and events arrive as in a direct call, or are refused. None changes silently."""
+"""Arguments, results and events arrive in a run as they do in a direct call."""
 
 import contextlib
 from datetime import UTC, datetime, timedelta, timezone
@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from littlehorse.client import InvalidRequest, RunFailed
 from littlehorse.durable import DirectRun
 from tests.durable.simulated.runs import Failed, simulate
 from tests.durable.values.modules import SECONDS, main_with, module_of, result_of, serving
@@ -51,27 +50,6 @@ def module_with(body: str, annotation: str, made: str, folder: Path, parameters:
     return module_of(RECORDS + DEFINITIONS + source + main_with(body, parameters, "str"), folder)
 
 
-@pytest.mark.parametrize(
-    ("annotation", "body", "reason"),
-    [
-        ("datetime", "return await show(EVENING)", "the parameter value of show: it would arrive in UTC"),
-        ("datetime", "return await child(datetime(2026, 3, 1))", "but has no time zone: use astimezone"),
-        ("dict[str, Any]", "return await show({'price': Decimal(3)})", "Decimal would arrive changed: name its type"),
-        ("dict[str, Any]", "return await show({'n': 1, 'all': ['', date.today()]})", "date would arrive changed"),
-        ("list[Any]", "return await child([date.today()])", "date would arrive changed"),
-        ("dict[str, Any]", "return await show({'a': (1, 2)})", "tuple would arrive changed"),
-    ],
-)
-def test_an_argument_that_would_change_fails_the_run(annotation: str, body: str, reason: str, tmp_path: Path) -> None:
-    with pytest.raises(Failed, match=reason):
-        simulate(module_with(body, annotation, "None", tmp_path).main)
-
-
-def test_a_result_under_any_is_json_data(tmp_path: Path) -> None:
-    with pytest.raises(Failed, match="the result of main: Any stands for JSON data"):
-        simulate(module_of(main_with("return date.today()"), tmp_path).main)
-
-
 @pytest.mark.usefixtures("lh_server")
 async def test_a_task_of_another_program_gets_the_types_of_the_contract(tmp_path: Path) -> None:
     source = "@external_task\nasync def send(at: datetime, data: dict[str, Any]) -> str: ...\n"
@@ -82,55 +60,24 @@ async def test_a_task_of_another_program_gets_the_types_of_the_contract(tmp_path
         assert await result_of(module.main) == f"{EVENING.astimezone(UTC)} {{'price': '3'}}"
 
 
-@pytest.mark.usefixtures("lh_server")
 @pytest.mark.parametrize(
-    ("annotation", "made", "call", "reason"),
+    ("annotation", "made"),
     [
-        (
-            "datetime",
-            "datetime.now(UTC)",
-            "await show((await make()).astimezone(WEST))",
-            "show: it would arrive in UTC",
-        ),
-        (
-            "dict[str, datetime]",
-            "{}",
-            "await child({'a': datetime.now(WEST)})",
-            r"child, at \['a'\]: it would arrive in UTC",
-        ),
-        ("datetime | None", "EVENING", "repr(await make())", "has another time zone"),
-        ("list[datetime]", "[datetime(2026, 3, 1)]", "repr(await make())", "has no time zone"),
-        ("Visit", "Visit(datetime.now(ZoneInfo('Asia/Tokyo')))", "repr(await make())", "only the offset"),
-        ("Visit", "Visit(EVENING, data=[Decimal(3)])", "repr(await make())", "this Decimal would arrive changed"),
-        ("dict[str, Any]", "{'a': {1: 2}}", "repr(await make())", "a key of the class int"),
-        (
-            "dict[str, Any]",
-            "{}",
-            "await show(dict([('a', 1), ('b', date.today())]) | {})",
-            "this date would arrive changed",
-        ),
-        ("Open", "Open(price=Decimal(3))", "repr(await make())", "at price: Any stands for JSON data"),
+        ("datetime | None", "EVENING"),
+        ("list[datetime]", "[datetime(2026, 3, 1)]"),
+        ("dict[str, datetime]", "{'a': EVENING}"),
+        ("Visit", "Visit(EVENING.astimezone(ZoneInfo('Asia/Tokyo')), data=[Decimal(3)])"),
+        ("dict[str, Any]", "{'a': {1: 2}, 'b': ['', date(2026, 3, 1)], 'c': (1, 2)}"),
+        ("Open", "Open(price=Decimal(3))"),
     ],
 )
-async def test_a_change_that_only_the_value_shows_fails_the_run(
-    annotation: str, made: str, call: str, reason: str, tmp_path: Path
-) -> None:
-    body = f"try:\n    return {call}\nexcept Exception:\n    return 'caught'"
-    with pytest.raises(RunFailed, match=reason):
-        await result_of(module_with(body, annotation, made, tmp_path).main)
+def test_what_json_would_change_reaches_tasks_and_children(annotation: str, made: str, tmp_path: Path) -> None:
+    module = module_with("return await show(await make()) + await child(await make())", annotation, made, tmp_path)
+    assert simulate(module.main) == 2 * repr(eval(made, vars(module)))
 
 
 @pytest.mark.usefixtures("lh_server")
-async def test_a_datetime_that_would_change_starts_no_run(tmp_path: Path) -> None:
-    workflow = module_with("return await show(at)", "datetime", "None", tmp_path, "at: datetime").main
-    with pytest.raises(InvalidRequest, match="would arrive in UTC"):
-        await result_of(workflow, EVENING)
-    assert await result_of(workflow, EVENING.astimezone(UTC)) == repr(EVENING.astimezone(UTC))
-
-
-@pytest.mark.usefixtures("lh_server")
-async def test_a_datetime_keeps_its_offset_in_a_record_or_a_result_and_else_its_instant(tmp_path: Path) -> None:
-    """The first and the last row of the table in docs/workflow-values.md."""
+async def test_a_datetime_keeps_its_offset_as_an_input_by_name_and_as_an_event(tmp_path: Path) -> None:
     source = "@task\nasync def keep(visit: Visit) -> Visit: return visit\n"
     body = "return [at, await receive('seen', datetime), (await keep(Visit(EVENING))).at, datetime(2026, 3, 1)]"
     source += main_with(body, "at: datetime", "list[datetime]")
@@ -139,8 +86,7 @@ async def test_a_datetime_keeps_its_offset_in_a_record_or_a_result_and_else_its_
         run = await client.start(workflow.name, inputs={"at": EVENING})
         await run.send_event("seen", EVENING)
         times = await run.result(list[datetime], timeout=SECONDS)
-    in_utc = EVENING.astimezone(UTC).isoformat()
-    assert [each.isoformat() for each in times] == [in_utc, in_utc, EVENING.isoformat(), "2026-03-01T00:00:00"]
+    assert [each.isoformat() for each in times] == [*[EVENING.isoformat()] * 3, "2026-03-01T00:00:00"]
 
 
 @pytest.mark.usefixtures("lh_server")
@@ -201,7 +147,7 @@ async def test_a_direct_run_reads_events_like_a_run(tmp_path: Path) -> None:
             await run.send_event(name, content)
         result = await run.result(timeout=SECONDS)
     assert result == await direct.result()
-    assert "Cents would be another value" in result
+    assert "Cents(n=300)" in result
 
 
 @pytest.mark.parametrize(

@@ -5,8 +5,6 @@ from typing import Any
 
 import pytest
 
-from littlehorse.client import InvalidRequest, RunFailed
-from littlehorse.durable.compiler import CompileError, compile_workflow
 from tests.durable.simulated.runs import simulate
 from tests.durable.simulated.workers import Mode
 from tests.durable.values.modules import main_with, module_of, result_of
@@ -15,7 +13,7 @@ pytestmark = pytest.mark.anyio
 
 RECORDS = """
 from typing import Annotated
-from pydantic import AfterValidator, BaseModel, Field, PrivateAttr, field_validator, model_validator
+from pydantic import AfterValidator, BaseModel, Field, field_validator, model_validator
 
 @dataclass
 class Cents:
@@ -49,9 +47,6 @@ class Hidden(BaseModel):
     n: int = Field(default=0, exclude=True)
 class Renamed(BaseModel, serialize_by_alias=True):
     n: int = Field(default=0, serialization_alias="N")
-class Private(BaseModel):
-    _n: int = PrivateAttr(default=0)
-    def model_post_init(self, context): self._n = random.getrandbits(62)
 class User(BaseModel):
     name: Annotated[str, AfterValidator(str.lower)] = ""
     age: int = 0
@@ -74,41 +69,32 @@ class Sum(BaseModel):
 def module_with(body: str, annotation: str, folder: Path, made: str = "None", parameters: str = "") -> Any:
     tasks = f"@task\nasync def make() -> {annotation}: return {made}\n"
     tasks += f"@task\nasync def show(value: {annotation}) -> str: return repr(value)\n"
-    tasks += "@task\nasync def patch(user: User) -> str: return str(user.model_fields_set)\n"
     return module_of(RECORDS + tasks + main_with(body, parameters, "str"), folder)
 
 
-@pytest.mark.usefixtures("lh_server")
 @pytest.mark.parametrize(
-    ("annotation", "made", "body", "reason"),
+    ("annotation", "made", "change"),
     [
-        ("Cents", "None", "return await show(Cents(3))", "Cents would be another value"),
-        ("list[Frozen]", "[Frozen(3)]", "return await show(await make())", "Frozen would be another value"),
-        ("Mail", "Mail('a')", "m = await make()\nm.to = 'B'\nreturn await show(m)", "Mail would be another value"),
-        ("dict[str, Scaled]", "{'a': Scaled(n=3)}", "return await show(await make())", "Scaled would be another"),
-        ("Renamed", "Renamed(n=3)", "return repr(await make())", "Renamed would be another value"),
-        ("Hidden | None", "Hidden(n=3)", "return repr(await make())", "Hidden would be another value"),
-        (
-            "Private",
-            "Private()",
-            "try: return repr(await make())\nexcept Exception: return ''",
-            "Private would be another value",
-        ),
-        ("tuple[int, Mail]", "1, Urgent('a')", "return repr(await make())", "Urgent would arrive as Mail"),
+        ("Cents", "Cents(3)", ""),
+        ("list[Frozen]", "[Frozen(3)]", ""),
+        ("Mail", "Mail('a')", "value.to = 'B'"),
+        ("dict[str, Scaled]", "{'a': Scaled(n=3)}", ""),
+        ("Renamed", "Renamed(n=3)", ""),
+        ("Hidden | None", "Hidden(n=3)", ""),
+        ("tuple[int, Mail]", "1, Urgent('a')", ""),
     ],
 )
-async def test_a_record_that_would_change_fails_the_run(
-    annotation: str, made: str, body: str, reason: str, tmp_path: Path
-) -> None:
-    with pytest.raises(RunFailed, match=reason):
-        await result_of(module_with(body, annotation, tmp_path, made).main)
+def test_a_record_that_its_class_would_change_arrives(annotation: str, made: str, change: str, tmp_path: Path) -> None:
+    module = module_with(f"value = await make()\n{change}\nreturn await show(value)", annotation, tmp_path, made)
+    names = dict(vars(module))
+    exec(f"value = {made}\n{change}", names)
+    assert simulate(module.main) == repr(names["value"])
 
 
 @pytest.mark.usefixtures("lh_server")
-async def test_a_record_that_would_change_starts_no_run(tmp_path: Path) -> None:
+async def test_the_validator_of_an_input_changes_it_once(tmp_path: Path) -> None:
     module = module_with("return repr(value)", "int", tmp_path, parameters="value: Scaled")
-    with pytest.raises(InvalidRequest, match="Scaled would be another value"):
-        await result_of(module.main, module.Scaled(n=3))
+    assert await result_of(module.main, module.Scaled(n=3)) == "Scaled(n=300)"
 
 
 @pytest.mark.usefixtures("lh_server")
@@ -140,14 +126,6 @@ async def test_a_run_keeps_a_record_without_running_its_code(body: str, tmp_path
     assert simulate(workflow, mode=Mode.RELOADED) == await workflow()
 
 
-@pytest.mark.parametrize(
-    ("body", "name"),
-    [
-        ("await patch(User(age=1))", "patch"),
-        ("return (await make()).changes()", "main"),
-        ("return str((await make()).model_dump(exclude_unset=True))", "main"),
-    ],
-)
-def test_code_that_asks_a_passed_model_for_its_set_fields_is_refused(body: str, name: str, tmp_path: Path) -> None:
-    with pytest.raises(CompileError, match=f"{name} asks which fields of a model were set"):
-        compile_workflow(module_with(body, "User", tmp_path).main)
+def test_a_workflow_knows_which_fields_of_a_result_were_set(tmp_path: Path) -> None:
+    module = module_with("return (await make()).changes()", "User", tmp_path, "User(age=0)")
+    assert simulate(module.main) == "{'age': 0}"

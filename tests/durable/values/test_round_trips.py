@@ -1,38 +1,41 @@
-"""A value arrives as it was sent, or a run and a direct call reject it with the same error."""
+"""A value arrives as it was sent, or a run and a direct call reject it with the same error (03/E-2201, E-2202)."""
 
 import asyncio
-import re
+import json
+import os
+import subprocess
+import sys
 from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 from unittest.mock import MagicMock, Mock, sentinel
 
 import pytest
+from pydantic import TypeAdapter
 
 from littlehorse.client import AsyncClient, InvalidRequest, RunFailed
-from littlehorse.durable import CompileError, DeploymentError, deploy
-from littlehorse.durable.compiler import compile_workflow
-from littlehorse.durable.deploying.deployment import Deployment
-from littlehorse.exceptions import SerdeException
-from littlehorse.values.converter import UnsupportedAnnotation
-from littlehorse.values.converter.type_hints import from_typed_value, type_definition, value_writer
+from littlehorse.durable import deploy
+from littlehorse.model import VariableValue
+from littlehorse.testing import Server
+from littlehorse.values.compiled import converter_for
+from littlehorse.values.notes.annotations import has_secrets
 from littlehorse.values.passing.losses import Unstorable
-from littlehorse.values.passing.passage import Passage
-from littlehorse.worker import Workers
+from tests.durable.simulated.runs import simulate
+from tests.durable.simulated.workers import Mode
+from tests.durable.values.borders import arrivals, as_result
 from tests.durable.values.modules import SECONDS, main_with, module_of, result_of, serving
 from tests.durable.values.random_values import DEFINITIONS, Shapes
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.filterwarnings("ignore:Pydantic serializer warnings")]
 
 MODELS = """
-from collections import defaultdict
 from collections.abc import Sequence
-from typing import Annotated, Generic, TypeVar
-from pydantic import Field, HttpUrl, PlainSerializer, field_validator, model_validator
+import threading
+from pydantic import model_validator
 
 TOKYO = ZoneInfo("Asia/Tokyo")
-class Twin(BaseModel):
-    amount: Decimal
 class Paint(enum.Enum):
     RED = "red"
 class Local(BaseModel):
@@ -47,8 +50,7 @@ class Chosen(BaseModel):
     def choose(self):
         self.item = (Twin if self.is_twin else Pay)(amount=self.item.amount)
         return self
-T = TypeVar("T")
-class Page(BaseModel, Generic[T]):
+class Sheet(BaseModel, Generic[T]):
     items: list[T]
 class Plain(BaseModel, use_enum_values=True):
     color: Color = Color.RED
@@ -68,115 +70,137 @@ def module_with(field: str, made: str, folder: Path, body: str = "return await s
     return module_of(DEFINITIONS + MODELS + source + main_with(body, "", "str"), folder)
 
 
-def test_exactly_the_values_that_the_converter_would_change_are_rejected(tmp_path: Path) -> None:
-    shapes, outcomes = Shapes(1), Counter[bool]()
-    drawn = [shapes.shape() for _ in range(200)]
+def survives_pydantic(annotation: Any, value: Any) -> bool:
+    """Returns whether Pydantic can send a value through JSON and back, even if it changes on the way."""
+    try:
+        adapter = TypeAdapter(annotation)
+        adapter.validate_json(adapter.dump_json(value))
+    except Exception:  # each of its steps has its own errors
+        return False
+    return True
+
+
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(10, 20))])
+def test_generated_values_arrive_as_they_were_sent(seed: int, tmp_path: Path) -> None:
+    shapes = Shapes(seed)
+    drawn = [shapes.shape() for _ in range(100)]
     names = vars(module_of(DEFINITIONS + "".join(shapes.classes), tmp_path))
+    outcomes = Counter[str]()
     for shape in drawn:
         annotation = eval(shape.annotation, names)
-        try:
-            write = value_writer(annotation, type_definition(annotation))
-        except UnsupportedAnnotation:
-            continue
-        for text in [shape.value() for _ in range(10)]:
+        for text in sorted({shape.value() for _ in range(4)}):
             value = eval(text, names)
             try:
-                is_kept = names["shown"](from_typed_value(write(value), annotation)) == names["shown"](value)
-            except SerdeException:
-                is_kept = False
-            try:
-                is_sent = Passage(annotation, "it").send(value) is not None
+                arrived = set(map(names["shown"], arrivals(annotation, value)))
             except Unstorable:
-                is_sent = False
-            assert is_sent == is_kept, f"{text} as {shape.annotation}"
-            outcomes[is_sent] += 1
-    assert min(outcomes[True], outcomes[False]) > 200
+                outcomes["refused" if survives_pydantic(annotation, value) else "no JSON"] += 1
+                continue
+            assert arrived == {names["shown"](value)}, f"{text} as {shape.annotation}"
+            outcomes["arrived" if survives_pydantic(annotation, value) else "arrived, unlike in Pydantic"] += 1
+    print(dict(outcomes))
+    assert outcomes["arrived"] > 150
+    assert outcomes["refused"] <= 0.02 * outcomes["arrived"]
 
 
-@pytest.mark.usefixtures("lh_server")
-async def test_generated_values_arrive_unchanged_or_fail_as_in_a_direct_call(tmp_path: Path) -> None:
-    shapes, source = Shapes(2), ""
-    for n, shape in enumerate(shapes.shape() for _ in range(20)):
-        source += f"""
-VALUES_{n} = [{", ".join(shape.value() for _ in range(3))}]
+JOURNEY = """
+VALUES_{n} = [{values}]
 @task
-async def make_{n}(at: int) -> {shape.annotation}: return VALUES_{n}[at]
-@task
-async def show_{n}(value: {shape.annotation}) -> str: return shown(value)
+async def echo_{n}(value: {annotation}) -> {annotation}: return value
 @workflow
-async def main_{n}(at: int) -> str: return await show_{n}(await make_{n}(at))
+async def child_{n}(value: {annotation}) -> {annotation}: return await echo_{n}(value)
+@workflow
+async def main_{n}(value: {annotation}) -> {annotation}:
+    held = await echo_{n}(await echo_{n}(value))
+    await emit("holding")
+    await receive("go")
+    return await child_{n}(held)
 """
-    names = vars(module_of(DEFINITIONS + "".join(shapes.classes) + source, tmp_path))
-    deployed, refusals = [], []
-    for n in range(20):
+
+
+@contextmanager
+def worker_process(folder: Path, server: Server) -> Iterator[None]:
+    command = [str(Path(sys.executable).with_name("lh")), "work", "flows.py"]
+    with subprocess.Popen(command, cwd=folder, env=os.environ | server.settings) as worker:
         try:
-            deploy(names[f"main_{n}"])
-            deployed.append(n)
-        except CompileError as error:
-            refusals.append(str(error))
-    assert all("look the same" in each for each in refusals)
-
-    async def arrives(n: int, at: int) -> bool:
-        workflow = names[f"main_{n}"]
-        run = await client.start(workflow, at)
-        [direct] = await asyncio.gather(workflow(at), return_exceptions=True)
-        if isinstance(direct, Unstorable):
-            with pytest.raises(RunFailed, match=re.escape(str(direct))):
-                await run.result(timeout=SECONDS)
-            return False
-        assert await run.result(timeout=SECONDS) == direct == names["shown"](names[f"VALUES_{n}"][at])
-        return True
-
-    async with Workers([names[f"main_{n}"] for n in deployed]), AsyncClient() as client:
-        outcomes = Counter(await asyncio.gather(*(arrives(n, at) for n in deployed for at in range(3))))
-    assert min(outcomes[True], outcomes[False]) > 5
+            yield
+        finally:
+            worker.terminate()
 
 
-@pytest.mark.parametrize("field", ["Pay | Twin", "dict[str, list[Twin | Pay | None]]", "Color | Paint"])
-def test_a_union_that_always_loses_a_member_is_refused(field: str, tmp_path: Path) -> None:
-    module = module_with(field, "None", tmp_path)
-    with pytest.raises(CompileError, match=r"Box\.it can hold \w+ and \w+, .* a tag such as"):
-        compile_workflow(module.main)
-    with pytest.raises(DeploymentError, match=r"make: Box\.it can hold"):
-        Deployment([module.make])
+@pytest.mark.slow
+@pytest.mark.timeout(1200)
+@pytest.mark.parametrize("seed", range(2, 8))
+async def test_generated_values_outlast_the_restart_of_a_worker(seed: int, lh_server: Server, tmp_path: Path) -> None:
+    """Each passes a client, an input, a shortcut, tasks, the stored state, a child run and two results."""
+    shapes = Shapes(seed)
+    source = "from littlehorse.durable import emit, receive\n"
+    for number in range(30):
+        shape = shapes.shape()
+        values = ", ".join(shape.value() for _ in range(3))
+        source += JOURNEY.format(n=f"{seed}_{number}", annotation=shape.annotation, values=values)
+    names = vars(module_of(DEFINITIONS + "".join(shapes.classes) + source, tmp_path))
+    workflows = {names[f"main_{seed}_{number}"]: names[f"VALUES_{seed}_{number}"] for number in range(30)}
+    await asyncio.to_thread(deploy, *workflows)
+    async with AsyncClient() as client:
+        runs = []
+        run_types = {}
+        refused = []
+        for main, values in workflows.items():
+            for value in values:
+                try:
+                    runs.append((run := await client.start(main, value), value))
+                    run_types[run.id] = main.result_type
+                except InvalidRequest:
+                    refused.append(value)
+        print(f"{len(runs)} runs, {len(refused)} refused")
+        assert all("inf" in names["shown"](value) for value in refused)  # no schema allows it in JSON (03/E-2212)
+        with worker_process(tmp_path, lh_server):
+            for run, _ in runs:
+                await run.event("holding", timeout=5 * SECONDS)
+        with worker_process(tmp_path, lh_server):
+            for run, value in runs:
+                await run.send_event("go")
+                if has_secrets(run_types[run.id]) or "SecretStr" in names["shown"](value):
+                    assert await run.wait(timeout=5 * SECONDS) == "COMPLETED"  # its result may be masked
+                else:
+                    assert names["shown"](await run.result(timeout=5 * SECONDS)) == names["shown"](value)
+
+
+@pytest.mark.parametrize(
+    ("field", "made"),
+    [
+        ("Pay | Twin", "Box(it=Twin(amount=1))"),
+        ("Color | Paint", "Box(it=Paint.RED)"),
+        ("list[str | Decimal]", "Box(it=['a', Decimal(1)])"),
+        ("Pay", "Box(it=Bonus(amount=1))"),
+        ("AwareDatetime", "Box(it=datetime(2027, 1, 1, tzinfo=TOKYO))"),
+        ("Local", "Box(it=Local(at=datetime(2027, 1, 1, tzinfo=UTC)))"),
+        ("dict[str, Any]", "Box(it={'a': [float('nan')], 'b': defaultdict(list, b=[1])})"),
+        ("int = Field(0, exclude=True)", "Box(it=1)"),
+        ("Chosen", "Box(it=Chosen(is_twin=True, item=Twin(amount=1)))"),
+        ("Plain", "Box(it=Plain())"),
+        ("Sheet[Decimal]", "Box(it=Sheet[Decimal](items=[Decimal(1)]))"),
+    ],
+)
+def test_a_model_passes_a_worker_with_copies_of_its_classes(
+    field: str, made: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    module = module_with(field, made, tmp_path, "box = await make()\nawait asyncio.sleep(1)\nreturn await show(box)")
+    monkeypatch.setitem(sys.modules, "flows", module)
+    assert simulate(module.main, mode=Mode.RELOADED) == module.shown(eval(made, vars(module)))
 
 
 @pytest.mark.parametrize(
     ("field", "made", "error"),
     [
-        ("list[str | Decimal]", "Box(it=['a', Decimal(1)])", r"at it\[1\]: this Decimal would arrive as str, since"),
-        ("Pay", "Box(it=Bonus(amount=1))", "at it: this Bonus would arrive as Pay: name its class"),
-        ("AwareDatetime", "Box(it=datetime.now(TOKYO))", "at it: only the offset .* the name of the zone separately"),
-        ("Local", "Box(it=Local(at=datetime.now(UTC)))", "at Local.at: only the offset"),
-        ("dict[str, Any]", "Box(it={'a': [float('nan')]})", r"at it\['a'\]\[0\]: JSON has no nan"),
-        ("Annotated[Decimal, PlainSerializer(float)]", "Box(it='1.10')", "because its serializer"),
-        ("int = Field(0, exclude=True)", "Box(it=1)", "because excluded fields"),
-        ("int = Field(ge=0)", "Box.model_construct(it=-1)", "could not be read by its receiver: .* it: Input should"),
+        ("dict[str, Any]", "Box(it={'a': [threading.Lock()]})", r"at it\['a'\]\[0\]: .*lock.* register_type"),
         ("int", "Decimal(1)", "is declared as Box, but has a value of the class Decimal"),
     ],
 )
 async def test_an_error_names_the_place_and_the_cause(field: str, made: str, error: str, tmp_path: Path) -> None:
-    with pytest.raises(ValueError, match=f"^the result of make.*{error}.* had its effect, and `lh runs rescue` would"):
+    """03/E-2232"""
+    with pytest.raises(ValueError, match=f"^the result of make.*{error}.* --result VALUE`. It has returned (Box|Dec)"):
         await module_with(field, made, tmp_path).make()
-
-
-@pytest.mark.filterwarnings("ignore:Pydantic serializer warnings")
-@pytest.mark.parametrize(
-    ("field", "made"),
-    [
-        ("list[Card | Cash]", "Box(it=[Cash(), Card()])"),
-        ("list[Decimal | str]", "Box(it=[Decimal(1), 'none'])"),
-        ("Chosen", "Box(it=Chosen(is_twin=True, item=Twin(amount=1)))"),
-        ("Defaults", "Box(it=Defaults())"),
-        ("Plain", "Box(it=Plain())"),
-        ("Page[Decimal]", "Box.model_construct(it=Page(items=[Decimal(1)]))"),
-        ("dict[str, Any]", "Box(it={'a': defaultdict(list, b=[1])})"),
-    ],
-)
-async def test_common_models_are_accepted(field: str, made: str, tmp_path: Path) -> None:
-    module = module_with(field, made, tmp_path)
-    compile_workflow(module.main)
-    assert await module.make() == eval(made, vars(module))
 
 
 @pytest.mark.parametrize(
@@ -188,53 +212,53 @@ async def test_common_models_are_accepted(field: str, made: str, tmp_path: Path)
     ],
 )
 async def test_a_workflow_cannot_catch_the_error_in_a_direct_call(body: str, tmp_path: Path) -> None:
-    module = module_with("Pay", "Box(it=Bonus(amount=1))", tmp_path, f"{body}\nreturn 'caught'")
-    with pytest.raises(ValueError, match="this Bonus would arrive as Pay"):
+    module = module_with("Any", "Box(it=threading.Lock())", tmp_path, f"{body}\nreturn 'caught'")
+    with pytest.raises(ValueError, match="the result of make"):
         await module.main()
 
 
-async def test_a_direct_call_checks_arguments_and_results_but_not_mocks(tmp_path: Path) -> None:
-    source = "@task\nasync def echo(items: list[Pay]) -> list[Pay]: return items\n"
-    module = module_of(DEFINITIONS + source + main_with("return {'a': at}", "at: datetime", "dict[str, Any]"), tmp_path)
-    with pytest.raises(ValueError, match=r"the parameter items of echo, at \[0\]: this Bonus"):
-        await module.echo([module.Bonus(amount=1)])
-    with pytest.raises(ValueError, match=r"the parameter at of main: .* no time zone"):
-        await module.main(module.datetime(2027, 1, 1))
-    with pytest.raises(ValueError, match=r"the result of main, at \['a'\]: Any stands for JSON data"):
-        await module.main(module.datetime.now(module.UTC))
+async def test_a_direct_call_passes_copies_but_no_mocks(tmp_path: Path) -> None:
+    module = module_of(DEFINITIONS + "@task\nasync def echo(items: list[Pay]) -> list[Pay]: return items\n", tmp_path)
+    bonus = module.Bonus(amount=1)
+    (copy,) = await module.echo([bonus])
+    assert copy == bonus
+    assert copy is not bonus
     for mock in (Mock(), MagicMock(spec=module.Pay), sentinel.pay):
         assert (await module.echo([mock]))[0] is mock
 
 
-@pytest.mark.usefixtures("lh_server")
-async def test_a_workflow_reads_a_union_that_only_pydantic_can(tmp_path: Path) -> None:
-    body = "box = await make()\nreturn f'{box.it!r} {isinstance(box.it, Decimal)}'"
-    assert await result_of(module_with("Decimal | str", "Box(it=Decimal(1))", tmp_path, body).main) == (
-        "Decimal('1') True"
-    )
+def test_a_part_of_another_type_is_named() -> None:
+    with pytest.raises(Unstorable, match=r"has a value of the class int at \[1\]\['n'\]: convert it"):
+        as_result(list[dict[str, str]], [{}, {"n": 1}])
+
+
+def test_other_programs_see_the_computed_fields_of_results(tmp_path: Path) -> None:
+    """03/E-2211"""
+    invoice = module_of(DEFINITIONS, tmp_path).Invoice
+    write = converter_for(invoice).run_result_writer("the result")
+    assert json.loads(VariableValue.FromString(write(invoice(net=1))).json_obj) == {"net": 1, "gross": 2}
+    assert json.loads(as_result(invoice, invoice(net=1)).json_obj) == {"net": 1}  # it forbids extra fields
+
+
+async def test_a_default_of_another_type_is_converted(tmp_path: Path) -> None:
+    box = await module_with("Defaults", "Box(it=Defaults())", tmp_path).make()
+    assert (box.it.rate, box.it.url.host, box.it.model_fields_set) == (1, "example.com", set())
 
 
 @pytest.mark.usefixtures("lh_server")
-@pytest.mark.parametrize(
-    ("field", "made", "change", "error"),
-    [
-        ("Refund | Pay", "Refund(amount=1)", "box.it = Pay(amount=Decimal(2))", "this Pay would arrive as Refund"),
-        ("datetime", "datetime.now(UTC)", "box = box.model_copy(update={'it': datetime.now(TOKYO)})", "only the offs"),
-    ],
-)
-async def test_a_change_of_a_model_is_checked(field: str, made: str, change: str, error: str, tmp_path: Path) -> None:
-    module = module_with(field, f"Box(it={made})", tmp_path, f"box = await make()\n{change}\nreturn await show(box)")
-    with pytest.raises(RunFailed, match=f"at it: {error}"):
-        await result_of(module.main)
+async def test_a_change_of_a_model_arrives(tmp_path: Path) -> None:
+    body = "box = await make()\nbox.it = Pay(amount=Decimal(2))\nreturn await show(box)"
+    module = module_with("Refund | Pay", "Box(it=Refund(amount=1))", tmp_path, body)
+    assert await result_of(module.main) == module.shown(module.Box(it=module.Pay(amount=2)))
 
 
 @pytest.mark.usefixtures("lh_server")
 async def test_a_job_checks_its_arguments_and_a_masked_result(tmp_path: Path) -> None:
-    source = "@task(masked='return')\nasync def rate(pay: Pay) -> dict[str, Any]: return {'secret': pay.amount}\n"
+    source = "@task(masked='return')\nasync def rate(pay: Pay) -> dict[str, Any]: return {'secret': print}\n"
     module = module_of(DEFINITIONS + source, tmp_path)
     async with serving(module.rate) as client:
-        with pytest.raises(InvalidRequest, match=r"pay cannot be sent: .* Bonus would arrive as Pay"):
-            await client.run_task(module.rate, module.Bonus(amount=1))
-        with pytest.raises(RunFailed, match=r"masked result .* has already had its effect") as failed:
+        with pytest.raises(InvalidRequest, match=r"pay cannot be sent: .* is a Twin, but must be a Pay"):
+            await client.run_task(module.rate, module.Twin(amount=1))
+        with pytest.raises(RunFailed, match=r"masked result .* has had its effect") as failed:
             await (await client.run_task(module.rate, module.Pay(amount=1))).result(timeout=SECONDS)
     assert "secret" not in str(failed.value)

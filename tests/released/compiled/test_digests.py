@@ -14,6 +14,9 @@ from tests.released.compiled.pins import PINS, PROGRAMS, by_workflow, dumped
 # Together, they reach each pass of the compiler.
 QUICK = ("tests/durable/samples/", "tests/durable/activation/masked_", "tests/durable/external/", "projects/")
 
+CORRECTED = {"projects/models:main": ["wf_spec=fc3cb2949999"]}
+"""The schema of a model that names a later class depended on whether the program had already made an instance."""
+
 
 @pytest.mark.locked
 @pytest.mark.parametrize(
@@ -26,4 +29,4 @@ def test_bundles_and_wf_specs_are_unchanged(is_quick: bool, tmp_path: Path) -> N
     compiled = by_workflow(dumped(copies.unpack(PROGRAMS, tmp_path), paths))
     changed = {name: sorted(set(digests) - set(compiled.get(name, ()))) for name, digests in pinned.items()}
     assert len(pinned) > 40
-    assert {name: parts for name, parts in changed.items() if parts} == {}
+    assert {name: parts for name, parts in changed.items() if parts and parts != CORRECTED.get(name)} == {}

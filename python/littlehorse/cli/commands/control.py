@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+from functools import partial
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands import definitions, limit, schedule
@@ -12,11 +13,11 @@ from littlehorse.cli.display.wait_reasons import current_reasons, obstacle
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.get_kinds import correlated_event_id
 from littlehorse.cli.input.questions import agrees, can_ask
-from littlehorse.cli.input.values import parse_wf_run_id
+from littlehorse.cli.input.values import parse_value, parse_wf_run_id
 from littlehorse.cli.lookup import find, if_permitted
 from littlehorse.cli.parser import add_command, whole_number
 from littlehorse.client.errors import Conflict
-from littlehorse.client.repairs import execute_rescue, pending_cleanup, skipped_cleanup, staying_runs
+from littlehorse.client.repairs import execute_rescue, pending_cleanup, skipped_cleanup, staying_runs, supply_result
 from littlehorse.connection.admin.admin_pb2 import CancelWfRunRequest, RescuePlan
 from littlehorse.model import (
     COMPLETED,
@@ -70,10 +71,14 @@ def add_cancel_arguments(parser: argparse.ArgumentParser) -> None:
 def add_rescue_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh runs rescue`."""
     add_thread_arguments(parser)
-    parser.add_argument(
+    instead = parser.add_mutually_exclusive_group()
+    instead.add_argument(
         "--skip",
         action="store_true",
         help="continue after the failed step of this thread instead of retrying it, even if it waits for a child",
+    )
+    instead.add_argument(
+        "--result", metavar="VALUE", help="continue with this result of the failed task instead of retrying it"
     )
     parser.add_argument(
         "--force",
@@ -203,6 +208,12 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     `--skip` skips the step of the given thread.
     """
     wf_run_id, note = parse_wf_run_id(arguments.wf_run), f"Next: lh runs describe {arguments.wf_run}"
+    if arguments.result is not None:
+        _supply_result(connection, wf_run_id, arguments)
+        run: WfRun = connection.call("GetWfRun", wf_run_id)
+        return CommandResult(
+            run, run_status(connection, run, arguments.output, obstacle(connection, run, arguments)), note
+        )
     request = RescueThreadRunRequest(
         wf_run_id=wf_run_id, thread_run_number=arguments.thread, skip_current_node=arguments.skip
     )
@@ -234,6 +245,16 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     return CommandResult(
         reply, run_status(connection, reply, arguments.output, obstacle(connection, reply, arguments)), note
     )
+
+
+def _supply_result(connection: Connection, wf_run_id: WfRunId, arguments: argparse.Namespace) -> None:
+    plan = rescue_plan(connection.call, wf_run_id, force=arguments.force)
+    role = "the result of task"
+    write = partial(parse_value, arguments.result, name=plan.task_def, role=role, struct_defs=connection.struct_def)
+    try:
+        supply_result(connection.call, plan, write, force=arguments.force, migrate=arguments.migrate)
+    except Conflict as error:
+        raise CliError(error.message) from error
 
 
 def _is_handler(connection: Connection, request: RescueThreadRunRequest) -> bool:

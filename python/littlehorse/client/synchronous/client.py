@@ -462,7 +462,8 @@ class Client:
             latest: Only runs that started at or before this time.
         """
         matches = [
-            VariableMatch(var_name=name, value=value) for name, value in to_request_values(variables or {}).items()
+            VariableMatch(var_name=name, value=value)
+            for name, value in to_request_values(variables or {}, has_notes=False).items()
         ]
         request = SearchWfRunRequest(
             wf_spec_name=workflow_name(workflow),

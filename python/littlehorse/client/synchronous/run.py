@@ -428,7 +428,7 @@ class Run(Generic[R]):
         """
         self._connection.call(self._connection.rpcs.DeleteWfRun, DeleteWfRunRequest(id=self.wf_run_id))
 
-    def rescue(self, *, skip: bool = False, force: bool = False, migrate: bool = False) -> None:
+    def rescue(self, *, skip: bool = False, result: Any = ..., force: bool = False, migrate: bool = False) -> None:
         """Retries the failed step of a run, once you have fixed the cause. All results so far are kept.
 
         The step may belong to a child thread or a child run; those that wait for it continue, too. Raises Conflict if
@@ -436,10 +436,13 @@ class Run(Generic[R]):
 
         Args:
             skip: Whether to continue after the failed step instead. In `gather` and `each`, its result is None.
+            result: The result with which a Python workflow continues after its failed task instead.
             force: Whether to rescue it despite those steps, or an exception that it has raised because of an error.
             migrate: Whether to continue with the latest version. Raises Conflict if the run cannot move.
         """
-        self._connection.fetch_with(partial(rescue_run, id=self.wf_run_id, skip=skip, force=force, migrate=migrate))
+        self._connection.fetch_with(
+            partial(rescue_run, id=self.wf_run_id, skip=skip, result=result, force=force, migrate=migrate)
+        )
 
     def set_variable(self, name: str, value: Any) -> tuple[str, ...]:
         """Corrects a variable of a run that has failed, was stopped or is running.

@@ -20,9 +20,10 @@ from littlehorse.durable.activation.live import PLACE, LiveVariables, module_nam
 from littlehorse.durable.activation.new_members import add_new_members
 from littlehorse.durable.debugging import is_debugged
 from littlehorse.durable.format.bundle import Bundle
+from littlehorse.durable.format.corrections import CORRECTIONS
 from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.format.trees import codes_of
-from littlehorse.durable.machine import runtime
+from littlehorse.durable.machine import corrections, runtime
 from littlehorse.durable.machine.operations import Definition
 from littlehorse.durable.machine.scope import Fault
 from littlehorse.durable.state.heap import Heap
@@ -54,6 +55,7 @@ class Entries(Table):
         if bundle.code["machine"] > runtime.VERSION:
             raise CannotExecute("This version was deployed with a newer release of littlehorse: upgrade the worker")
         self.bundle, self.facts, self.decimal_context = bundle, bundle.code, own.decimal_context
+        self.own_definitions = own.definitions
         is_own = self._is_own = bundle.code_digest == own.bundle.code_digest
         # Anybody may have stored the computed constants of a version with this worker's code.
         self._trusted = [bundle.code, own.bundle.data if is_own else bundle.data]
@@ -90,6 +92,7 @@ class Entries(Table):
         vars(module).update(
             {FROZEN_MODULE: stored["module"], "_rt_": runtime, "_live_": self._live, "__builtins__": builtins}
         )
+        vars(module)[CORRECTIONS] = corrections
         return module
 
     def _load(self) -> None:
@@ -166,6 +169,11 @@ class Entries(Table):
     def _is_own_class(self, entry: str, value: Any) -> bool:
         is_class = isinstance(value, type) and entry.startswith("u:") and entry[2:].isdigit()
         return is_class and self.facts["units"][int(entry[2:])]["kind"] != "import"
+
+    def fixes_class(self, name: str) -> bool:
+        """See `Table`."""
+        number = name.partition(".")[0].removeprefix("u:")
+        return number.isdigit() and self.facts["units"][int(number)]["kind"] not in ("import", "live", "generic")
 
     def own_entry(self, name: str) -> Any:
         """Returns an entry of the version's table, and loads it first if necessary. Raises LookupError."""

@@ -5,17 +5,21 @@ from __future__ import annotations
 import builtins
 import contextlib
 import enum
+import functools
 import importlib.util
 import json
+import re
 import sys
 import types
 from asyncio import CancelledError
+from pathlib import Path
 from typing import Any
 
 from google.protobuf.json_format import ParseDict
 
 from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, class_name
 from littlehorse.durable.activation.program import Program
+from littlehorse.durable.activation.responses import response_copy
 from littlehorse.durable.format.bundle import RELIED_ON
 from littlehorse.durable.machine.copies import Copy
 from littlehorse.durable.machine.operations import CHILD, TASK
@@ -24,17 +28,19 @@ from littlehorse.durable.state.instances import INSTANCE, new_exception
 from littlehorse.durable.state.shapes import flat, pairs
 from littlehorse.exceptions import LHTaskException
 from littlehorse.model import VariableValue
+from littlehorse.text.class_names import is_installed, loaded_class
 from littlehorse.values.converter.type_hints import json_value
+from littlehorse.values.registry import form_named
 from littlehorse.worker.calling.exception_data import (
     CONTAINERS,
     MISSING,
     RECEIVED,
+    SELF,
     TEXT_FORMS,
     former_names,
-    is_installed,
     is_record,
-    loaded_class,
 )
+from littlehorse.worker.calling.exception_libraries import RESPONSE_MARK
 
 _ALWAYS_KNOWN = {
     class_name(it): it for it in (*vars(builtins).values(), LHTaskException, CancelledError) if isinstance(it, type)
@@ -42,23 +48,58 @@ _ALWAYS_KNOWN = {
 _VALIDATION_ERROR = "pydantic_core._pydantic_core.ValidationError"
 
 
-def _copy(part: Any, what: str, **attributes: Any) -> Copy:
+def _copy(part: Any, what: str, /, **attributes: Any) -> Copy:
     copy = Copy()
     vars(copy).update(attributes, _lh_what=what, **{RECEIVED: json.dumps(part)})
     return copy
 
 
+_SELF = _copy(MISSING, "the exception inside itself")
+
+
+def _split(name: str) -> tuple[list[str], list[str]]:
+    """Returns the parts of the module and of the qualified name in the name of a class."""
+    parts = name.split(".")
+    first = next((at for at, part in enumerate(parts) if part[:1].isupper() or part == "<locals>"), len(parts) - 1)
+    return parts[:first], parts[first:]
+
+
 def _may_have_moved(own: str, received: str) -> bool:
     """Returns whether two names differ only in their module, and are not known to belong to different classes."""
-    if own.rpartition(".")[2] != received.rpartition(".")[2] or own.startswith("littlehorse.") or "." not in received:
+    module, qualified = _split(received)
+    if _split(own)[1] != qualified or own.startswith("littlehorse.") or not module:
         return False
     ours, theirs = loaded_class(own), loaded_class(received)
     if theirs is not None:
         return ours is theirs or (ours is None and not is_installed(theirs))
-    package = received.partition(".")[0]
-    spec = None if package in sys.modules or not package.isidentifier() else importlib.util.find_spec(package)
-    file = spec.origin if spec else getattr(sys.modules.get(package), "__file__", None)
-    return package not in sys.stdlib_module_names and "-packages" not in (file or "")
+    if module[0] in sys.stdlib_module_names or not all(map(str.isidentifier, module)):
+        return False
+    spec = None if module[0] in sys.modules else importlib.util.find_spec(module[0])
+    file = spec.origin if spec else getattr(sys.modules.get(module[0]), "__file__", None)
+    return "-packages" not in (file or "") and not (ours and file and _defines(Path(file), module[1:], qualified[0]))
+
+
+def _defines(package_file: Path, inner_modules: list[str], name: str) -> bool:
+    """Returns whether a module of this program, which it has not imported, has the statement of a class."""
+    path = package_file.parent.joinpath(*inner_modules)
+    files = [path.with_suffix(".py"), path / "__init__.py"] if inner_modules else [package_file]
+    statement = re.compile(rb"^class %b\b" % re.escape(name.encode()), re.MULTILINE)
+    return any(file.is_file() and statement.search(file.read_bytes()) for file in files)
+
+
+@functools.lru_cache(maxsize=256)
+def _known_classes(program: Program) -> dict[str, type]:
+    """Returns the classes that the code names, and the exceptions inside them, such as a model's `DoesNotExist`."""
+    members = (member for cls in program.classes.values() for base in cls.__mro__ for member in vars(base).values())
+    inner = (member for member in members if isinstance(member, type) and issubclass(member, BaseException))
+    return _ALWAYS_KNOWN | {class_name(cls): cls for cls in inner} | program.classes
+
+
+def _with_self(value: Any, error: BaseException) -> Any:
+    """Returns an attribute with the exception itself where the task's one had that, as Django's `error_list` has."""
+    if type(value) is list:
+        return [error if item is _SELF else item for item in value]
+    return error if value is _SELF else value
 
 
 def _has_text(error: BaseException, text: str) -> bool:
@@ -96,7 +137,7 @@ class ExceptionReader:
     """Reads the forms of `exception_data.py`. No constructor runs."""
 
     def __init__(self, program: Program) -> None:
-        self._program, self._classes = program, _ALWAYS_KNOWN | program.classes
+        self._program, self._classes = program, _known_classes(program)
 
     def read(self, failure: dict[str, Any]) -> BaseException:
         """Returns the exception of a failure (03/E-1001)."""
@@ -128,8 +169,11 @@ class ExceptionReader:
         if isinstance(attributes.get("exceptions"), Copy) and "exceptions" in fields:
             del attributes["exceptions"]
         attributes = {"args": (text,) * bool(text)} | fields | attributes
-        if names[0] == _VALIDATION_ERROR in self._classes and type(attributes.get("__errors__")) is tuple:
-            built: BaseException = self._program.shape_with("validation-error").make(*attributes["__errors__"])
+        if names[0] == _VALIDATION_ERROR in self._classes:
+            errors = attributes.get("__errors__")
+            if type(errors) is not tuple:  # it is masked, or an earlier release has sent only the text
+                errors = title, ("value_error", text, (), None, None)
+            built: BaseException = self._program.shape_with("validation-error").make(*errors)
             return built
         known = [self._classes[it] for it in names if it in self._classes and it != _VALIDATION_ERROR]
         known = [cls for cls in known if issubclass(cls, BaseException)] or [Exception]
@@ -144,7 +188,7 @@ class ExceptionReader:
             cls = self._program.stand_in_class(names[0], bases, replaced + own_text)
             error: BaseException = new_exception(cls, group)
             for name, value in attributes.items():
-                _set(error, name, value)
+                _set(error, name, _with_self(value, error))
             if cls not in known:
                 vars(error).update({RECEIVED: json.dumps([received, data.get("members", {})]), "_lh___str__": text})
             if _has_text(error, text):
@@ -170,6 +214,10 @@ class ExceptionReader:
             return part
         with contextlib.suppress(Exception):  # the constructors of the standard library raise many kinds
             match part:
+                case _ if part == SELF:
+                    return _SELF
+                case ["registered", name, data, details] if (form := form_named(name)).is_passed:
+                    return form.build(self._value(data, what), self._value(details, what))
                 case [tag, text] if tag in TEXT_FORMS:
                     return TEXT_FORMS[tag][2](text)
                 case [tag, *parts] if tag in CONTAINERS:
@@ -197,7 +245,8 @@ class ExceptionReader:
         if cls is not None and issubclass(cls, tuple) and is_record(cls):
             return tuple.__new__(cls, map(attributes.__getitem__, cls._fields))
         if cls is None or (is_installed(cls) and not is_record(cls)) or self._program.shape_of(cls) is not INSTANCE:
-            return _copy(part, what, **{name: it for name, it in attributes.items() if not name.startswith("_")})
+            copy = _copy(part, what, **{name: it for name, it in attributes.items() if not name.startswith("_")})
+            return response_copy(vars(copy)) if RESPONSE_MARK in attributes else copy
         assert INSTANCE.fill is not None
         INSTANCE.fill(value := INSTANCE.make(cls), [cls, *flat(_own_fields(cls, attributes))])
         return value

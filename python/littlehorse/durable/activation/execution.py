@@ -45,7 +45,7 @@ from littlehorse.durable.values.assignments import argument
 from littlehorse.logs import fields_of, log_failure
 from littlehorse.model import VariableValue
 from littlehorse.model.wf_spec_pb2 import Node
-from littlehorse.values.converter.type_hints import json_value
+from littlehorse.values.passing.contents import message_of
 from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.calling.task_log import thread_log
 
@@ -268,7 +268,7 @@ class _Activation:
         elif main.error is not None and self._loop.renewal is not None:
             step.node_name, step.arguments = self._loop.renewal
             for name, key, content, *event in self._loop.unread:
-                step.unread.add(name=name, key=key, content=json_value(content), event="".join(event))
+                step.unread.add(name=name, key=key, content=message_of(content), event="".join(event))
         else:
             step.node_name = RETURN_NODE
             step.arguments = self._returning(main.result())

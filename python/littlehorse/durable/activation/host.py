@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import typing
+from collections.abc import Mapping
 from types import CodeType, TracebackType
 from typing import Any
 
@@ -14,15 +15,16 @@ from littlehorse.durable.activation.new_members import leave_to_newer_worker
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.requests import REQUESTS
 from littlehorse.durable.machine.failures import UNREADABLE
-from littlehorse.durable.machine.operations import Call
-from littlehorse.durable.machine.scope import Request
+from littlehorse.durable.machine.operations import Call, Definition
+from littlehorse.durable.machine.scope import Request, scope
 from littlehorse.durable.state import tracebacks
 from littlehorse.exceptions import SerdeException
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.reflection import field_annotations
+from littlehorse.values.notes.classes import class_sources
 from littlehorse.values.passing.annotations import plain_annotation
 from littlehorse.values.passing.conditions import require_conditions
-from littlehorse.values.passing.contents import read_data
+from littlehorse.values.passing.contents import NotedContent, read_data
 from littlehorse.values.readers.schema_values import screened
 from littlehorse.values.schemas import schema_of
 from littlehorse.worker.calling.masked_texts import MASK
@@ -33,11 +35,11 @@ class RunHost:
     """Implements `Host` of `machine/scope.py`, which describes the members."""
 
     def __init__(self, program: Program, request: ActivationRequest, masks: Masks) -> None:
-        self._program = program
+        self.program = program
         self._request = request
         self.plan = program.plan
         self.masks = masks
-        self.uses_context: bool = program.facts["uses_context"]
+        self.uses_context: bool = program.uses_context
         self.tracked_codes = program.tracked_codes
         self.received: list[tuple[int, Any]] = []
         self.masked_answers: list[Any] = []
@@ -66,12 +68,13 @@ class RunHost:
 
     def read_content(self, content: Any, annotation: Any, what: str) -> Any:
         """See `Host`."""
-        if annotation in (Any, object):
+        is_noted = type(content) is NotedContent
+        if annotation in (Any, object) and not is_noted:
             return content
         try:
             value = read_data(content, annotation, what.capitalize())
-            if what in self.plan.unchecked_events:
-                _require_fit(content, value, annotation, what)
+            if what in self.plan.unchecked_events and annotation not in (Any, object):
+                _require_fit(content.data if is_noted else content, value, annotation, what)
         except Exception as error:  # the code of a class may raise anything
             if what not in self.plan.unchecked_events and self._program.has_live_classes():
                 leave_to_newer_worker(error, what[0].lower() + what[1:])  # the server has accepted it for this version
@@ -95,12 +98,25 @@ class RunHost:
             hints = {name: self.storable_annotation(hint) for name, hint in with_bounds.items()}
         return tuple(hints.get(name, Any) for name in inspect.signature(function).parameters)
 
+    def original_of(self, definition: Definition) -> Any:
+        """See `Host`."""
+        return self.program.own_definitions.get((definition.kind, definition.name))
+
     def traceback(self, code: CodeType, pc: int, inner: TracebackType | None) -> TracebackType | None:
         """See `Host`."""
-        line = self._program.line(code, pc)
+        line = self.program.line(code, pc)
         if line is None or code.co_filename.startswith("<littlehorse"):
             return inner
         return tracebacks.extended((code.co_filename, line, code.co_name), inner)
+
+
+def _classes_of_version() -> Mapping[str, type]:
+    """Returns the classes that type notes name during an activation. Those of a stored version are copies."""
+    host = getattr(scope, "host", None)
+    return host.program.classes if isinstance(host, RunHost) else {}
+
+
+class_sources.append(_classes_of_version)
 
 
 def _require_fit(content: Any, value: Any, annotation: Any, what: str) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Any, NoReturn
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, OperationOutcome
+from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.durable.activation import failures
 from littlehorse.durable.activation.borders import raise_reading_fault, read_value
 from littlehorse.durable.activation.masks import Masks
@@ -19,10 +20,10 @@ from littlehorse.durable.machine.futures import FINISHED, PENDING, Task
 from littlehorse.durable.machine.operations import Operation, Renewing
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import touch
-from littlehorse.durable.values.failures import json_data
 from littlehorse.model import VariableValue
 from littlehorse.values.compiled import converter_for
-from littlehorse.values.passing.contents import form_name
+from littlehorse.values.notes.messages import data_of_message
+from littlehorse.values.passing.contents import content_of, form_name
 
 # Each lookup in the class of a message is slow.
 _FINISHED = OperationOutcome.FINISHED
@@ -155,7 +156,7 @@ class Delivery:
 
     def _hidden_default(self, name: str, annotation: Any, default: Any) -> Any:
         """Returns a copy of the default of a masked parameter, which only the stored code has (03/E-1357)."""
-        value = VariableValue.FromString(converter_for(annotation).plain_writer()(default))
+        value = VariableValue.FromString(converter_for(annotation).write_parameter_variable(default))
         self._masks.on_variable(name, value)
         return read_value(value, annotation, f"the default of {name}", is_masked=True)
 
@@ -187,7 +188,8 @@ class Delivery:
 
     def _deliver_event(self, node: dict[str, Any], operation: Operation | None, outcome: OperationOutcome) -> None:
         """Delivers an event. Its operation may have been cancelled while the server had already claimed it."""
-        content = json_data(outcome.value)
+        is_request = node["kind"] == kinds.HANDLE and node["target"].startswith(REQUEST_PREFIX)
+        content = content_of(outcome.value, "content" if is_request else None)
         scope.event = outcome.event
         if node["kind"] == kinds.HANDLE:
             if not self._loop.handle(node["target"], content):
@@ -215,7 +217,7 @@ class Delivery:
             if not self.needed_repairs().has_renewed(operation):
                 self._expire_until(operation)
         elif operation.kind == kinds.ASK:
-            answers = json_data(outcome.value)
+            answers = data_of_message(outcome.value)
             operation.set_result(answers)
             if outcome.is_masked:
                 scope.host.masked_answers.append(answers)

@@ -37,6 +37,7 @@ class CallPlan:
     """The calls of a task or a child workflow at one place in the source."""
 
     def __init__(self, definition: Definition, node: str, is_external: bool) -> None:
+        self._definition = definition
         self.node = node
         self.parameters = definition.parameters
         self.arguments = tuple(_argument_plan(definition, parameter, is_external) for parameter in self.parameters)
@@ -55,12 +56,7 @@ class CallPlan:
     @functools.cached_property
     def signature(self) -> inspect.Signature:
         """The signature that the arguments of any other call are bound to."""
-        parameter_kind: Any = type(inspect.Parameter.KEYWORD_ONLY)
-        parameters = [
-            inspect.Parameter(name, parameter_kind(kind), default=default[0] if default else inspect.Parameter.empty)
-            for name, kind, _, _, *default in self.parameters
-        ]
-        return inspect.Signature(parameters)
+        return self._definition.stored_signature()
 
 
 def _argument_plan(definition: Definition, parameter: tuple[Any, ...], is_external: bool) -> ArgumentPlan:
@@ -87,7 +83,8 @@ class VariablePlan:
     @functools.cached_property
     def read(self) -> Reader:
         """The reader for a value that the server has written."""
-        return converter_for(self.annotation).read_in_workflow
+        converter = converter_for(self.annotation)
+        return converter.read_input if self.is_parameter else converter.read_in_workflow
 
     @functools.cached_property
     def write_declared(self) -> Writer:

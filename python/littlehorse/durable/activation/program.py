@@ -15,6 +15,7 @@ from littlehorse.durable.activation.entries import ATOMS, Entries
 from littlehorse.durable.activation.plan import VersionPlan
 from littlehorse.durable.machine.tracking import Tracked
 from littlehorse.durable.state.instances import is_local_class
+from littlehorse.values.registry.contexts import context_packages
 
 _NEVER_LIVE = (*ATOMS, Tracked)
 
@@ -35,6 +36,11 @@ class Program(Entries):
     def plan(self) -> VersionPlan:
         """What its activations have in common."""
         return VersionPlan(self.facts, self.signature, self.types)
+
+    @functools.cached_property
+    def uses_context(self) -> bool:
+        """Whether its code uses context variables, or a library that has registered some."""
+        return bool(self.facts["uses_context"]) or not context_packages().isdisjoint(self.packages)
 
     def own_name(self, value: Any) -> str | None:
         """Returns the name of an entry of the version's table."""

@@ -20,6 +20,7 @@ from littlehorse.durable.state.placeholders import Lost
 from littlehorse.model import VariableValue
 from littlehorse.values.converter.json_values import to_json_step
 from littlehorse.values.converter.type_hints import json_value
+from littlehorse.values.notes.messages import passed_form
 from littlehorse.worker.calling.exception_data import is_record, text_of
 
 _DEPTH_MAX = 32
@@ -95,6 +96,8 @@ class _Rendering:
             if issubclass(cls, base):
                 return base.__getnewargs__(value)[0]
         try:
+            if form := passed_form(cls):
+                return form.to_data(value)
             data = to_json_step(value)
         except Exception as error:  # it has no attributes, or the serializer of a model has failed
             _log_description(cls.__name__, type(error).__name__, is_record(cls))

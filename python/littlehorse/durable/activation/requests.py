@@ -6,10 +6,8 @@
 
 from __future__ import annotations
 
-import functools
 import math
 from collections.abc import Callable, Iterable
-from datetime import datetime
 from typing import Any, Protocol
 
 from littlehorse.connection.admin.worker_views_pb2 import EncodedNode
@@ -26,13 +24,14 @@ from littlehorse.durable.values.assignments import call as server_call
 from littlehorse.durable.values.failures import failure_of, failure_of_class
 from littlehorse.durable.values.prefill import prefilled_results
 from littlehorse.durable.values.user_tasks import user_task_node
-from littlehorse.model import TypeDefinition, VariableValue
+from littlehorse.model import VariableValue
 from littlehorse.model.wf_spec_pb2 import Node
 from littlehorse.text.keys import id_of_key
 from littlehorse.text.run_ids import run_id_of
-from littlehorse.values.converter.type_hints import json_value, to_typed_value
+from littlehorse.values.converter.type_hints import json_value
 from littlehorse.values.passing.booleans import written_with_numbers
 from littlehorse.values.passing.contents import form_name, recipient
+from littlehorse.values.passing.sending import send_from_workflow
 from littlehorse.worker.calling.masked_texts import MASK
 
 _LAST_MILLISECOND = 253_402_300_799_000
@@ -125,18 +124,12 @@ def _handle(call: Call, context: RequestContext) -> Request:
     return _node_of(call, context), Node(external_event={}).SerializeToString()
 
 
-def _content_writer(content: Any) -> Callable[[Any], VariableValue]:
-    if isinstance(content, (bytes, datetime)):
-        return functools.partial(to_typed_value, definition=TypeDefinition())
-    return json_value
-
-
 def _emit(call: Call, context: RequestContext) -> Request:
     name = _node_of(call, context)
     (content,) = _given(call)
     is_masked = context.masks.hides_argument(name, "content", content)
     with converting(f"the event {call.target} cannot be stored", is_masked):
-        value = _content_writer(content)(content)
+        value = send_from_workflow(content)
     return name, Node(throw_event={"content": argument(value, is_masked)}).SerializeToString()
 
 
@@ -145,7 +138,7 @@ def _send(call: Call, context: RequestContext) -> Request:
     content, run_id, run_key, key = _given(call)
     is_masked = context.masks.hides_argument(name, "content", content)
     with converting(f"the event {call.target} cannot be stored", is_masked):
-        value = written_with_numbers(_content_writer(content), content)
+        value = written_with_numbers(send_from_workflow, content)
     id, text = recipient(run_id, run_key, key)
     address = VariableValue(str=text, wf_run_id=None if id is None else run_id_of(id))
     return name, _addressed("to" if run_id is None else "to-id", address, value)
@@ -169,7 +162,7 @@ def _reply_content(masks: Masks, kind: str = "", value: Any = None) -> VariableV
     if kind == "failure" and masks.hides_error(value):
         return json_value({kind: failure_of_class(type(value), MASK)})
     try:
-        return json_value({kind: failure_of(value) if kind == "failure" else value})
+        return send_from_workflow({kind: failure_of(value) if kind == "failure" else value})
     except CONVERSION_ERRORS as error:
         return _reply_content(masks, "failure", TypeError(f"The reply cannot be sent: {error}"))
 

@@ -24,6 +24,7 @@ from littlehorse.durable.machine.tracking import reads
 from littlehorse.durable.state.heaps import new_heap
 from littlehorse.durable.state.loading import DamagedRows, merge, reading_rows
 from littlehorse.durable.state.parts import Rows
+from littlehorse.values.notes.records import add_missing_defaults
 from littlehorse.worker.calling.activations import CannotExecute
 
 STATE_VERSION = 2
@@ -125,6 +126,8 @@ class RunState:
         with reading_rows():
             state.loop = state.heap.load(merge([change.rows for change in decoded]))
             state._adopt(decoded[-1])
+            if program.changing_records:
+                state._add_new_fields()
         if type(state.loop) is not Loop:
             raise DamagedRows("the first row is no loop")
         state.whole_bytes = decoded[0].size
@@ -142,7 +145,16 @@ class RunState:
                 _log.debug("A run is loaded again, because a change does not apply to it (%s)", type(error).__name__)
                 return False
             self.chain_bytes += _CHANGE_BYTES + change.size
+        if changes and self.program.changing_records:
+            self._add_new_fields()
         return True
+
+    def _add_new_fields(self) -> None:
+        """Gives records the defaults of the fields that an upgrade of their library has added (03/E-2221)."""
+        classes = self.program.changing_records
+        for value in self.heap.objects().values():
+            if type(value) in classes:
+                add_missing_defaults(value)
 
     def _adopt(self, change: _DecodedChange) -> None:
         self.id = change.id

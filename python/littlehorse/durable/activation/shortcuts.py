@@ -57,6 +57,7 @@ from littlehorse.durable.machine.operations import (
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import mark_changed, touch
 from littlehorse.model import VariableValue
+from littlehorse.values.compiled import converter_for
 from littlehorse.values.converter.reflection import members_of
 from littlehorse.values.converter.type_hints import json_value
 from littlehorse.values.passing.differences import differences
@@ -346,6 +347,8 @@ class Shortcuts:
             annotation = self._program.plan.annotations.get(name, Any)
             try:
                 written = self._written(stored, value)
+                if type(value) not in _SCALARS:
+                    written = converter_for(annotation).with_unset_fields(written, value)
                 again = read_value(VariableValue.FromString(written), annotation, name)
             except (Exception, Fault) as error:  # the code of a class may raise anything
                 raise _Inexact from error

@@ -79,7 +79,7 @@ def _fault(description: str, holder: _Holder) -> Fault:
     subject = f"The variable {name} holds" if name and not is_temporary else "This statement needs"
     fault = Fault(
         f"{subject} {description}, which a run cannot keep across an await: "
-        "take what you need from it before, or use it in a task"
+        "take what you need from it before, use it in a task, or describe its class with register_type()"
     )
     if frame is not None:
         fault.__traceback__ = scope.host.traceback(frame.step.__code__, frame.pc or 0, None)

@@ -21,10 +21,10 @@ from decimal import Decimal
 from typing import Any
 from zoneinfo import ZoneInfo
 
+from littlehorse.durable.compat.checks import passed
 from littlehorse.durable.values.failures import failure_of_class
 from littlehorse.values.converter.json_values import to_json_value
 from littlehorse.values.passing.losses import Unstorable, lost_in_timestamp
-from littlehorse.values.passing.passage import passed
 
 Function = Callable[..., Any]
 

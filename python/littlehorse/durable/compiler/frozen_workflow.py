@@ -21,7 +21,7 @@ from littlehorse.durable.compiler.syntax.names import NamedFunction
 from littlehorse.durable.definitions import AnyWorkflow
 from littlehorse.durable.format.bundle import Interface
 from littlehorse.durable.format.rows import ConstantRows
-from littlehorse.values.passing.annotations import type_of
+from littlehorse.values.passing.annotations import is_optional
 from littlehorse.worker.task_definition import input_name
 
 
@@ -124,7 +124,7 @@ def _interface(
     )
     # For any other parameter, the caller passes the default, since None is one of its values.
     parameters = definition.signature.parameters
-    supplied = [name for name in hidden_defaults(definition) if not type_of(parameters[name].annotation).is_optional]
+    supplied = [name for name in hidden_defaults(definition) if not is_optional(parameters[name].annotation)]
     return {"hidden_defaults": supplied, **interface} if supplied else interface
 
 

@@ -19,6 +19,7 @@ lists them all.
 from __future__ import annotations
 
 import ast
+import inspect
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from decimal import Decimal
@@ -39,8 +40,14 @@ from littlehorse.durable.compiler.frozen_workflow import (
 from littlehorse.durable.compiler.lowering.blocks import LoweringOptions
 from littlehorse.durable.compiler.lowering.functions import LoweredFunctions, lower_functions
 from littlehorse.durable.compiler.masking.derivation import Derivation, derive
-from littlehorse.durable.compiler.masking.masked_sources import MaskedSources, find_masked_sources, mark_returns
-from littlehorse.durable.compiler.refusal import Location
+from littlehorse.durable.compiler.masking.masked_sources import (
+    MaskedSources,
+    find_masked_sources,
+    handled_nodes,
+    mark_returns,
+    readable_events,
+)
+from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.compiler.shortcuts.annotations import executes_code
 from littlehorse.durable.compiler.shortcuts.expansion import Expansion, expand
 from littlehorse.durable.compiler.shortcuts.search import NeedsWorker, ShortcutsResult, add_shortcuts, may_stand_alone
@@ -51,9 +58,10 @@ from littlehorse.durable.compiler.spec.graph import Graph
 from littlehorse.durable.compiler.spec.guessed_types import guess_types
 from littlehorse.durable.compiler.spec.interfaces import DefinitionRequest, Interfaces
 from littlehorse.durable.compiler.spec.masked_defaults import hidden_defaults, masked_defaults, without_defaults
+from littlehorse.durable.compiler.spec.mistakes import forgotten_awaits, refuse_unknown_syntax
 from littlehorse.durable.compiler.spec.places import Places
 from littlehorse.durable.compiler.spec.searchable_fields import add_index
-from littlehorse.durable.compiler.spec.signatures import require_no_unset_fields, require_signature
+from littlehorse.durable.compiler.spec.signatures import require_signature
 from littlehorse.durable.compiler.spec.source_map import map_source
 from littlehorse.durable.compiler.spec.variables import (
     input_definition,
@@ -71,10 +79,13 @@ from littlehorse.durable.definitions import (
     WorkflowDefinition,
 )
 from littlehorse.durable.format.bundle import Bundle, Code, Interface, Lines
+from littlehorse.durable.format.nodes import CHILD, TASK
 from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.format.units import Entry
 from littlehorse.durable.machine import runtime
+from littlehorse.durable.options import RESULT
 from littlehorse.model.service_pb2 import PutWfSpecRequest
+from littlehorse.values.passing.annotations import has_plain_type
 from littlehorse.values.passing.conditions import has_own_code
 
 
@@ -102,6 +113,9 @@ class CompiledWorkflow:
     """Whether the server executes it without a Python worker."""
     differs_from_folders: bool = False
     """As in `Project`."""
+    forgotten_awaits: tuple[CompileError, ...] = ()
+    """They refuse a new version. Workers still serve one that an earlier release has deployed."""
+    warnings: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -132,6 +146,8 @@ def apply_passes(definition: AnyWorkflow, choices: FreezingChoices) -> CompiledW
 def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool) -> CompiledWorkflow:
     workflow = freeze(definition, choices)
     freezer = workflow.freezer
+    refuse_unknown_syntax(freezer.own_trees(), freezer.refusals)
+    forgotten = tuple(forgotten_awaits(freezer.own_trees()))
     expansion = _expand(workflow) if may_expand and may_stand_alone(freezer) else None
     analysis = _analyse(workflow, expansion)
     lowered = _lower(workflow, analysis, expansion)
@@ -139,6 +155,7 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
     graph = Graph(definition, analysis.places.all, interfaces)
     freezer.refusals.check()
     masks = find_masked_sources(definition, graph, analysis.derivation)
+    _require_masked_names(workflow, graph, analysis.derivation)
     shortcuts = _add_shortcuts(workflow, analysis, lowered, graph, masks, expansion)
     interface = _final_interface(workflow, analysis, shortcuts)
     _complete_spec(workflow, analysis, graph, interfaces, masks, shortcuts)
@@ -148,6 +165,7 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
     graph.finish(bundle.header)
     live = {unit.entry: unit.variable for unit in freezer.units if unit.variable and unit.kind == "live"}
     callees = freezer.definitions.values()
+    originals = {(TASK if isinstance(callee, TaskDefinition) else CHILD, callee.name): callee for callee in callees}
     return CompiledWorkflow(
         request=graph.request,
         source=source,
@@ -155,11 +173,13 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
         steps={},
         children=[callee for callee in callees if isinstance(callee, WorkflowDefinition)],
         definitions=interfaces.requests,
-        code=OwnCode(bundle, analysis.shared_classes, live),
+        code=OwnCode(bundle, analysis.shared_classes, live, originals),
         exceptions=_exception_classes(workflow),
         stored_settings=stored_settings(freezer),
         is_standalone=expansion is not None,
         differs_from_folders=freezer.project.differs_from_folders,
+        forgotten_awaits=forgotten,
+        warnings=tuple(dict.fromkeys(readable_events(graph, masks))),
     )
 
 
@@ -183,7 +203,6 @@ def _analyse(workflow: FrozenWorkflow, expansion: Expansion | None) -> _Analysis
         }
     places = Places(freezer)
     _require_signatures(workflow, places)
-    require_no_unset_fields(definition, freezer, workflow.location)
     parameters = {name: parameter.annotation for name, parameter in definition.signature.parameters.items()}
     return _Analysis(
         variables=variables,
@@ -205,6 +224,15 @@ def _require_signatures(workflow: FrozenWorkflow, places: Places) -> None:
         for target in place.targets:
             if isinstance(target, DEFINITION_CLASSES):
                 require_signature(target, location, workflow.freezer.refusals)
+
+
+def _require_masked_names(workflow: FrozenWorkflow, graph: Graph, derivation: Derivation) -> None:
+    """Refuses a name in the option `masked` that would mask nothing."""
+    code = inspect.unwrap(workflow.definition.function).__code__
+    for name in workflow.definition.options.masked - {RESULT, *code.co_varnames, *code.co_cellvars}:
+        if not handled_nodes(name, graph, derivation):
+            reason = f"masked names {name}, which is no variable and no parameter of a handler"
+            workflow.freezer.refusals.add(reason, workflow.location)
 
 
 def _lower(workflow: FrozenWorkflow, analysis: _Analysis, expansion: Expansion | None) -> LoweredFunctions:
@@ -252,7 +280,10 @@ def _add_shortcuts(
 def _starts_in_worker(definition: AnyWorkflow) -> bool:
     """Returns whether only a worker can complete or check the inputs."""
     parameters = definition.signature.parameters.values()
-    is_validated = any(has_own_code(parameter) or executes_code(parameter.annotation) for parameter in parameters)
+    is_validated = any(
+        has_own_code(parameter) or executes_code(parameter.annotation) or not has_plain_type(parameter.annotation)
+        for parameter in parameters
+    )
     return is_validated or bool(hidden_defaults(definition))
 
 

@@ -15,7 +15,7 @@ from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.connection.reads import NOT_FOUND, PERMISSION_DENIED, UNIMPLEMENTED, ignoring
 from littlehorse.connection.trouble import is_connection_failure
-from littlehorse.definitions.spec_extensions import PYTHON_RULES, is_resumable, needs_worker
+from littlehorse.definitions.spec_extensions import PYTHON_RULES, activation_header, is_resumable, needs_worker
 from littlehorse.definitions.spec_schemas import schemas_of, set_schemas
 from littlehorse.definitions.workflow_release import is_outdated, release_of_environment, set_release
 from littlehorse.definitions.workflow_source import shown_path
@@ -30,7 +30,7 @@ from littlehorse.durable.deploying.check.names import needed_of_task, record_liv
 from littlehorse.durable.deploying.job_options import update_jobs
 from littlehorse.durable.deploying.stored_code import ExpectedWorkers, is_far_from_workers, put_with_code
 from littlehorse.durable.deploying.task_schemas import FOR_ALL_WORKERS, put_with_schemas
-from littlehorse.durable.format.bundle import Bundle
+from littlehorse.durable.format.bundle import Bundle, digests_in
 from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.limit import Limit
 from littlehorse.durable.replacements import as_mocked
@@ -49,8 +49,6 @@ from littlehorse.model import (
     WorkflowEventDefId,
 )
 from littlehorse.runs.fallback.refusals import refusal_reason
-from littlehorse.values.converter import UnsupportedAnnotation
-from littlehorse.values.passing.unions import require_distinct_members
 from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.step_workers import TaskFunctions
 from littlehorse.worker.task import check_declaration
@@ -104,6 +102,7 @@ class _Registration(Workflow):
         """Raises CompileError unless a worker of a later version can load the code."""
         if (code := self.compiled.code) is None:
             return
+        self._check_awaits(code.bundle, config)
         try:
             Program(code.bundle, code, shares_classes=False)
         except CannotExecute as error:
@@ -115,6 +114,17 @@ class _Registration(Workflow):
                 f"Workflow {self.name} now needs a Python worker, because the server cannot execute "
                 f"{shown_path(place.file)}:{place.line} by itself. Its new runs wait until `lh work` serves it"
             )
+
+    def _check_awaits(self, bundle: Bundle, config: LHConfig) -> None:
+        """Refuses a forgotten `await`. In code that is already deployed it is a warning, so that workers can start."""
+        if not self.compiled.forgotten_awaits:
+            return
+        first, *others = self.compiled.forgotten_awaits
+        stored = self._stored(config)
+        if stored is None or not is_resumable(stored) or digests_in(activation_header(stored))[0] != bundle.code_digest:
+            raise CompileError(first.reason, Location(first.file, first.line), others=others)
+        for error in self.compiled.forgotten_awaits:
+            self.warn(f"Workflow {self.name}: {error}")
 
     def register(self, config: LHConfig) -> None:
         """Registers the version with its code. Keeps the stored one while the servers or the rights are too old."""
@@ -131,7 +141,7 @@ class _Registration(Workflow):
         if names := sorted(setting.name for setting in self.compiled.stored_settings):
             why = "it has no Python worker" if self.compiled.is_standalone else "its deployment needs them"
             self.warn(f"Workflow {self.name} stores this machine's values of {', '.join(names)}, because {why}")
-        for text in shown_values(code.bundle, self.compiled.tasks, self.compiled.children):
+        for text in (*shown_values(code.bundle, self.compiled.tasks, self.compiled.children), *self.compiled.warnings):
             self.warn(f"Workflow {self.name}: {text}")
         try:
             put = partial(put_with_code, bundle=code.bundle, config=config, timeout=_CALL_SECONDS)
@@ -206,7 +216,6 @@ class Deployment:
         used, self.tasks = self.tasks, {}
         for definition in listed:
             if isinstance(definition, TaskDefinition):
-                _require_distinct_members(definition)
                 _require_same(self.tasks.setdefault(definition.name, definition), definition)
         self.tasks = used | self.tasks
 
@@ -367,15 +376,6 @@ def deploy(*definitions: AnyDefinition, config: LHConfig | None = None, check: b
     finally:
         if config is None:
             effective.close()
-
-
-def _require_distinct_members(task: AnyTask) -> None:
-    """Raises DeploymentError for a union that the compiler refuses, in a task that may only run as a job."""
-    try:
-        for annotation in (task.result_type, *(each.annotation for each in task.signature.parameters.values())):
-            require_distinct_members(annotation)
-    except UnsupportedAnnotation as error:
-        raise DeploymentError(f"{task.name}: {error}") from error
 
 
 def _require_same(first: AnyDefinition, second: AnyDefinition) -> None:

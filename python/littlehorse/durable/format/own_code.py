@@ -17,6 +17,8 @@ class OwnCode:
     """The classes that need no frozen copy."""
     variables: Mapping[Entry, tuple[Mapping[str, object], str]]
     """The namespace and the name of each live unit."""
+    definitions: Mapping[tuple[str, str], object] = field(default_factory=dict)
+    """The tasks and workflows that it calls, by their kinds and names."""
     decimal_context: decimal.Context = field(default_factory=lambda: decimal.getcontext().copy())
     earlier: "OwnCode | None" = None
     """What earlier releases have compiled from the same source, if that differs (03/E-2481)."""

@@ -35,6 +35,9 @@ NAME_PREFIXES: Final = {
     "rt:": "an object of the machine: see `host.py`",
     "u:": "a unit of the bundle; `u:N.KEY` is a member of it, or one of the rows of a constant",
     "class:": "`MODULE:NAME` of a data class or an exception, of the standard library or of a package that is used",
+    "record:": "the name of any other record or enumeration that the worker has loaded, as in type notes",
+    "generic:": "as JSON, the names of a generic model and of its arguments",
+    "context:": "the name of a context variable that a library has registered",
     "error:": "as JSON, the name, bases and replaced members of a task's exception class that the code does not name",
     "live:": "as JSON, the path to an object of the worker's own program",
     "signature.": "a row of the workflow's signature, such as a default",
@@ -118,6 +121,8 @@ TAGS: Final = {
     # Instances. Attributes are names and values in turn.
     "object": "",
     "instance": "class, attributes",
+    "mapped-model": "class of a table of SQLModel, names of the fields that were set, loaded columns",
+    "registered": "name in `values.registry`, simpler value, details; both as tuples that begin with a tag",
     "shared": "class, its place in the worker's program, attributes for a worker that lacks it",
     "container": "subclass of a container, number of that container's parts, those parts, attributes",
     "immutable": "subclass of an immutable class, plain value, attributes",

@@ -18,6 +18,7 @@ from types import CodeType
 from typing import NamedTuple, Union, cast
 
 from littlehorse.durable.format.breakpoints import stop_once_per_line
+from littlehorse.durable.format.corrections import correct
 from littlehorse.durable.format.line_tables import with_real_lines
 
 _Field = Union["TreeData", list["_Field"], str, int, bool, None]
@@ -182,7 +183,7 @@ def codes_of(tree: TreeData, file: str, lines: list[int], is_lazy: bool, is_debu
 def _compiled(arguments: bytes) -> CompiledTree:
     data, file, lines, is_lazy, is_debugged = marshal.loads(arguments)
     real_lines: dict[int, int] = {}
-    tree = tree_of(data, iter(lines), real_lines)
+    tree = correct(tree_of(data, iter(lines), real_lines), is_library=file.startswith("<littlehorse"))
     if is_debugged:
         stop_once_per_line(tree)
     if isinstance(tree, ast.expr):

@@ -7,9 +7,10 @@ from asyncio import CancelledError
 from typing import Any
 
 from littlehorse.durable.machine.scope import Fault
-from littlehorse.durable.values.failures import failure_of_class, json_data
+from littlehorse.durable.values.failures import failure_of_class
 from littlehorse.exceptions import LHTaskException
 from littlehorse.utils import sendable
+from littlehorse.values.notes.messages import data_of_message
 from littlehorse.worker.calling.exception_data import classes_of, text_of
 
 UNREADABLE = "_lh_unreadable"
@@ -32,7 +33,7 @@ def own_failure(error: BaseException) -> dict[str, Any]:
     failure = failure_of_class(type(error), text) | {"classes": classes_of(error)}
     if isinstance(error, LHTaskException):
         given = {"name": sendable(str(error.exception_name)), "message": sendable(str(error.message))}
-        return failure | given | {"content": json_data(error.content)}
+        return failure | given | {"content": data_of_message(error.content)}
     if isinstance(error, BaseExceptionGroup):
         first = error.exceptions[0]
         failure["message"] = f"{text}: {classes_of(first)[0]}: {text_of(first)}"

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import inspect
 from asyncio import CancelledError
+from inspect import Parameter, Signature
 from typing import Any, NoReturn
 
 from littlehorse.durable.direct import UNFINISHED_HANDLER
@@ -43,7 +45,28 @@ class Definition(Tracked):
     def __getattr__(self, name: str) -> Any:
         if name == "__qualname__":
             return self.__name__
+        if name == "__signature__":
+            return self._signature()
+        if name == "__annotations__":
+            signature = self._signature()
+            annotations = {name: parameter.annotation for name, parameter in signature.parameters.items()}
+            annotations["return"] = signature.return_annotation
+            return {name: annotation for name, annotation in annotations.items() if annotation is not Signature.empty}
         raise AttributeError(f"In a workflow, {self.__name__} has no attribute {name!r}")
+
+    def _signature(self) -> Signature:
+        """Returns that of the function. Only the worker's own one has the descriptions in its annotations."""
+        original = _original_of(self)
+        return self.stored_signature() if original is None else inspect.signature(original)
+
+    def stored_signature(self) -> Signature:
+        """Returns the signature with which the workflow calls it."""
+        kinds: Any = type(Parameter.KEYWORD_ONLY)
+        parameters = [
+            Parameter(name, kinds(kind), default=default[0] if default else Parameter.empty, annotation=annotation)
+            for name, kind, _, annotation, *default in self.parameters
+        ]
+        return Signature(parameters, return_annotation=self.result)
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Call:
         """Returns a call that starts when it is awaited."""
@@ -73,6 +96,27 @@ class Definition(Tracked):
             raise Fault(UNFINISHED_HANDLER)
         touch(scope.loop).renewal = scope.host.request(Call(RENEW, self, args, kwargs or None))
         raise Renewing
+
+
+def _original_of(definition: Definition) -> Any:
+    host = getattr(scope, "host", None)
+    return None if host is None else host.original_of(definition)
+
+
+class _Docstring:
+    """Gives each Definition the docstring of its function, which is not frozen, so that editing it makes no version."""
+
+    def __init__(self, of_class: str | None) -> None:
+        self._of_class = of_class
+
+    def __get__(self, definition: Definition | None, owner: type | None = None) -> str | None:
+        if definition is None:
+            return self._of_class
+        original = _original_of(definition)
+        return None if original is None else original.__doc__
+
+
+Definition.__doc__ = _Docstring(Definition.__doc__)  # type: ignore[assignment]
 
 
 class Call(Resumable):

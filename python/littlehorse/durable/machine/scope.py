@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from littlehorse.durable.machine.frames import Frame
     from littlehorse.durable.machine.futures import Task
     from littlehorse.durable.machine.loop import Loop
-    from littlehorse.durable.machine.operations import Call, Operation
+    from littlehorse.durable.machine.operations import Call, Definition, Operation
     from littlehorse.durable.machine.starts import Start
 
 
@@ -70,6 +70,9 @@ class Host(Protocol):
 
     def parameter_annotations(self, function: Any) -> tuple[Any, ...]:
         """Returns the annotations of the parameters of a function; Any for one without."""
+
+    def original_of(self, definition: Definition) -> Any:
+        """Returns the worker's own task or workflow of that name; None if it has none."""
 
     def traceback(self, code: CodeType, pc: int, inner: TracebackType | None) -> TracebackType | None:
         """Returns a traceback with an entry for the place at which a lowered function waits."""

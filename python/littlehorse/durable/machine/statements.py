@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import sys
 from typing import Any, NoReturn
 
 from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.values.registry.contexts import storable_scope
+
+_GENERATOR_MANAGER = contextlib._GeneratorContextManager
 
 _PROCESS_WIDE = {
     "contextlib": ("redirect_stdout", "redirect_stderr", "chdir"),
@@ -53,7 +57,7 @@ def exit_method(manager: Any, prefix: str) -> Any:
         raise TypeError(f"'{cls.__name__}' object {protocol}")
     if not hasattr(cls, f"__{prefix}exit__"):
         raise TypeError(f"'{cls.__name__}' object {protocol} (missed __{prefix}exit__ method)")
-    return getattr(manager, f"__{prefix}exit__")
+    return getattr(storable_scope(manager) if _GENERATOR_MANAGER in cls.__mro__ else manager, f"__{prefix}exit__")
 
 
 def is_caught(classes: Any) -> bool:

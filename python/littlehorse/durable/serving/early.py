@@ -22,7 +22,7 @@ from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.serving.cache import RUNS
 from littlehorse.durable.serving.states import state_for
 from littlehorse.durable.serving.versions import Version
-from littlehorse.durable.values.failures import json_data
+from littlehorse.values.passing.contents import content_of
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.activations import ActivationHost, ActivationPreview, CannotExecute
 
@@ -206,7 +206,7 @@ class EarlyActivation(ActivationPreview):
         """Returns whether the server has the request that was assumed."""
         if len(request.outcomes) != 1 or abs(request.now_ms - self.request.now_ms) > 1000 * _LATE_SECONDS:
             return False
-        has_same_value = json_data(request.outcomes[0].value) == json_data(self._assumed.value)
+        has_same_value = content_of(request.outcomes[0].value) == content_of(self._assumed.value)
         return has_same_value and _circumstances(request) == _circumstances(self.request)
 
     def outcome(self) -> ActivationResult | None:

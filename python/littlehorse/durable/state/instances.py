@@ -4,25 +4,29 @@ from __future__ import annotations
 
 import abc
 import builtins
+import contextlib
 import decimal
 import enum
-import functools
 import json
 import operator
 import sys
 import types
 from collections.abc import Callable
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from google.protobuf import descriptor_pool, message_factory
 from google.protobuf.message import Message
 
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE
+from littlehorse.durable.machine.copies import Copy
 from littlehorse.durable.machine.tracking import Tracked
 from littlehorse.durable.state import tracebacks
 from littlehorse.durable.state.shapes import BY_CLASS, BY_TAG, NotStorable, Shape, flat, pairs
-
-T = TypeVar("T")
+from littlehorse.durable.state.shapes.registered import REGISTERED
+from littlehorse.text.class_names import cached_by_class
+from littlehorse.values.converter.json_values import is_pydantic_model
+from littlehorse.values.notes import records
+from littlehorse.values.registry import form_of
 
 LOCAL = "__lh_local__"
 """Attribute of a class that was loaded from a row."""
@@ -48,15 +52,11 @@ _DERIVED_MEMBERS = frozenset((
 """Members of a class that Python creates, or that only describe it."""
 
 
-def _by_class(function: Callable[[type], T]) -> Callable[[type], T]:
-    return functools.lru_cache(maxsize=4096)(function)
-
-
 def _is_written_in_python(cls: type) -> bool:
     return bool(cls.__flags__ & _HEAP_TYPE and not cls.__flags__ & _IMMUTABLE_TYPE)
 
 
-@_by_class
+@cached_by_class
 def _native_base(cls: type) -> type:
     """Returns the class of the interpreter or of an extension that determines the layout of the instances."""
     base: Any = cls
@@ -66,7 +66,7 @@ def _native_base(cls: type) -> type:
     return found
 
 
-@_by_class
+@cached_by_class
 def _slots(cls: type) -> dict[str, Any]:
     members = (item for base in reversed(cls.__mro__) if _is_written_in_python(base) for item in vars(base).items())
     return {
@@ -84,7 +84,7 @@ class Layout(NamedTuple):
     """Reads all slots at once. Only the machine's own classes have it."""
 
 
-@_by_class
+@cached_by_class
 def layout_of(cls: type) -> Layout:
     """Returns the layout of the instances of a class."""
     slots = _slots(cls)
@@ -245,17 +245,18 @@ def _validation_error_parts(error: Any) -> list[Any]:
 
 def _validation_error(title: str, *found: tuple[Any, ...]) -> Any:
     core = sys.modules["pydantic_core"]
-    known = set(core.core_schema.ErrorType.__args__)
-    errors = [
-        {
-            "type": kind if kind in known else core.PydanticCustomError(kind, text),
-            "loc": place,
-            "input": given,
-            **({} if context is None else {"ctx": context}),
-        }
-        for kind, text, place, given, context in found
-    ]
-    return core.ValidationError.from_exception_data(title, errors)
+    return core.ValidationError.from_exception_data(title, [_line_error(core, *details) for details in found])
+
+
+def _line_error(core: Any, kind: str, text: str, place: tuple[Any, ...], given: Any, context: Any) -> dict[str, Any]:
+    """Returns one error of a ValidationError. A custom one may have the name of a known kind, as that of `EmailStr`."""
+    details = {"type": kind, "loc": place, "input": given} | ({} if context is None else {"ctx": context})
+    if type(context) is not dict or any(type(part) is Copy for part in context.values()):  # it has not arrived
+        details.pop("ctx", None)
+    with contextlib.suppress(KeyError, TypeError, ValueError):  # the kind is unknown, or needs another context
+        if core.ValidationError.from_exception_data("", [details]).errors()[0]["msg"] == text:
+            return details
+    return details | {"type": core.PydanticCustomError(kind, text, details.get("ctx"))}
 
 
 def _message(name: str, serialized: bytes) -> Any:
@@ -263,6 +264,24 @@ def _message(name: str, serialized: bytes) -> Any:
     return message_factory.GetMessageClass(descriptor).FromString(serialized)
 
 
+def _mapped_parts(model: Any) -> list[Any]:
+    """Returns the loaded columns of a model with a table. It is stored without its session."""
+    fields = {name: value for name, value in vars(model).items() if name in records.declared_fields(type(model))}
+    return [type(model), tuple(sorted(model.__pydantic_fields_set__)), *flat(fields)]
+
+
+def _mapped_model(cls: type) -> Any:
+    if shape_of_class(cls) is not MAPPED_MODEL:
+        raise ValueError(f"{cls.__name__} has no table")
+    return records.blank_record(cls)
+
+
+def _fill_mapped(model: Any, parts: list[Any]) -> None:
+    vars(model).update(pairs(parts, 2))
+    object.__setattr__(model, "__pydantic_fields_set__", set(parts[1]))
+
+
+MAPPED_MODEL = Shape("mapped-model", _mapped_parts, _mapped_model, _fill_mapped, 1)
 INSTANCE = Shape("instance", _class_and_attributes, _blank, lambda it, parts: _set_attributes(it, parts, 1), 1)
 CONTAINER = Shape("container", _container_parts, _native_new, _fill_container, 1, True)
 IMMUTABLE = Shape("immutable", _immutable_parts, _native_new, lambda it, parts: _set_attributes(it, parts, 2), 2)
@@ -276,12 +295,27 @@ _PYDANTIC = {
     "Url": Shape("url", lambda it: [str(it)], lambda text: sys.modules["pydantic_core"].Url(text)),
 }
 BY_TAG.update(
-    (it.tag, it) for it in (INSTANCE, CONTAINER, IMMUTABLE, EXCEPTION, MEMBER, MESSAGE, CLASS, *_PYDANTIC.values())
+    (it.tag, it)
+    for it in (INSTANCE, CONTAINER, IMMUTABLE, EXCEPTION, MEMBER, MESSAGE, CLASS, MAPPED_MODEL, *_PYDANTIC.values())
 )
 
 
 def shape_of_class(cls: type) -> Shape:
     """Returns the form of a class that `BY_CLASS` lacks. Raises NotStorable."""
+    if is_pydantic_model(cls) and "_sa_class_manager" in vars(cls):
+        return MAPPED_MODEL
+    form = None if issubclass(cls, (type, enum.Enum, BaseException)) else form_of(cls)
+    if form is None:
+        return built_in_shape(cls)
+    # Workers of earlier releases can load the built-in shapes of the classes of Python and Pydantic.
+    if "." not in form.name or form.name.startswith("pydantic"):
+        with contextlib.suppress(NotStorable):
+            return built_in_shape(cls)
+    return REGISTERED
+
+
+def built_in_shape(cls: type) -> Shape:
+    """Does the same without the registry of types."""
     base = _native_base(cls)
     if cls.__name__ in _PYDANTIC and getattr(sys.modules.get("pydantic_core"), cls.__name__, None) is cls:
         return _PYDANTIC[cls.__name__]

@@ -4,6 +4,9 @@
 |---|---|
 | `rt:Task` | an object of `machine/runtime.py` |
 | `class:module:Name` | a data class or an exception, of the standard library or of a package that is used |
+| `record:shop.Gift` | any other record or enum that the worker has loaded, as type notes name it |
+| `generic:[...]` | a generic model, by the names of its class and its arguments |
+| `context:structlog:user` | a context variable that a library has registered |
 | `live:[...]` | a place in the worker's own program (`activation/live.py`) |
 | any other | an entry of the version's own table, which was fixed at its deployment |
 """
@@ -11,11 +14,13 @@
 from __future__ import annotations
 
 import collections
+import contextlib
 import contextvars
 import decimal
 import functools
 import gc
 import importlib
+import json
 import os
 import sys
 import types
@@ -25,6 +30,11 @@ from typing import Any
 from littlehorse.durable.machine import runtime
 from littlehorse.durable.state.instances import INSTANCE, described, is_local_class, shape_of_class
 from littlehorse.durable.state.shapes import BY_CLASS, BY_TAG, NotStorable, Shape, flat, pairs
+from littlehorse.text.class_names import class_name
+from littlehorse.values.converter.json_values import is_pydantic_model
+from littlehorse.values.notes.classes import find_class
+from littlehorse.values.notes.records import has_declared_fields, origin_of
+from littlehorse.values.registry.contexts import name_of_variable, variable_named
 
 _DATA_MODULES = frozenset((
     "collections", "dataclasses", "datetime", "decimal", "enum", "fractions", "http", "ipaddress", "numbers", "pathlib",
@@ -83,6 +93,8 @@ class Table:
         """The parts for those that rows have used, and for the objects of the machine."""
         self.plain_shapes: dict[type, Shape] = {}
         """The forms of the plain classes that rows have used."""
+        self.changing_records: set[type] = set()
+        """The record classes that rows have named, and that may have gained fields since those were written."""
         self.code_numbers: dict[int, int] = {}
         """The numbers of the frozen functions, by the ids of their code objects."""
         self.tracked_codes: set[int] = set()
@@ -130,24 +142,53 @@ class Table:
     def name_of(self, value: Any) -> str | None:
         """Returns the name of an object that is not stored by value. Raises NotStorable for other classes."""
         name = RUNTIME_NAMES.get(id(value)) or self.own_name(value)
+        if name is None and type(value) is contextvars.ContextVar and (registered := name_of_variable(value)):
+            return f"context:{registered}"
         if name is not None or not isinstance(value, type) or is_local_class(value):
             return name
-        name = f"class:{value.__module__}:{value.__qualname__}"
-        try:
-            if self.entry(name) is value:
-                return name
-        except LookupError:
-            pass
+        for name in (f"class:{value.__module__}:{value.__qualname__}", f"record:{class_name(value)}"):
+            with contextlib.suppress(LookupError, ValueError):
+                if self.entry(name) is value:
+                    return name
+        if origin_of(value) is not value:
+            return self._generic_name(value)
         is_local = "<locals>" in value.__qualname__
         raise NotStorable(f"the local class {value.__name__}" if is_local else described(value))
 
+    def _generic_name(self, model: Any) -> str | None:
+        """Names a generic model with its arguments if those are classes, and else without. Raises NotStorable."""
+        origin = self.name_of(origin_of(model))
+        arguments = model.__pydantic_generic_metadata__["args"]
+        with contextlib.suppress(NotStorable):
+            names = [self.name_of(argument) if isinstance(argument, type) else None for argument in arguments]
+            if all(names):
+                return "generic:" + json.dumps([origin, *names])
+        return origin
+
     def entry(self, name: str) -> Any:
         """Returns the object with a name. Raises LookupError."""
-        if name.startswith("rt:"):
+        kind, _, rest = name.partition(":")
+        if kind == "rt":
             return _RUNTIME[name]
-        if not name.startswith("class:"):
-            return self.own_entry(name)
-        _, module, path = name.split(":")
+        if kind == "context":
+            return variable_named(rest)
+        if kind == "class":
+            found = self._class(*rest.split(":"))
+        elif kind == "record":
+            found = find_class(rest, ())
+        elif kind == "generic":
+            found = _generic_model(*map(self.entry, json.loads(rest)))
+        else:
+            found = self.own_entry(name)
+        if isinstance(found, type) and has_declared_fields(found) and not self.fixes_class(name):
+            self.changing_records.add(found)
+        return found
+
+    def fixes_class(self, name: str) -> bool:
+        """Returns whether the version has the definition of the class with a name, which therefore cannot change."""
+        return False
+
+    def _class(self, module: str, path: str) -> type:
         is_data = module in _DATA_MODULES or module.partition(".")[0] in self.packages
         if module in _DATA_MODULES or (module.partition(".")[0] in sys.stdlib_module_names and path.endswith("Error")):
             _import_library(module)
@@ -223,8 +264,14 @@ class Table:
         return types.FunctionType(code, namespace, closure=cells)
 
     def _context_parts(self, context: contextvars.Context) -> list[Any]:
-        """Returns the variables that the workflow names. Others belong to the worker's libraries."""
+        """Returns the variables that the workflow names or a library has registered. Others belong to the worker."""
         return flat(collections.OrderedDict(item for item in context.items() if self.name_of(item[0])))
+
+
+def _generic_model(origin: Any, *arguments: Any) -> Any:
+    if not (is_pydantic_model(origin) and all(isinstance(argument, type) for argument in arguments)):
+        raise LookupError("only a model can have type arguments")
+    return origin[arguments]
 
 
 def _import_library(module: str) -> None:

@@ -4,23 +4,13 @@ from __future__ import annotations
 
 import re
 import sys
-from datetime import UTC
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import new_failure
 from littlehorse.exceptions import LHTaskException
-from littlehorse.model import VariableValue
-from littlehorse.utils import extract_value
-from littlehorse.values.converter.json_values import to_json_value
 from littlehorse.worker.calling.exception_details import public_attributes
 
 _TECHNICAL_PACKAGES = {*sys.stdlib_module_names, "pydantic", "pydantic_core"}
-
-
-def json_data(value: VariableValue) -> Any:
-    """Returns a value of the contract as JSON data."""
-    is_time = value.HasField("utc_timestamp")
-    return to_json_value(value.utc_timestamp.ToDatetime(UTC) if is_time else extract_value(value))
 
 
 def failure_of_class(cls: type, text: str = "") -> dict[str, Any]:

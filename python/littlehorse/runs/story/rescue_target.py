@@ -5,12 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
-from littlehorse.connection.admin.admin_pb2 import OutdatedRun, RescueOptions, RescuePlan, WfRunHistory
+from littlehorse.connection.admin.admin_pb2 import OutdatedRun, RescueOptions, RescuePlan, SuppliedResult, WfRunHistory
 from littlehorse.connection.reads import UNIMPLEMENTED, ignoring
 from littlehorse.model import (
     ERROR,
     ApplyWorkflowMigrationPlanRequest,
     RescueThreadRunRequest,
+    TaskDef,
+    TaskDefId,
+    TypeDefinition,
+    VariableValue,
     WfRun,
     WfRunId,
     WfSpecId,
@@ -21,6 +25,9 @@ from littlehorse.runs.story.outcome import outcome_of
 from littlehorse.runs.story.repeated_steps import counted_titles
 from littlehorse.runs.story.run_data import Call, find_run, list_node_runs
 from littlehorse.text.run_ids import run_id_of
+
+_SUPPLIED_RESULT_TAG = b"\xa2\x4c"
+"""That of the field 1220, which the server adds to the request (rust/lh_proto/build.rs)."""
 
 
 def rescue_plan(call: Call, wf_run_id: WfRunId, *, force: bool = False) -> RescuePlan:
@@ -88,6 +95,30 @@ def planned_request(plan: RescuePlan, skips: bool) -> RescueThreadRunRequest:
         return RescueThreadRunRequest(wf_run_id=plan.wf_run_id, thread_run_number=plan.thread_run_number)
     run, thread = plan.origin_wf_run_id, plan.origin_thread_run_number
     return RescueThreadRunRequest(wf_run_id=run, thread_run_number=thread, skip_current_node=True)
+
+
+def supplying_request(
+    call: Call, plan: RescuePlan, write: Callable[[TypeDefinition], VariableValue]
+) -> RescueThreadRunRequest:
+    """Returns the request that gives the failed task of a plan a result, which `write` converts (03/E-2230)."""
+    task_def: TaskDef = call("GetTaskDef", TaskDefId(name=plan.task_def))
+    supplied = SuppliedResult()
+    supplied.value.CopyFrom(write(task_def.return_type.return_type))
+    supplied.value.SetInParent()
+    length_and_content = VariableValue(bytes=supplied.SerializeToString()).SerializeToString()[1:]
+    request = planned_request(plan, skips=True)
+    request.MergeFromString(_SUPPLIED_RESULT_TAG + length_and_content)
+    return request
+
+
+def refusal_of_result(plan: RescuePlan) -> str:
+    """Returns why no result can be supplied for the failed step of a plan; nothing if one can."""
+    if plan.task_def:
+        return refusal_of_request(plan, planned_request(plan, skips=True))
+    return (
+        "A result can be supplied only for a task that has failed a Python workflow, once all servers are upgraded. "
+        "In any other run, correct the variable and skip the step."
+    )
 
 
 def rescue_further(call: Call, plan: RescuePlan, *, migrate: bool = False) -> None:

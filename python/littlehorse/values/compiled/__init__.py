@@ -6,8 +6,10 @@ general code in `passing/`, which also raises every error.
 | File | Contents |
 |---|---|
 | `converters.py` | `converter_for`, and the functions that it prepares for each kind of border |
+| `direct_calls.py` | passes the values of a direct call through them |
 | `writers.py` | generates the function that serializes the usual values of an annotation |
 | `checks.py` | generates the statements that recognise these values |
+| `unset_fields.py` | writes and applies the notes that only name unset fields |
 | `source.py` | collects generated statements, and compiles them |
 | `readers.py` | the functions that read the usual values |
 | `wire.py` | the bytes of a `VariableValue` |

@@ -10,20 +10,26 @@ import dataclasses
 import functools
 import sys
 from collections.abc import Callable, Mapping
-from datetime import UTC, date, datetime, time, timedelta, timezone, tzinfo
+from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
-from types import MemberDescriptorType, NoneType
+from types import MemberDescriptorType
 from typing import Any, Literal, get_args, get_origin
 from uuid import UUID
 
 from littlehorse.lh_struct import is_lh_struct
 from littlehorse.values.compiled.source import Source
+from littlehorse.values.compiled.unset_fields import items_note, record_note
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.converter.reflection import container_of, field_annotations, unwrapped
+from littlehorse.values.notes.messages import ComputedFields
+from littlehorse.values.notes.records import is_record_class
 from littlehorse.values.passing.unions import has_validators
+from littlehorse.values.registry.standard import is_plain_zone
 
 CoreSchema = Mapping[str, Any]
+NoteVariable = str | None
+"""The variable with the note that names the unset fields of a part; None if it cannot have any."""
 
 _DEPTH_MAX = 16
 """Nesting of blocks from which a part is left to the general code. CPython compiles at most 20 nested loops."""
@@ -71,14 +77,6 @@ _METHODS = ("__new__", "__getattribute__", "model_dump", "model_validate_json")
 """The methods by which a class could change what is written or read."""
 
 
-def is_plain_zone(zone: tzinfo) -> bool:
-    """Returns whether a time zone is nothing but an offset of whole minutes."""
-    if type(zone) is timezone:
-        has_name = len(zone.__getinitargs__()) > 1  # type: ignore[attr-defined]
-        return not has_name and not zone.utcoffset(None) % timedelta(minutes=1)
-    return type(zone) is _pydantic_zone_class()
-
-
 def _pydantic_zone_class() -> type | None:
     return getattr(sys.modules.get("pydantic_core"), "TzInfo", None)
 
@@ -107,11 +105,11 @@ def is_plain_json(data: object) -> bool:
 
 
 def has_own_methods(cls: type) -> bool:
-    """Returns whether a record's class replaces a method that takes part in writing or reading it."""
+    """Returns whether a record's class replaces a method that writes or reads it, or has a registered form."""
     bases = [base for base in cls.__mro__[:-1] if base.__module__ not in ("pydantic.main", "typing")]
     if any(name in vars(base) for base in bases for name in _METHODS):
         return True
-    return type(cls).__call__ is not type.__call__
+    return type(cls).__call__ is not type.__call__ or not is_record_class(cls)
 
 
 def is_compiled_model(annotation: Any) -> bool:
@@ -144,23 +142,24 @@ def choices_of(annotation: Any) -> list[Any]:
 
 
 class Checks:
-    """Appends the checks of values to a function. `reads_back` is false if the JSON is only shown to people."""
+    """Appends the checks of values to a function. `reads_back` is false if no validator has to accept the JSON."""
 
-    def __init__(self, source: Source, reads_back: bool) -> None:
+    def __init__(self, source: Source, reads_back: bool, computed_fields: ComputedFields) -> None:
         self._source = source
         self._reads_back = reads_back
+        self._computed_fields = computed_fields
         self._enclosing: list[type] = []
         self._records = 0
         self._definitions: dict[str, CoreSchema] = {}
         self._has_rules = False
         """Whether the model that is being checked has validators, bounds or options."""
 
-    def value(self, annotation: Any, name: str) -> None:
+    def value(self, annotation: Any, name: str) -> NoteVariable:
         """Checks a part of JSON outside any model, which may be None whatever its annotation is."""
-        with self._source.block(f"if {name} is not None"):
-            self.present_value(unwrapped(annotation), name)
+        check = functools.partial(self.present_value, unwrapped(annotation), name)
+        return self._source.nested(f"if {name} is not None", check)
 
-    def present_value(self, plain: Any, name: str) -> None:
+    def present_value(self, plain: Any, name: str) -> NoteVariable:
         """Checks a value that is not None, by an annotation without metadata."""
         container = container_of(plain)
         if self._source.depth > _DEPTH_MAX:
@@ -172,36 +171,41 @@ class Checks:
         elif choices := choices_of(plain):
             self._choice(choices, name)
         elif container is not None and container.cls is dict and container.parts[0] is str:
-            self._entries(name, functools.partial(self._scalar, str), functools.partial(self.value, container.parts[1]))
+            return self._entries(name, self._text, functools.partial(self.value, container.parts[1]))
         elif container is not None and container.cls is list:
-            self._items(list, name, functools.partial(self.value, container.parts[0]))
-        elif is_compiled_model(plain):
-            self.model_text(plain, name, is_needed=False)
+            return self.items(list, name, functools.partial(self.value, container.parts[0]))
+        elif is_compiled_model(plain) and not self._computed_fields.are_written(plain):
+            return self.model(plain, name, needs_text=False)[1]
         elif _is_plain_dataclass(plain):
-            self._dataclass(plain, name)
+            return self._dataclass(plain, name)
         else:
             self._source.give_up()
+        return None
 
-    def model_text(self, cls: Any, name: str, is_needed: bool = True) -> str:
-        """Checks a model, and returns the variable with its JSON as bytes."""
+    def model(self, cls: Any, name: str, needs_text: bool = True) -> tuple[str, NoteVariable]:
+        """Checks a model, and returns the variables with its JSON as bytes and with its note."""
         source = self._source
-        self._has_rules = False
-        self._schema(cls.__pydantic_core_schema__, name)
+        is_round_trip = not self._computed_fields.are_written(cls)
+        self._has_rules = not is_round_trip
+        note = self._schema(cls.__pydantic_core_schema__, name)
         must_read_back = self._has_rules and self._reads_back
-        if not (is_needed or must_read_back):
-            return ""
+        if not (needs_text or must_read_back):
+            return "", note
         to_json = source.constant(cls.__pydantic_serializer__.to_json)
-        text = source.assign(f"{to_json}({name}, round_trip=True)")
+        text = source.assign(f"{to_json}({name}, round_trip={is_round_trip})")
         if must_read_back:
             validate = source.constant(cls.__pydantic_validator__.validate_json)
             copy = source.assign(f"{validate}({text}, by_alias=True, by_name=True)")
-            source.require(f"{to_json}({copy}, round_trip=True) == {text}")
-        return text
+            source.require(f"{to_json}({copy}, round_trip={is_round_trip}) == {text}")
+        return text, note
 
     # ---- Parts that look the same inside and outside a model
 
     def _json(self, name: str) -> None:
         self._source.require(f"type({name}) is str or {self._source.constant(is_plain_json)}({name})")
+
+    def _text(self, name: str) -> None:
+        self._scalar(str, name)
 
     def _scalar(self, cls: type, name: str) -> None:
         source = self._source
@@ -218,7 +222,7 @@ class Checks:
         source = self._source
         written = [choice.value if isinstance(choice, Enum) else choice for choice in choices]
         classes = set(map(type, choices))
-        if len(classes) > 1 or not set(map(type, written)) <= {str, int, bool}:
+        if len(classes) > 1 or set(map(type, written)) not in ({str}, {int}, {bool}):
             source.give_up()
         elif isinstance(choices[0], Enum):  # its hash is a Python function
             source.require(f"id({name}) in {source.constant(frozenset(map(id, choices)))}")
@@ -227,21 +231,34 @@ class Checks:
             allowed = source.constant(frozenset(choices))
             source.require(f"type({name}) is {source.constant(classes.pop())} and {name} in {allowed}")
 
-    def _items(self, cls: type, name: str, check_item: Callable[[str], None]) -> None:
+    def items(self, cls: type, name: str, check_item: Callable[[str], NoteVariable]) -> NoteVariable:
+        """Checks a list or a set."""
         source = self._source
         source.require(f"type({name}) is {cls.__name__}")
         item = source.variable()
-        with source.block(f"for {item} in {name}"):
-            check_item(item)
+        notes = source.nested(f"for {item} in {name}", functools.partial(check_item, item), collects=True)
+        return notes and items_note(source, notes)
 
-    def _entries(self, name: str, check_key: Callable[[str], None], check_item: Callable[[str], None]) -> None:
+    def _entries(
+        self, name: str, check_key: Callable[[str], object], check_item: Callable[[str], NoteVariable]
+    ) -> NoteVariable:
+        def check_entry(key: str, item: str) -> NoteVariable:
+            check_key(key)
+            return check_item(item)
+
+        return self.entries(name, check_entry)
+
+    def entries(self, name: str, check_entry: Callable[[str, str], NoteVariable]) -> NoteVariable:
+        """Checks a dict. If its items have different notes, these need its keys, which the general code adds."""
         source = self._source
         source.require(f"type({name}) is dict")
         key = source.variable()
         item = source.variable()
-        with source.block(f"for {key}, {item} in {name}.items()"):
-            check_key(key)
-            check_item(item)
+        check = functools.partial(check_entry, key, item)
+        if (notes := source.nested(f"for {key}, {item} in {name}.items()", check, collects=True)) is None:
+            return None
+        source.require(f"len(set({notes})) < 2")
+        return items_note(source, notes)
 
     def _enter_record(self, cls: type, name: str) -> bool:
         """Checks the class of a record, and returns whether its fields can be checked, too."""
@@ -253,19 +270,23 @@ class Checks:
         self._enclosing.append(cls)
         return True
 
-    def _dataclass(self, cls: Any, name: str) -> None:
+    def _dataclass(self, cls: Any, name: str) -> NoteVariable:
+        source = self._source
         if not self._enter_record(cls, name):
-            return
+            return None
         fields = dataclasses.fields(cls)
-        if not hasattr(cls, "__slots__"):
-            self._source.require(f"len({name}.__dict__) == {len(fields)}")
+        if cls.__dictoffset__:
+            source.require(f"len({name}.__dict__) == {len(fields)}")
+        notes = {}
         for field in fields:
-            self.value(field_annotations(cls)[field.name], self._source.assign(f"getattr({name}, {field.name!r})"))
+            part = source.assign(f"getattr({name}, {field.name!r})")
+            notes[field.name] = self.value(field_annotations(cls)[field.name], part)
         self._enclosing.pop()
+        return record_note(source, name, [], notes)
 
     # ---- Pydantic's core schemas
 
-    def _schema(self, schema: CoreSchema, name: str) -> None:
+    def _schema(self, schema: CoreSchema, name: str) -> NoteVariable:
         source = self._source
         kind = schema["type"]
         self._has_rules |= any(key not in _NEUTRAL_KEYS and schema[key] is not False for key in schema)
@@ -273,55 +294,51 @@ class Checks:
             source.give_up()
         elif kind in _SCALAR_SCHEMAS:
             self._scalar(_SCALAR_SCHEMAS[kind], name)
-        elif kind in ("default", "model-field"):
-            self._schema(schema["schema"], name)
-        elif kind in _VALIDATOR_SCHEMAS:
-            self._validated(schema["schema"], name)
-        elif kind == "definitions":
-            self._definitions |= {definition["ref"]: definition for definition in schema["definitions"]}
-            self._schema(schema["schema"], name)
-        elif kind == "definition-ref":
-            self._schema(self._definitions[schema["schema_ref"]], name)
-        elif kind == "nullable":
-            with source.block(f"if {name} is not None"):
-                self._schema(schema["schema"], name)
         elif kind == "any":
             self._json(name)
         elif kind in ("enum", "literal") and (choices := schema.get("members") or schema.get("expected")):
             self._choice(choices, name)
-        elif kind == "model":
-            self._model(schema, name)
-        elif kind in ("union", "tagged-union"):
-            self._union(schema, name)
         else:
-            self._container(schema, name)
+            return self._composite(schema, name)
+        return None
 
-    def _validated(self, schema: CoreSchema, name: str) -> None:
-        if schema["type"] != "enum":
-            self._schema(schema, name)
-            return
-        with self._source.block(f"if type({name}) not in (str, int)"):  # `use_enum_values` leaves one of these
-            self._schema(schema, name)
+    def _composite(self, schema: CoreSchema, name: str) -> NoteVariable:
+        kind = schema["type"]
+        check_inner = functools.partial(self._schema, schema.get("schema", {}), name)
+        if kind == "definitions":
+            self._definitions |= {definition["ref"]: definition for definition in schema["definitions"]}
+        if kind in _VALIDATOR_SCHEMAS and self._resolved(schema["schema"])["type"] == "enum":
+            # `use_enum_values` leaves the value of a member.
+            return self._source.nested(f"if type({name}) not in (str, int)", check_inner)
+        if kind in ("default", "model-field", "definitions", *_VALIDATOR_SCHEMAS):
+            return check_inner()
+        if kind == "definition-ref":
+            return self._schema(self._resolved(schema), name)
+        if kind == "nullable":
+            return self._source.nested(f"if {name} is not None", check_inner)
+        if kind == "model":
+            return self._model(schema, name)
+        return self._union(schema, name) if kind in ("union", "tagged-union") else self._container(schema, name)
 
-    def _container(self, schema: CoreSchema, name: str) -> None:
-        def check_of(key: str) -> Callable[[str], None]:
+    def _container(self, schema: CoreSchema, name: str) -> NoteVariable:
+        def check_of(key: str) -> Callable[[str], NoteVariable]:
             return functools.partial(self._schema, schema.get(key, {"type": "any"}))
 
         kind = schema["type"]
         key_kind = schema.get("keys_schema", {"type": "any"})["type"]
         if kind == "list":
-            self._items(list, name, check_of("items_schema"))
-        elif kind == "set" and schema.get("items_schema", {}).get("type") in _SCALAR_SCHEMAS:
-            self._items(set, name, check_of("items_schema"))
-        elif kind == "dict" and key_kind == "any":
-            self._entries(name, functools.partial(self._scalar, str), check_of("values_schema"))
-        elif kind == "dict" and key_kind in ("str", "int", "uuid", "date", "enum"):
+            return self.items(list, name, check_of("items_schema"))
+        if kind == "set" and schema.get("items_schema", {}).get("type") in _SCALAR_SCHEMAS:
+            return self.items(set, name, check_of("items_schema"))
+        if kind == "dict" and key_kind == "any":
+            return self._entries(name, self._text, check_of("values_schema"))
+        if kind == "dict" and key_kind in ("str", "int", "uuid", "date", "enum"):
             self._has_rules |= key_kind == "enum"  # it may not find a number in the text of a key
-            self._entries(name, check_of("keys_schema"), check_of("values_schema"))
-        else:
-            self._source.give_up()
+            return self._entries(name, check_of("keys_schema"), check_of("values_schema"))
+        self._source.give_up()
+        return None
 
-    def _model(self, schema: CoreSchema, name: str) -> None:
+    def _model(self, schema: CoreSchema, name: str) -> NoteVariable:
         source = self._source
         cls = schema["cls"]
         options = schema.get("config", {}).keys()
@@ -333,16 +350,19 @@ class Checks:
         has_fields = inner["type"] == "model-fields" and not schema.get("root_model")
         if not has_fields or cls.__private_attributes__ or options & _LOSSY_OPTIONS or has_own_methods(cls):
             source.give_up()
-            return
+            return None
         if not self._enter_record(cls, name):
-            return
+            return None
         fields = source.assign(f"{name}.__dict__")
         source.require(f"len({fields}) == {len(inner['fields'])} and not {name}.__pydantic_extra__")
+        notes = {}
         for field_name, field in inner["fields"].items():
-            self._schema(field, source.assign(f"{fields}[{field_name!r}]"))
+            notes[field_name] = self._schema(field, source.assign(f"{fields}[{field_name!r}]"))
         self._enclosing.pop()
+        optional = [field_name for field_name, field in cls.__pydantic_fields__.items() if not field.is_required()]
+        return record_note(source, name, optional, notes)
 
-    def _union(self, schema: CoreSchema, name: str) -> None:
+    def _union(self, schema: CoreSchema, name: str) -> NoteVariable:
         """Checks a union whose members have tags, or else different classes in JSON."""
         source = self._source
         is_tagged = schema["type"] == "tagged-union" and isinstance(schema["discriminator"], (str, list))
@@ -352,14 +372,13 @@ class Checks:
         is_distinct = is_tagged or len(set(classes)) == len(classes)
         if None in classes or not is_distinct or schema.get("mode", "smart") != "smart":
             source.give_up()
-            return
-        keyword = "if"
+            return None
+        source.require(f"type({name}) in {source.constant(frozenset(classes))}")
+        notes = []
         for cls, member in dict(zip(classes, members, strict=True)).items():
-            with source.block(f"{keyword} type({name}) is {source.constant(cls or NoneType)}"):
-                self._schema(member, name)
-            keyword = "elif"
-        with source.block("else"):
-            source.give_up()
+            check = functools.partial(self._schema, member, name)
+            notes.append(source.nested(f"if type({name}) is {source.constant(cls)}", check))
+        return source.assign(" or ".join(filter(None, notes))) if any(notes) else None
 
     def _resolved(self, schema: CoreSchema) -> CoreSchema:
         return self._definitions[schema["schema_ref"]] if schema["type"] == "definition-ref" else schema

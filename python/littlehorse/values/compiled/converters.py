@@ -9,26 +9,37 @@ from inspect import Signature
 from types import GenericAlias, NoneType
 from typing import Any
 
-from littlehorse.lh_struct import is_lh_struct
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 from littlehorse.values.compiled.readers import Reader, prepare_reader
 from littlehorse.values.compiled.writers import Form, Writer, compile_writer
-from littlehorse.values.converter import codec_for
+from littlehorse.values.converter import TypeCodec, ValueMismatch
 from littlehorse.values.converter.codec import keeps_integers
+from littlehorse.values.converter.codec_builder import ANYTHING
 from littlehorse.values.converter.json_values import is_pydantic_model
-from littlehorse.values.converter.reflection import members_of
-from littlehorse.values.converter.type_hints import (
-    json_value,
-    to_typed_value,
-    type_definition,
-    value_reader,
-    value_writer,
+from littlehorse.values.converter.type_hints import unreadable_value, value_reader, value_writer
+from littlehorse.values.notes.annotations import codecs_in, declared_type, full_codec_for, is_passable
+from littlehorse.values.notes.format import Kind, notes_of, with_notes
+from littlehorse.values.notes.records import computes_fields
+from littlehorse.values.notes.restoring import Rules
+from littlehorse.values.passing.losses import Unstorable
+from littlehorse.values.passing.passage import RejectedResult, is_checked
+from littlehorse.values.passing.sending import (
+    ARGUMENT_RULES,
+    CLIENT_RULES,
+    RESULT_RULES,
+    Border,
+    Sender,
+    read_noted,
+    send_to_other_program,
 )
-from littlehorse.values.converter.unions import WRAPPER, UnionCodec
-from littlehorse.values.passing.passage import Passage, is_checked
 
 _ANNOTATIONS_MAX = 4096
 """Number of the converters that are kept. Each version of a workflow has its own classes."""
+
+
+def _codec_of(annotation: Any) -> TypeCodec | None:
+    """Returns None for an annotation that determines nothing about its values."""
+    return full_codec_for(Any if annotation is Signature.empty else annotation) if is_passable(annotation) else None
 
 
 class Converter:
@@ -39,7 +50,8 @@ class Converter:
 
     def __init__(self, annotation: Any) -> None:
         self.annotation = annotation
-        self._is_checked = is_checked(annotation)
+        self._codec = _codec_of(annotation)
+        self._is_typed = self._codec is not None and self._codec is not ANYTHING
         self._makers: dict[Form, Callable[[Writer], Writer]] = {}
 
     def _writer(self, form: Form, write_unusual: Callable[[Any], VariableValue]) -> Writer:
@@ -47,17 +59,17 @@ class Converter:
             return write_unusual(value).SerializeToString()
 
         if form not in self._makers:
-            self._makers[form] = compile_writer(self.annotation if self._is_checked else Any, form)
+            self._makers[form] = compile_writer(self.annotation if self._is_typed else Any, form)
         return self._makers[form](serialize_unusual)
 
     def _is_declared_as(self, declared: TypeDefinition) -> bool:
         """Returns whether a TaskDef has the type of this annotation, and not that of an earlier one."""
-        if not self._is_checked:
-            return True
+        if self._codec is None or not self._is_typed:
+            return declared.WhichOneof("defined_type") in (None, "primitive_type")
         unmasked = TypeDefinition()
         unmasked.CopyFrom(declared)
         unmasked.ClearField("masked")
-        return unmasked == codec_for(self.annotation).definition
+        return unmasked == self._codec.definition
 
     @functools.cached_property
     def write(self) -> Writer:
@@ -66,90 +78,141 @@ class Converter:
 
     def argument_writer(self, what: str) -> Writer:
         """Returns the writer for a parameter of a `@task` or a `@workflow`. It raises Unstorable."""
-        return self._writer(Form.DECLARED, Passage(self.annotation, what).send)
+        return self._writer(Form.ARGUMENT, Sender(self.annotation, what, Border.ARGUMENT).send)
 
     def task_result_writer(self, what: str, declared: TypeDefinition) -> Writer:
         """Returns the writer for the result of a `@task` whose TaskDef has a `declared` type, or an empty one.
 
-        It raises RejectedResult; without an annotation, what the `plain_writer` raises.
+        It raises RejectedResult; for the annotation None, what the `plain_writer` raises.
         """
-        if not self._is_checked:
+        if self._codec is None:
             return self.plain_writer(declared)
-        write = Passage(self.annotation, what).result_writer(declared)
-        if self._is_declared_as(declared):
-            return self._writer(Form.DECLARED, write)
-        return lambda value: write(value).SerializeToString()
+        sender = Sender(self.annotation, what, Border.TASK_RESULT)
+        is_usual = self._is_declared_as(declared)
+
+        def write(value: Any) -> VariableValue:
+            try:
+                return sender.send(value, None if is_usual else declared)
+            except Unstorable as error:
+                raise RejectedResult(str(error), value) from None
+
+        return self._writer(Form.TASK_RESULT, write) if is_usual else lambda value: write(value).SerializeToString()
 
     def plain_writer(self, declared: TypeDefinition | None = None) -> Writer:
         """Returns the writer for an argument of an external task, or for the result of a function without `@task`.
 
-        Another program may read the contract's values in any way, so nothing counts as a loss. It raises
-        SerdeException, TypeError or ValueError.
+        Another program may read the contract's values in any way, so there are no notes, and nothing counts as a loss.
+        It raises SerdeException, TypeError or ValueError.
         """
-        declared = type_definition(self.annotation) if declared is None else declared
+        write: Callable[[Any], VariableValue]
+        if declared is None and self._is_typed and self._needs_general_writer():
+            declared = declared_type(self.annotation)
+            write = functools.partial(send_to_other_program, annotation=self.annotation, declared=declared)
+            return lambda value: write(value).SerializeToString()
+        declared = declared_type(self.annotation) if declared is None else declared
         write = value_writer(self.annotation, declared)
-        if self._is_declared_as(declared):
+        if self._is_declared_as(declared) and (is_checked(self.annotation) or not self._is_typed):
             return self._writer(Form.UNCHECKED, write)
         return lambda value: write(value).SerializeToString()
 
+    def _needs_general_writer(self) -> bool:
+        """Returns whether the values have parts that the writer of functions without `@task` lacks."""
+        classes = (cls for codec in codecs_in(self._codec or ANYTHING) for cls in codec.classes())
+        return not is_checked(self.annotation) or any(
+            is_pydantic_model(cls) and computes_fields(cls) for cls in classes
+        )
+
     def run_result_writer(self, what: str) -> Writer:
-        """Returns the writer for the result of a run, which is JSON without a declared type.
+        """Returns the writer for the result of a run, which is JSON without a declared type. It raises Unstorable.
 
-        The annotation must not be None. It raises Unstorable, SerdeException, TypeError or ValueError.
+        The annotation must not be None.
         """
-        passage = Passage(self.annotation, what)
-        codec = codec_for(self.annotation)
-        is_wrapped = isinstance(codec, UnionCodec) and not codec.stands_alone
-
-        def write(value: Any) -> VariableValue:
-            passage.check_json(value)
-            data = {WRAPPER: value} if is_wrapped else value
-            if isinstance(data, bytes) or (codec.definition.HasField("struct_def_id") and is_lh_struct(data)):
-                return to_typed_value(data, TypeDefinition())
-            return json_value(data)
-
-        return self._writer(Form.RESULT, write)
+        return self._writer(Form.RUN_RESULT, Sender(self.annotation, what, Border.RUN_RESULT).send)
 
     @functools.cached_property
     def write_parameter_variable(self) -> Writer:
         """The writer for the Variable of a workflow's parameter, or of a local that has a task's native result.
 
-        It raises like the `plain_writer`, if the workflow has assigned something else.
+        It raises Unstorable if the workflow has assigned something else.
         """
-        return self.plain_writer()
+        return self._writer(Form.PARAMETER, Sender(self.annotation, "the variable", Border.PARAMETER).send)
+
+    def with_unset_fields(self, written: bytes, value: Any) -> bytes:
+        """Returns a serialized Variable with the notes that a shortcut must pass on. Raises Unstorable.
+
+        Comparing what is read from it with the value shows any other loss, but not which fields were set.
+        """
+        if not self._may_have_models:
+            return written
+        notes = notes_of(VariableValue.FromString(self.write_parameter_variable(value)))
+        message = VariableValue.FromString(written)
+        if not notes or notes_of(message):
+            return written
+        if not notes.startswith(Kind.UNSET_FIELDS.value):
+            raise Unstorable("only a worker can pass it")
+        return with_notes(message, notes).SerializeToString()
+
+    @functools.cached_property
+    def _may_have_models(self) -> bool:
+        return any(is_pydantic_model(cls) for codec in codecs_in(self._codec or ANYTHING) for cls in codec.classes())
+
+    def _reader(self, read_plain: Reader, rules: Rules) -> Reader:
+        """Returns a reader that applies notes, and raises SerdeException for those that do not fit."""
+
+        def read(message: VariableValue) -> Any:
+            try:
+                return read_noted(message, self._codec or ANYTHING, read_plain, rules)
+            except ValueMismatch as mismatch:
+                raise unreadable_value(self.annotation, mismatch) from mismatch
+
+        return prepare_reader(self.annotation if self._is_typed else Any, read)
 
     @functools.cached_property
     def read(self) -> Reader:
         """The reader for an argument of a `@task`. It raises SerdeException, and whatever a validator raises."""
-        return self.read_plain
+        return self._reader(value_reader(self.annotation, self._codec), ARGUMENT_RULES)
+
+    @functools.cached_property
+    def read_in_client(self) -> Reader:
+        """The reader for a result, a variable or an event that a client has fetched. It raises like `read`."""
+        return self._reader(value_reader(self.annotation, self._codec), CLIENT_RULES)
 
     @functools.cached_property
     def read_plain(self) -> Reader:
-        """The reader for an argument of a function without `@task`. It raises like `read`."""
+        """The reader for an argument of a function without `@task`, which ignores notes. It raises like `read`."""
         read = value_reader(self.annotation)
-        return prepare_reader(self.annotation, read) if self._is_checked else read
+        return prepare_reader(self.annotation, read, applies_notes=False) if is_checked(self.annotation) else read
 
     @functools.cached_property
     def read_in_workflow(self) -> Reader:
-        """The reader for an input, a variable or a result in a workflow, where an `int` stays one under `float`.
+        """The reader for a result or a local in a workflow, where an `int` stays one under `float`.
 
         It raises ValueMismatch, SerdeException, and whatever a validator raises.
         """
+        return self._workflow_reader(RESULT_RULES)
+
+    @functools.cached_property
+    def read_input(self) -> Reader:
+        """The same for an input of a workflow, whose records must satisfy their classes."""
+        return self._workflow_reader(ARGUMENT_RULES)
+
+    def _workflow_reader(self, rules: Rules) -> Reader:
         if self.annotation in (None, NoneType):
             return lambda message: None
-        if not self._is_checked:
+        if (codec := self._codec) is None:
             return value_reader(self.annotation)
-        codec = codec_for(self.annotation)
-        has_float = float in members_of(self.annotation)
+        has_float = float in codec.classes()
+
+        def read_plain(message: VariableValue) -> Any:
+            is_whole = has_float and message.HasField("int")  # the result of a child keeps its class
+            return message.int if is_whole else codec.read(message)
 
         def read(message: VariableValue) -> Any:
-            if has_float and message.HasField("int"):  # the result of a child keeps its class
-                return message.int
             context = contextvars.copy_context()
             context.run(keeps_integers.set, True)
-            return context.run(codec.read, message)
+            return context.run(read_noted, message, codec, read_plain, rules)
 
-        return prepare_reader(self.annotation, read)
+        return prepare_reader(self.annotation if self._is_typed else Any, read)
 
 
 @functools.lru_cache(maxsize=_ANNOTATIONS_MAX)
@@ -160,9 +223,10 @@ def _cached_converter(annotation: Any, spelling: str) -> Converter:
 def converter_for(annotation: Any) -> Converter:
     """Returns the converter of any annotation, including None and `Signature.empty`."""
     try:
-        return _cached_converter(annotation, repr(annotation))  # unions are equal in any order
+        hash(annotation)
     except TypeError:  # the metadata of Annotated is not hashable
         return Converter(annotation)
+    return _cached_converter(annotation, "" if type(annotation) is type else repr(annotation))  # unions have an order
 
 
 def _no_form(value: Any) -> Any:
@@ -171,9 +235,8 @@ def _no_form(value: Any) -> Any:
 
 @functools.lru_cache(maxsize=_ANNOTATIONS_MAX)
 def _shown_list_writer(item_class: type) -> Writer:
-    return compile_writer(GenericAlias(list, item_class if is_pydantic_model(item_class) else Any), Form.SHOWN)(
-        _no_form
-    )
+    item = item_class if is_pydantic_model(item_class) and _codec_of(item_class) else Any
+    return compile_writer(GenericAlias(list, item), Form.SHOWN)(_no_form)
 
 
 def _show_list(value: list[Any]) -> bytes | None:
@@ -190,6 +253,6 @@ def variable_form(cls: type) -> Callable[[Any], bytes | None]:
     if cls is list:
         return _show_list
     is_text = cls in (str, NoneType)
-    if not is_text and (cls in (bytes, object, Signature.empty) or not is_checked(cls)):
+    if not is_text and (cls in (bytes, object, Signature.empty) or _codec_of(cls) is None):
         return _no_form
     return compile_writer(str if is_text else cls, Form.SHOWN)(_no_form)

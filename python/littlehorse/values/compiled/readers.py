@@ -11,9 +11,13 @@ from operator import attrgetter, methodcaller
 from typing import Any
 from uuid import UUID
 
+from google.protobuf.unknown_fields import UnknownFieldSet
+
 from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.values.compiled.checks import choices_of, is_compiled_model
+from littlehorse.values.compiled.unset_fields import apply_unset, names_only_unset
 from littlehorse.values.converter.reflection import container_of, unwrapped
+from littlehorse.values.notes.format import FIELD
 
 Reader = Callable[[VariableValue], Any]
 
@@ -31,61 +35,80 @@ _SINGLE_PARSERS: dict[type, _Parser] = {
     date: ("str", date.fromisoformat),
 }
 
+_UNUSUAL_ERRORS = (ValueError, TypeError, LookupError, AttributeError, ArithmeticError, RecursionError, StopIteration)
+
 _case_of = methodcaller("WhichOneof", "value")
+_no_fields = methodcaller("HasField", "wf_run_id")
+"""Is false for every usual value, without a Python call."""
 
 
 def _parser_of(plain: Any) -> _Parser | None:
+    if plain is Any:
+        return _SINGLE_PARSERS[str]
     if isinstance(plain, type) and plain in _SINGLE_PARSERS:
         return _SINGLE_PARSERS[plain]
     if is_compiled_model(plain):
         return "json_obj", functools.partial(plain.__pydantic_validator__.validate_json, by_alias=True, by_name=True)
-    by_text = {getattr(choice, "value", choice): choice for choice in choices_of(plain)}
-    if by_text and set(map(type, by_text)) == {str}:
-        return "str", by_text.__getitem__
+    choices = choices_of(plain)
+    texts = [getattr(choice, "value", choice) for choice in choices]
+    if set(map(type, texts)) == {str}:
+        return "str", dict(zip(texts, choices, strict=True)).__getitem__
     container = container_of(plain)
     if container is not None and container.cls is dict and container.parts == (str, Any):
         return "json_obj", json.loads
     return None
 
 
-def prepare_reader(annotation: Any, read_unusual: Reader) -> Reader:
+def prepare_reader(annotation: Any, read_unusual: Reader, applies_notes: bool = True) -> Reader:
     """Returns a reader that gives all unusual and all wrong values to the general one."""
     plain = unwrapped(annotation)
+    unknown_fields_of = UnknownFieldSet if applies_notes else _no_fields
     if parser := _parser_of(plain):
-        return _single_reader(*parser, read_unusual)
+        return _single_reader(*parser, unknown_fields_of, read_unusual)
     container = container_of(plain)
     if container is not None and container.cls is list and (parser := _parser_of(unwrapped(container.parts[0]))):
-        return _array_reader(*parser, read_unusual)
+        return _array_reader(*parser, unknown_fields_of, read_unusual)
     return read_unusual
 
 
-def _single_reader(field: str, parse: Callable[[Any], Any], read_unusual: Reader) -> Reader:
+def _single_reader(
+    field: str, parse: Callable[[Any], Any], unknown_fields_of: Callable[[Any], Any], read_unusual: Reader
+) -> Reader:
     content_of = attrgetter(field)
 
     def read(message: VariableValue) -> Any:
         case = message.WhichOneof("value")
         if case is None:
             return None
+        added = unknown_fields_of(message)
         try:
-            if case == field:
+            if case == field and not added:
                 return parse(content_of(message))
-        except (ValueError, TypeError, LookupError, ArithmeticError, RecursionError):
+            if case == field and names_only_unset(notes := added[0].data) and added[0].field_number == FIELD:
+                return apply_unset(parse(content_of(message)), notes)
+        except _UNUSUAL_ERRORS:
             pass  # the general reader meets the same error, and explains it
         return read_unusual(message)
 
     return read
 
 
-def _array_reader(field: str, parse: Callable[[Any], Any], read_unusual: Reader) -> Reader:
+def _array_reader(
+    field: str, parse: Callable[[Any], Any], unknown_fields_of: Callable[[Any], Any], read_unusual: Reader
+) -> Reader:
     content_of = attrgetter(field)
     usual_cases = {field}
 
     def read(message: VariableValue) -> Any:
         items = message.array.items[:]
+        added = unknown_fields_of(message)
         try:
-            if message.HasField("array") and usual_cases.issuperset(map(_case_of, items)):
+            is_usual = message.HasField("array") and usual_cases.issuperset(map(_case_of, items))
+            if is_usual and not added:
                 return list(map(parse, map(content_of, items)))
-        except (ValueError, TypeError, LookupError, ArithmeticError, RecursionError):
+            if is_usual and names_only_unset(notes := added[0].data) and added[0].field_number == FIELD:
+                return apply_unset(list(map(parse, map(content_of, items))), notes)
+        except _UNUSUAL_ERRORS:
             pass  # the general reader meets the same error, and explains it
         return read_unusual(message)
 

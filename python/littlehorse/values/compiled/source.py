@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import itertools
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 
@@ -31,8 +31,24 @@ class Source:
         """Surrounds the statements of an `if`, an `else` or a `for`."""
         self.add(f"{header}:")
         self.depth += 1
-        yield
-        self.depth -= 1
+        try:
+            yield
+        finally:
+            self.depth -= 1
+
+    def nested(self, header: str, append_body: Callable[[], str | None], collects: bool = False) -> str | None:
+        """Appends a block whose body may return a variable with text. Returns one that has it after the block.
+
+        It is empty if the block was skipped. If a loop `collects`, it is a list with the text of each round.
+        """
+        start = len(self._lines)
+        with self.block(header):
+            if (inner := append_body()) is None:
+                return None
+            outer = self.variable()
+            self.add(f"{outer}.append({inner})" if collects else f"{outer} = {inner}")
+        self._lines.insert(start, "    " * self.depth + f"{outer} = {'[]' if collects else repr('')}")
+        return outer
 
     def variable(self) -> str:
         """Returns an unused name."""

@@ -7,18 +7,20 @@ import struct
 from collections.abc import Callable
 from datetime import UTC, date, datetime
 from decimal import Decimal
-from enum import Enum, auto
-from typing import Any
+from enum import Enum
+from typing import Any, NamedTuple
 from uuid import UUID
 
-from littlehorse.model.type_definition_pb2 import VariableValue
+from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 from littlehorse.values.compiled import wire
-from littlehorse.values.compiled.checks import Checks, choices_of, is_compiled_model
+from littlehorse.values.compiled.checks import Checks, NoteVariable, choices_of, is_compiled_model
 from littlehorse.values.compiled.source import Source
-from littlehorse.values.converter import codec_for
 from littlehorse.values.converter.json_values import to_json_step
-from littlehorse.values.converter.reflection import container_of, unwrapped
+from littlehorse.values.converter.reflection import Container, container_of, unwrapped
 from littlehorse.values.converter.type_hints import to_typed_value
+from littlehorse.values.notes import format
+from littlehorse.values.notes.annotations import full_codec_for
+from littlehorse.values.notes.messages import ComputedFields
 
 Writer = Callable[[Any], bytes]
 """Returns a serialized VariableValue."""
@@ -31,17 +33,27 @@ _compact_json = json.JSONEncoder(
 ).encode
 
 
+class _Options(NamedTuple):
+    is_native: bool
+    """Whether lists, dicts and times have the contract's own types. Otherwise everything is JSON."""
+    reads_back: bool
+    """Whether the validators of models must accept what is written."""
+    has_notes: bool
+    computed_fields: ComputedFields
+
+
 class Form(Enum):
     """The ways in which a value is written."""
 
-    DECLARED = auto()
-    """In the type of the contract that belongs to its annotation."""
-    UNCHECKED = auto()
-    """The same, but no validator is asked whether it would accept the value."""
-    RESULT = auto()
-    """As JSON, like the result of a run."""
-    SHOWN = auto()
-    """As JSON, without asking validators."""
+    ARGUMENT = _Options(is_native=True, reads_back=True, has_notes=True, computed_fields=ComputedFields.NONE)
+    TASK_RESULT = ARGUMENT._replace(computed_fields=ComputedFields.IF_IGNORED)
+    RUN_RESULT = ARGUMENT._replace(is_native=False, computed_fields=ComputedFields.ALL)
+    PARAMETER = ARGUMENT._replace(reads_back=False)
+    """The Variable of a parameter."""
+    SHOWN = PARAMETER._replace(is_native=False)
+    """The Variable of a local."""
+    UNCHECKED = PARAMETER._replace(has_notes=False)
+    """For another program."""
 
 
 def compile_writer(annotation: Any, form: Form) -> Callable[[Callable[[Any], Any]], Writer]:
@@ -50,7 +62,7 @@ def compile_writer(annotation: Any, form: Form) -> Callable[[Callable[[Any], Any
     with source.block("def make(write_unusual)"):
         with source.block("def write(value)"):
             with source.block("try"):
-                source.add(f"return {_Statements(source, form).value(annotation, 'value')}")
+                _Statements(source, form.value).return_value(annotation, "value")
             with source.block("except Exception"):  # the general code meets the same error, and explains it
                 source.add("pass")
             source.add("return write_unusual(value)")
@@ -59,40 +71,70 @@ def compile_writer(annotation: Any, form: Form) -> Callable[[Callable[[Any], Any
     return make
 
 
-class _Statements:
-    """Appends the statements that serialize a value. Each method returns an expression for the bytes."""
+class _Written(NamedTuple):
+    expression: str
+    """Gives the bytes."""
+    note: NoteVariable = None
 
-    def __init__(self, source: Source, form: Form) -> None:
+
+class _Statements:
+    """Appends the statements that serialize a value."""
+
+    def __init__(self, source: Source, options: _Options) -> None:
         self._source = source
-        self._checks = Checks(source, reads_back=form in (Form.DECLARED, Form.RESULT))
-        self._is_native = form in (Form.DECLARED, Form.UNCHECKED)
+        self._checks = Checks(source, options.reads_back, options.computed_fields)
+        self._is_native = options.is_native
+        self._has_notes = options.has_notes
         self._short_varints = source.constant(wire.SHORT_VARINTS)
         self._varint = source.constant(wire.varint)
 
-    def value(self, annotation: Any, name: str) -> str:
-        """Serializes a VariableValue."""
+    def return_value(self, annotation: Any, name: str) -> None:
+        """Returns a whole VariableValue with its notes."""
+        source = self._source
+        written, note = self._value(annotation, name)
+        if note is not None and self._has_notes:
+            with source.block(f"if {note}"):
+                notes = self._field(format.TAG, f"{format.Kind.UNSET_FIELDS.value!r} + {note}.encode()")
+                source.add(f"return {written} + {notes}")
+        source.add(f"return {written}")
+
+    def _value(self, annotation: Any, name: str) -> _Written:
         source = self._source
         written = source.assign("b''")
-        with source.block(f"if {name} is not None"):
-            source.add(f"{written} = {self._present_value(unwrapped(annotation), name)}")
-        return written
 
-    def _present_value(self, plain: Any, name: str) -> str:
+        def append_present_value() -> NoteVariable:
+            expression, note = self._present_value(unwrapped(annotation), name)
+            source.add(f"{written} = {expression}")
+            return note
+
+        return _Written(written, source.nested(f"if {name} is not None", append_present_value))
+
+    def _present_value(self, plain: Any, name: str) -> _Written:
         source = self._source
         if is_compiled_model(plain):
-            return self._field(wire.JSON_OBJ, self._checks.model_text(plain, name))
+            text, note = self._checks.model(plain, name)
+            return _Written(self._field(wire.JSON_OBJ, text), note)
         if plain is bytes:
             source.require(f"type({name}) is bytes")
-            return self._field(wire.BYTES, name)
+            return _Written(self._field(wire.BYTES, name))
         if container := container_of(plain):
-            return self._container(plain, container.parts, name)
-        self._checks.present_value(plain, name)
+            return self._container(plain, container, name)
+        note = self._checks.present_value(plain, name)
         if choices := choices_of(plain):
-            return self._choice(choices, name)
-        if plain is Any or plain is object:
-            source.require(f"type({name}) is str")
-            return self._field(wire.STR, f"{name}.encode()")
-        return self._single(plain, name)
+            return _Written(self._choice(choices, name))
+        return _Written(self._anything(name) if plain is Any or plain is object else self._single(plain, name), note)
+
+    def _anything(self, name: str) -> str:
+        """Serializes JSON data according to its own type."""
+        source = self._source
+        written = source.variable()
+        for cls, tag in ((dict, wire.JSON_OBJ), (list, wire.JSON_ARR)):
+            with source.block(f"if type({name}) is {cls.__name__}"):
+                source.add(f"{written} = {self._json(tag, name)}")
+        for scalar in (str, bool, int, float):
+            with source.block(f"if type({name}) is {scalar.__name__}"):
+                source.add(f"{written} = {self._single(scalar, name)}")
+        return written
 
     def _single(self, cls: Any, name: str) -> str:
         source = self._source
@@ -119,55 +161,62 @@ class _Statements:
     def _choice(self, choices: list[Any], name: str) -> str:
         """Looks up the bytes of a member of an enum or a Literal."""
         key = id if isinstance(choices[0], Enum) else lambda choice: choice
-        definition = codec_for(str).definition
-        written = {key(choice): to_typed_value(choice, definition).SerializeToString() for choice in choices}
+        simple = [choice for choice in choices if type(getattr(choice, "value", choice)) in (str, int, bool)]
+        written = {key(choice): to_typed_value(choice, TypeDefinition()).SerializeToString() for choice in simple}
         return f"{self._source.constant(written)}[{f'id({name})' if key is id else name}]"
 
-    def _container(self, plain: Any, parts: tuple[Any, ...], name: str) -> str:
+    def _container(self, plain: Any, container: Container, name: str) -> _Written:
         source = self._source
-        declared = codec_for(plain).definition.WhichOneof("defined_type") if self._is_native else None
-        is_list = container_of(plain).cls is list  # type: ignore[union-attr]
+        declared = full_codec_for(plain).definition.WhichOneof("defined_type") if self._is_native else None
+        is_list = container.cls is list
         if declared == "inline_array_def" and is_list and source.depth < _NATIVE_DEPTH_MAX:
-            return self._array(parts[0], name)
-        if declared == "inline_map_def" and source.depth < _NATIVE_DEPTH_MAX:
-            return self._map(parts[0], parts[1], name)
+            return self._array(container.parts[0], name)
+        has_single_keys = container.parts[0] in (str, int, UUID, date) or choices_of(container.parts[0])
+        if declared == "inline_map_def" and has_single_keys and source.depth < _NATIVE_DEPTH_MAX:
+            return self._map(container.parts[0], container.parts[1], name)
         if declared in ("inline_array_def", "inline_map_def"):
             source.give_up()
-        elif is_list and is_compiled_model(parts[0]):
-            return self._json_array_of_models(parts[0], name)
-        else:
-            self._checks.present_value(plain, name)
-        return self._json(wire.JSON_ARR if is_list else wire.JSON_OBJ, name)
+            return _Written("b''")
+        if is_list and is_compiled_model(container.parts[0]):
+            return self._json_array_of_models(container.parts[0], name)
+        note = self._checks.present_value(plain, name)
+        return _Written(self._json(wire.JSON_ARR if is_list else wire.JSON_OBJ, name), note)
 
-    def _array(self, annotation: Any, name: str) -> str:
-        source = self._source
-        source.require(f"type({name}) is list")
-        items = source.assign("[]")
-        item = source.variable()
-        with source.block(f"for {item} in {name}"):
-            source.add(f"{items}.append({self._field(wire.ITEM, self.value(annotation, item))})")
-        return self._field(wire.ARRAY, f"b''.join({items})")
+    def _array(self, annotation: Any, name: str) -> _Written:
+        items = self._source.assign("[]")
 
-    def _map(self, key_annotation: Any, item_annotation: Any, name: str) -> str:
-        source = self._source
-        source.require(f"type({name}) is dict")
-        entries = source.assign("[]")
-        key = source.variable()
-        item = source.variable()
-        with source.block(f"for {key}, {item} in {name}.items()"):
-            written_key = self._field(wire.ENTRY_KEY, self.value(key_annotation, key))
-            written_item = self._field(wire.ENTRY_VALUE, self.value(item_annotation, item))
-            source.add(f"{entries}.append({self._field(wire.ITEM, f'{written_key} + {written_item}')})")
-        return self._field(wire.MAP, f"b''.join({entries})")
+        def append_item(item: str) -> NoteVariable:
+            written, note = self._value(annotation, item)
+            self._source.add(f"{items}.append({self._field(wire.ITEM, written)})")
+            return note
 
-    def _json_array_of_models(self, cls: type, name: str) -> str:
-        source = self._source
-        source.require(f"type({name}) is list")
-        texts = source.assign("[]")
-        item = source.variable()
-        with source.block(f"for {item} in {name}"):
-            source.add(f"{texts}.append({self._checks.model_text(cls, item)})")
-        return self._field(wire.JSON_ARR, f"b'[%b]' % b','.join({texts})")
+        note = self._checks.items(list, name, append_item)
+        return _Written(self._field(wire.ARRAY, f"b''.join({items})"), note)
+
+    def _map(self, key_annotation: Any, item_annotation: Any, name: str) -> _Written:
+        entries = self._source.assign("[]")
+
+        def append_entry(key: str, item: str) -> NoteVariable:
+            self._source.require(f"{key} is not None")
+            written_key = self._field(wire.ENTRY_KEY, self._value(key_annotation, key).expression)
+            written, note = self._value(item_annotation, item)
+            entry = f"{written_key} + {self._field(wire.ENTRY_VALUE, written)}"
+            self._source.add(f"{entries}.append({self._field(wire.ITEM, entry)})")
+            return note
+
+        note = self._checks.entries(name, append_entry)
+        return _Written(self._field(wire.MAP, f"b''.join({entries})"), note)
+
+    def _json_array_of_models(self, cls: type, name: str) -> _Written:
+        texts = self._source.assign("[]")
+
+        def append_item(item: str) -> NoteVariable:
+            text, note = self._checks.model(cls, item)
+            self._source.add(f"{texts}.append({text})")
+            return note
+
+        note = self._checks.items(list, name, append_item)
+        return _Written(self._field(wire.JSON_ARR, f"b'[%b]' % b','.join({texts})"), note)
 
     def _json(self, tag: bytes, name: str) -> str:
         return self._field(tag, f"{self._source.constant(_compact_json)}({name}).encode()")

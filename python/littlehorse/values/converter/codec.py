@@ -76,6 +76,14 @@ class TypeCodec(ABC):
         data = extract_value(value)
         return None if data is None else self.from_json(data)
 
+    @abstractmethod
+    def classes(self) -> tuple[type, ...]:
+        """Returns the classes that the annotation names; `object` for Any."""
+
+    def parts(self) -> list[TypeCodec]:
+        """Returns the codecs of its fields, items or members."""
+        return []
+
 
 def item_from_json(codec: TypeCodec, data: Any, name: object) -> Any:
     """Converts an element of a container; null is None, like NULL."""
@@ -102,6 +110,9 @@ class JsonCodec(TypeCodec):
 
     def matches(self, data: Any) -> bool:
         return not self.kinds or type(data) in self.kinds
+
+    def classes(self) -> tuple[type, ...]:
+        return self.kinds or (object,)
 
 
 class IntCodec(JsonCodec):
@@ -157,6 +168,9 @@ class TextCodec(TypeCodec):
         except (ValueError, ArithmeticError):
             return False
 
+    def classes(self) -> tuple[type, ...]:
+        return (self.kind,)
+
 
 TEXTS = tuple(
     TextCodec(kind, parse)
@@ -194,6 +208,9 @@ class DatetimeCodec(TypeCodec):
         except ValueError:
             return False
 
+    def classes(self) -> tuple[type, ...]:
+        return (datetime,)
+
 
 class BytesCodec(TypeCodec):
     """`bytes`; base64 text inside JSON."""
@@ -211,6 +228,9 @@ class BytesCodec(TypeCodec):
     def matches(self, data: Any) -> bool:
         return isinstance(data, (str, bytes))
 
+    def classes(self) -> tuple[type, ...]:
+        return (bytes,)
+
 
 class WfRunIdCodec(TypeCodec):
     """`WfRunId`; inside JSON the object of protobuf's JSON format."""
@@ -227,6 +247,9 @@ class WfRunIdCodec(TypeCodec):
 
     def matches(self, data: Any) -> bool:
         return isinstance(data, dict) and "id" in data and set(data) <= {"id", "parentWfRunId"}
+
+    def classes(self) -> tuple[type, ...]:
+        return (WfRunId,)
 
 
 class ChoiceCodec(TypeCodec):
@@ -250,6 +273,9 @@ class ChoiceCodec(TypeCodec):
 
     def matches(self, data: Any) -> bool:
         return isinstance(data, (str, int)) and (type(data), data) in self.members
+
+    def classes(self) -> tuple[type, ...]:
+        return tuple(dict.fromkeys(map(type, self.members.values())))
 
 
 def _type_of(name: str, values: list[Any]) -> VariableType:

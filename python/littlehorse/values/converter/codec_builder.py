@@ -30,7 +30,13 @@ from littlehorse.values.converter.codec import (
 )
 from littlehorse.values.converter.containers import DictCodec, ListCodec, TupleCodec
 from littlehorse.values.converter.json_values import is_pydantic_model
-from littlehorse.values.converter.records import ObjectCodec, PydanticCodec, RecordCodec, StructCodec
+from littlehorse.values.converter.records import (
+    ObjectCodec,
+    PydanticCodec,
+    RecordCodec,
+    StructCodec,
+    definition_of_model,
+)
 from littlehorse.values.converter.reflection import (
     Container,
     aliases_in,
@@ -58,13 +64,13 @@ _SINGLE_VALUES: dict[Any, TypeCodec] = {
     WfRunId: WfRunIdCodec(),
     **{codec.kind: codec for codec in TEXTS},
 }
-_ANYTHING = JsonCodec(VariableType.JSON_OBJ)
+ANYTHING = JsonCodec(VariableType.JSON_OBJ)
 _VARIADIC = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
 
 
 @lru_cache(maxsize=1024)
 def _cached_codec(annotation: Any) -> TypeCodec:
-    return _Builder().build(annotation)
+    return CodecBuilder().build(annotation)
 
 
 def codec_for(annotation: Any) -> TypeCodec:
@@ -72,12 +78,12 @@ def codec_for(annotation: Any) -> TypeCodec:
     try:
         return _cached_codec(annotation)
     except TypeError:  # the metadata of Annotated is not hashable
-        return _Builder().build(annotation)
+        return CodecBuilder().build(annotation)
     except RecursionError:
         raise UnsupportedAnnotation(f"Type {annotation} not supported: only a class can contain itself") from None
 
 
-class _Builder:
+class CodecBuilder:
     """Builds one codec with all its parts. Classes may refer to themselves."""
 
     def __init__(self) -> None:
@@ -99,7 +105,7 @@ class _Builder:
         plain = unwrapped(annotation)
         origin, arguments = get_origin(plain), get_args(plain)
         if plain is Any or plain is object or plain is types.NoneType:
-            return _ANYTHING
+            return ANYTHING
         if isinstance(plain, collections.abc.Hashable) and plain in _SINGLE_VALUES:
             return _SINGLE_VALUES[plain]
         if is_union(plain):
@@ -114,8 +120,8 @@ class _Builder:
 
     def _union(self, arguments: tuple[Any, ...]) -> TypeCodec:
         members = [self.codec(argument) for argument in arguments if argument is not types.NoneType]
-        if _ANYTHING in members:
-            return _ANYTHING
+        if ANYTHING in members:
+            return ANYTHING
         union = UnionCodec(members)
         self._unions.append((tuple(self._path), union))
         return union
@@ -133,32 +139,46 @@ class _Builder:
             if is_lh_struct(kind):
                 return self._with_fields(plain, _struct_class(kind), {})
             if is_pydantic_model(kind):
-                return self._with_fields(plain, PydanticCodec(kind), {})
+                return self._with_fields(plain, PydanticCodec(kind, definition_of_model(kind)), {})
             if is_named_tuple(kind):
                 return self._named_tuple(kind)
             if not (is_typeddict(kind) or dataclasses.is_dataclass(kind)):
                 raise UnsupportedAnnotation(f"Type {plain} not supported")
-            self._with_fields(plain, _record(kind), _type_arguments(kind, arguments))
+            self._with_fields(plain, _record(kind), type_arguments_of(kind, arguments))
         return self._classes[plain]
 
     def _named_tuple(self, kind: Any) -> TypeCodec:
         """Returns the codec of a NamedTuple, which is represented by an array, as in other JSON libraries."""
         required = len(kind._fields) - len(kind._field_defaults)
-        codec = self._classes[kind] = TupleCodec(lambda values: kind(*values), [], required)
+        codec = self._classes[kind] = TupleCodec(kind, [], required)
         codec.elements += [self._field(name, each) for name, each in row_of(kind).items()]
         return codec
 
     def _with_fields(self, plain: Any, codec: ObjectCodec, type_arguments: dict[Any, Any]) -> TypeCodec:
         """Adds the fields of a class after registering its codec, because fields may refer to the class itself."""
         self._classes[plain] = codec
-        hints = hints_of(codec.kind)
-        for name in _field_names(codec.kind, hints):
-            annotation = _substitute(hints.get(name, Any), type_arguments)
-            if isinstance(codec, (PydanticCodec, StructCodec)):
-                codec.fields[name] = self._field_with_own_rules(name, annotation)
-            else:
-                codec.fields[name] = self._field(name, annotation)
+        for name, annotation in self._field_annotations(codec.kind).items():
+            codec.fields[name] = self._record_field(codec, name, substitute(annotation, type_arguments))
         return codec
+
+    def _field_annotations(self, kind: Any) -> dict[str, Any]:
+        hints = hints_of(kind)
+        return {name: hints.get(name, Any) for name in self._field_names(kind, hints)}
+
+    @staticmethod
+    def _field_names(kind: Any, hints: dict[str, Any]) -> list[str]:
+        """Returns the names of the fields that are converted, in order."""
+        if is_lh_struct(kind):
+            return [field.python_name for field in fields_of(kind)]
+        if is_pydantic_model(kind):
+            return list(kind.model_fields)
+        if is_typeddict(kind):
+            return list(hints)
+        return [field.name for field in dataclasses.fields(kind)]
+
+    def _record_field(self, codec: ObjectCodec, name: str, annotation: Any) -> TypeCodec:
+        has_own_rules = isinstance(codec, (PydanticCodec, StructCodec))
+        return self._field_with_own_rules(name, annotation) if has_own_rules else self._field(name, annotation)
 
     def _field(self, name: str, annotation: Any) -> TypeCodec:
         self._path.append(name)
@@ -175,7 +195,7 @@ class _Builder:
         try:
             return self._field(name, annotation)
         except UnsupportedAnnotation:
-            return _ANYTHING
+            return ANYTHING
         finally:
             del self._unions[count:]
 
@@ -191,28 +211,17 @@ def _literal(values: tuple[Any, ...]) -> TypeCodec:
     return codecs[0] if len(codecs) == 1 else UnionCodec(codecs)
 
 
-def _field_names(kind: Any, hints: dict[str, Any]) -> list[str]:
-    """Returns the names of the fields that are converted, in order."""
-    if is_lh_struct(kind):
-        return [field.python_name for field in fields_of(kind)]
-    if is_pydantic_model(kind):
-        return list(kind.model_fields)
-    if is_typeddict(kind):
-        return list(hints)
-    return [field.name for field in dataclasses.fields(kind)]
-
-
-def _type_arguments(kind: Any, arguments: tuple[Any, ...]) -> dict[Any, Any]:
+def type_arguments_of(kind: Any, arguments: tuple[Any, ...]) -> dict[Any, Any]:
     """Returns the types that replace the type variables of a generic class and its bases."""
     known = dict(zip(getattr(kind, "__parameters__", ()), arguments, strict=False))
     for base in getattr(kind, "__orig_bases__", ()):
-        base_arguments = tuple(_substitute(argument, known) for argument in get_args(base))
+        base_arguments = tuple(substitute(argument, known) for argument in get_args(base))
         if get_origin(base) not in (None, typing.Generic):
-            known = _type_arguments(get_origin(base), base_arguments) | known
+            known = type_arguments_of(get_origin(base), base_arguments) | known
     return known
 
 
-def _substitute(annotation: Any, known: dict[Any, Any]) -> Any:
+def substitute(annotation: Any, known: dict[Any, Any]) -> Any:
     """Returns the annotation with its type variables replaced."""
     if isinstance(annotation, TypeVar):
         return known.get(annotation, annotation)

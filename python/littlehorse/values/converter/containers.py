@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable
 from typing import Any
 
 from littlehorse.model.common_enums_pb2 import VariableType
@@ -24,7 +23,7 @@ _READ_AS_JSON = (VariableType.INT, VariableType.DOUBLE, VariableType.BOOL)
 class ListCodec(TypeCodec):
     """Any number of elements of one type: `list[T]`, `set[T]`, `tuple[T, ...]`."""
 
-    def __init__(self, element: TypeCodec, make: Callable[[Iterable[Any]], Any]) -> None:
+    def __init__(self, element: TypeCodec, make: type) -> None:
         self.element = element
         self.changes_data = element.changes_data or make is not list
         self.make = make
@@ -46,16 +45,26 @@ class ListCodec(TypeCodec):
     def matches(self, data: Any) -> bool:
         return isinstance(data, list)
 
+    def classes(self) -> tuple[type, ...]:
+        return (self.make,)
+
+    def parts(self) -> list[TypeCodec]:
+        return [self.element]
+
 
 class TupleCodec(TypeCodec):
     """A fixed number of elements with individual types: `tuple[A, B]` and NamedTuples, whose fields may change."""
 
     definition = TypeDefinition(primitive_type=VariableType.JSON_ARR)
 
-    def __init__(self, make: Callable[[list[Any]], Any], elements: list[TypeCodec], required: int) -> None:
+    def __init__(self, kind: type, elements: list[TypeCodec], required: int) -> None:
         self.elements = elements
-        self.make = make
+        self.kind = kind
         self._required = required
+
+    def make(self, items: list[Any]) -> Any:
+        """Returns the tuple with these items."""
+        return tuple(items) if self.kind is tuple else self.kind(*items)
 
     def from_json(self, data: Any) -> Any:
         if not isinstance(data, list):
@@ -66,6 +75,12 @@ class TupleCodec(TypeCodec):
 
     def matches(self, data: Any) -> bool:
         return isinstance(data, list)
+
+    def classes(self) -> tuple[type, ...]:
+        return (self.kind,)
+
+    def parts(self) -> list[TypeCodec]:
+        return self.elements
 
 
 class DictCodec(TypeCodec):
@@ -92,9 +107,10 @@ class DictCodec(TypeCodec):
     def from_json(self, data: Any) -> Any:
         if not self.changes_data or not isinstance(data, dict):
             return data
-        return {self._key_from_json(key): item_from_json(self.value, item, key) for key, item in data.items()}
+        return {self.key_from_json(key): item_from_json(self.value, item, key) for key, item in data.items()}
 
-    def _key_from_json(self, key: Any) -> Any:
+    def key_from_json(self, key: Any) -> Any:
+        """Converts a key of a JSON object. Raises ValueMismatch."""
         if self._key_is_text or not isinstance(key, str):
             return item_from_json(self.key, key, key)
         try:
@@ -104,3 +120,9 @@ class DictCodec(TypeCodec):
 
     def matches(self, data: Any) -> bool:
         return isinstance(data, dict)
+
+    def classes(self) -> tuple[type, ...]:
+        return (dict,)
+
+    def parts(self) -> list[TypeCodec]:
+        return [self.key, self.value]

@@ -21,7 +21,7 @@ from littlehorse.values.converter.codec import (
     ValueMismatch,
     item_from_json,
 )
-from littlehorse.values.converter.reflection import aliases_in
+from littlehorse.values.converter.reflection import aliases_in, is_typeddict
 
 
 class ObjectCodec(TypeCodec):
@@ -54,6 +54,12 @@ class ObjectCodec(TypeCodec):
                 if isinstance(codec, ChoiceCodec) and name in data
             )
         )
+
+    def classes(self) -> tuple[type, ...]:
+        return (dict if is_typeddict(self.kind) else self.kind,)
+
+    def parts(self) -> list[TypeCodec]:
+        return list(self.fields.values())
 
     def distance(self, data: dict[str, Any]) -> tuple[int, int]:
         """Returns the numbers of unknown and of missing fields. A union chooses the member with the smallest."""
@@ -110,16 +116,12 @@ class StructCodec(RecordCodec):
 class PydanticCodec(ObjectCodec):
     """A pydantic model. Pydantic itself reads and writes it, by the names of the fields."""
 
-    def __init__(self, kind: Any) -> None:
+    def __init__(self, kind: Any, definition: TypeDefinition) -> None:
         super().__init__(kind)
+        self.definition = definition
         self._read = kind.model_validate_json
         self.required = frozenset(name for name, field in kind.model_fields.items() if field.is_required())
         self.aliases = {alias: name for name, field in kind.model_fields.items() for alias in aliases_in(field)}
-        schema = _checked_schema(kind)
-        if schema.get("type") == "array":  # a RootModel
-            self.definition = TypeDefinition(primitive_type=VariableType.JSON_ARR)
-        elif schema.get("type", "object") != "object":
-            raise UnsupportedAnnotation(f"Type {kind} not supported: it is neither an object nor a list")
 
     def read(self, value: VariableValue) -> Any:
         text = value.json_obj
@@ -133,15 +135,23 @@ class PydanticCodec(ObjectCodec):
             # Parsed as JSON, because strict models accept text as dates in JSON only.
             return self._read(text or json.dumps(data), by_alias=True, by_name=True)
         except (TypeError, ValueError) as error:
-            raise ValueMismatch(f"not a valid {self.kind.__qualname__}: {_invalid_fields(error)}") from error
+            raise ValueMismatch(f"not a valid {self.kind.__qualname__}: {invalid_fields(error)}") from error
 
 
-def _invalid_fields(error: Exception) -> str:
+def invalid_fields(error: Exception) -> str:
     """Returns the fields of a ValidationError with their problems, without its values and links."""
     errors = getattr(error, "errors", None)
     if not callable(errors):
         return str(error)
     return "; ".join(": ".join(filter(None, [".".join(map(str, each["loc"])), each["msg"]])) for each in errors())
+
+
+def definition_of_model(kind: Any) -> TypeDefinition:
+    """Returns the type of a model in the contract. Raises UnsupportedAnnotation unless its JSON has all of it."""
+    written_as = _checked_schema(kind).get("type", "object")
+    if written_as not in ("array", "object"):  # a RootModel
+        raise UnsupportedAnnotation(f"Type {kind} not supported: it is neither an object nor a list")
+    return TypeDefinition(primitive_type=VariableType.JSON_ARR if written_as == "array" else VariableType.JSON_OBJ)
 
 
 def _checked_schema(kind: Any) -> dict[str, Any]:

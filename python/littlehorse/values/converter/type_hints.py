@@ -18,7 +18,7 @@ from littlehorse.lh_struct import is_lh_struct
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.type_definition_pb2 import Array, Map, TypeDefinition, VariableValue
 from littlehorse.utils import extract_value, to_variable_type, to_variable_value, unwrap_annotation
-from littlehorse.values.converter import UnsupportedAnnotation, ValueMismatch, codec_for, json_text
+from littlehorse.values.converter import TypeCodec, UnsupportedAnnotation, ValueMismatch, codec_for, json_text
 from littlehorse.values.converter.json_values import TEXT_WRITERS, UnsupportedJson, is_pydantic_model
 from littlehorse.values.converter.unions import WRAPPER, UnionCodec
 
@@ -166,8 +166,8 @@ def from_typed_value(value: VariableValue, annotation: Any) -> Any:
     return value_reader(annotation)(value)
 
 
-def value_reader(annotation: Any) -> Callable[[VariableValue], Any]:
-    """Returns a fast version of `from_typed_value` for one annotation."""
+def value_reader(annotation: Any, codec: TypeCodec | None = None) -> Callable[[VariableValue], Any]:
+    """Returns a fast version of `from_typed_value` for one annotation, whose codec the caller may have."""
     plain = unwrap_annotation(annotation)
     field = _FIELDS_OF_PLAIN_TYPES.get(plain) if isinstance(plain, type) else None
     if field is not None:
@@ -180,18 +180,23 @@ def value_reader(annotation: Any) -> Callable[[VariableValue], Any]:
 
         return read_plain
     try:
-        codec = codec_for(annotation)
+        known = codec or codec_for(annotation)
     except UnsupportedAnnotation:  # registered by another program: the value determines its type
         return extract_value
 
     def read(value: VariableValue) -> Any:
         try:
-            return codec.read(value)
+            return known.read(value)
         except ValueMismatch as mismatch:
-            name = getattr(plain, "__qualname__", annotation)
-            raise SerdeException(f"Error when deserializing a value of {name}: {_quote(mismatch)}") from mismatch
+            raise unreadable_value(annotation, mismatch) from mismatch
 
     return read
+
+
+def unreadable_value(annotation: Any, mismatch: ValueMismatch) -> SerdeException:
+    """Returns the error for a value that does not fit its annotation."""
+    name = getattr(unwrap_annotation(annotation), "__qualname__", annotation)
+    return SerdeException(f"Error when deserializing a value of {name}: {_quote(mismatch)}")
 
 
 def _quote(value: Any) -> str:

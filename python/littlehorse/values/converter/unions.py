@@ -70,6 +70,12 @@ class UnionCodec(TypeCodec):
     def matches(self, data: Any) -> bool:
         return any(member.matches(data) for member in self.members)
 
+    def classes(self) -> tuple[type, ...]:
+        return tuple(cls for member in self.members for cls in member.classes())
+
+    def parts(self) -> list[TypeCodec]:
+        return self.members
+
 
 def _shared_type(members: list[TypeCodec]) -> TypeDefinition | None:
     """Returns the type of the contract that all members share."""

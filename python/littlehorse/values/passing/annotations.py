@@ -26,6 +26,7 @@ from littlehorse.values.converter.reflection import (
     row_of,
     unqualified,
 )
+from littlehorse.values.notes.annotations import AnyArgument
 from littlehorse.values.passing.conditions import storable_bounds
 from littlehorse.values.passing.types import (
     ANY,
@@ -79,6 +80,25 @@ def type_of(annotation: Any, enclosing: tuple[type, ...] = ()) -> Type:
     if annotation is None or (isinstance(annotation, type) and origin is None):
         return _SINGLE.get(annotation) or _of_class(annotation, enclosing)
     raise UnsupportedAnnotation(f"a workflow cannot store values of the type {annotation}")
+
+
+def has_plain_type(annotation: Any) -> bool:
+    """Returns whether `type_of` knows an annotation. Only a worker can read the values of any other one."""
+    try:
+        type_of(annotation)
+    except UnsupportedAnnotation:
+        return False
+    return True
+
+
+def is_optional(annotation: Any) -> bool:
+    """Returns whether an annotation tells None apart from an omitted value."""
+    if has_plain_type(annotation):
+        return type_of(annotation).is_optional
+    plain = unqualified(annotation)
+    if get_origin(plain) is typing.Annotated or is_alias(plain):
+        return is_optional(plain.__value__ if is_alias(plain) else plain.__origin__)
+    return plain is AnyArgument or (is_union(plain) and types.NoneType in get_args(plain))
 
 
 def _union(members: list[Type]) -> Type:

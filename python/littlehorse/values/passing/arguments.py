@@ -1,4 +1,4 @@
-"""Gives a direct call the arguments and the result that a run gives it: copies, in the annotated classes."""
+"""Converts a value to its annotated classes, such as an `int` to a `Decimal`, where the contract needs that."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import contextlib
 import copy
 import dataclasses
 from collections.abc import Mapping
-from enum import Enum, auto
+from enum import Enum
 from functools import partial
 from inspect import Signature
 from typing import Any
@@ -19,55 +19,34 @@ from littlehorse.values.converter.json_values import is_record
 from littlehorse.values.converter.records import RecordCodec
 from littlehorse.values.converter.reflection import is_typeddict
 from littlehorse.values.converter.unions import UnionCodec
+from littlehorse.values.notes.annotations import full_codec_for
 
 _JSON_CLASSES = (bool, int, float, str, list, dict)
 _COLLECTIONS = (list, tuple, set, frozenset)
 
 
-class Floats(Enum):
-    """The places with the annotation `float` in which an `int` becomes one."""
-
-    NOWHERE = auto()
-    """The result of a workflow has no declared type."""
-    OUTSIDE_JSON = auto()
-    """The server converts values of the type DOUBLE, also in native arrays and maps."""
-    EVERYWHERE = auto()
-    """A worker also converts the fields and items of its JSON arguments."""
-
-
-def with_received_arguments(call: partial[Any], signature: Signature, floats: Floats) -> partial[Any]:
-    """Returns a call with its arguments and defaults as the function receives them. Raises TypeError as the call."""
-    bound = signature.bind(*call.args, **call.keywords)
-    bound.apply_defaults()
-    for name, value in bound.arguments.items():
-        parameter = signature.parameters[name]
-        if parameter.kind not in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD):
-            bound.arguments[name] = received(value, parameter.annotation, floats)
-    return partial(call.func, *bound.args, **bound.kwargs)
-
-
-def received(value: Any, annotation: Any, floats: Floats) -> Any:
+def received(value: Any, annotation: Any) -> Any:
     """Returns a value as another program receives it. What no run could pass, such as a mock, stays as it is."""
     try:
-        codec = codec_for(Any if annotation in (Signature.empty, None) else annotation)
+        codec = full_codec_for(Any if annotation in (Signature.empty, None) else annotation)
     except UnsupportedAnnotation:
         return value
-    return _received(value, codec, floats, is_native=True)
+    return _received(value, codec, is_native=True)
 
 
-def _received(value: Any, codec: TypeCodec, floats: Floats, is_native: bool) -> Any:
+def _received(value: Any, codec: TypeCodec, is_native: bool) -> Any:
     if codec.definition.HasField("primitive_type"):
         is_native = is_native and codec.definition.primitive_type not in (VariableType.JSON_OBJ, VariableType.JSON_ARR)
-    part = partial(_received, floats=floats, is_native=is_native)
+    part = partial(_received, is_native=is_native)
     if isinstance(value, Enum) and isinstance(codec, JsonCodec) and isinstance(value, codec.kinds):
         return part(value.value, codec)
     if isinstance(value, int) and is_native:
-        if codec.definition.primitive_type == VariableType.DOUBLE and floats is not Floats.NOWHERE:
+        if codec.definition.primitive_type == VariableType.DOUBLE:
             return float(value)
         if isinstance(codec, JsonCodec) and {int, float} & set(codec.kinds):
             return int(value)
     if isinstance(codec, FloatCodec):
-        return codec.from_json(value) if floats is Floats.EVERYWHERE else value
+        return value
     if isinstance(codec, ListCodec) and isinstance(value, _COLLECTIONS):
         items = [part(item, codec.element) for item in value]
         with contextlib.suppress(TypeError):  # a converted record in a set may have no hash

@@ -101,16 +101,15 @@ class _Conditions:
 
     def _annotated(self, plain: Any, metadata: list[Any]) -> Check:
         inner = self._of(plain)
-        own = [it for it in metadata if type(it).__module__ == "annotated_types" or type(it).__name__ in _OF_PYDANTIC]
+        own = list(filter(_is_condition, metadata))
         if not own or any(type(it).__name__ in _CONVERTING for it in metadata):
             return inner
         if importlib.util.find_spec("pydantic") is None:  # `annotated_types` works without it, for the server's check
             return inner
-        from pydantic import TypeAdapter, ValidationError
+        from pydantic import ValidationError
 
         self.names |= {type(it).__name__ for it in own}
-        row: Any = types.GenericAlias(tuple, typing.Annotated[(plain, *own)])  # a record would refuse the `config`
-        adapter = functools.cache(lambda: TypeAdapter[Any](row, config={"arbitrary_types_allowed": True}))
+        adapter = functools.cache(lambda: _adapter_of_row(plain, own))
 
         def check(value: Any) -> None:
             inner(value)
@@ -123,6 +122,23 @@ class _Conditions:
                 raise ValueMismatch(f"its check has raised {error!r}") from error
 
         return check
+
+
+def _is_condition(metadata: Any) -> bool:
+    cls = type(metadata)
+    if cls.__name__ == "_PydanticGeneralMetadata" and vars(metadata).keys() == {"union_mode"}:
+        return False
+    return cls.__module__ == "annotated_types" or cls.__name__ in _OF_PYDANTIC
+
+
+def _adapter_of_row(plain: Any, conditions: list[Any]) -> Any:
+    """Returns the adapter for a tuple with one such value, because a record itself would refuse the `config`."""
+    from pydantic import TypeAdapter
+
+    row: Any = types.GenericAlias(tuple, typing.Annotated[(plain, *conditions)])
+    adapter = TypeAdapter[Any](row, config={"arbitrary_types_allowed": True})
+    # The annotation may have names that only its own module knows.
+    return adapter if adapter.pydantic_complete else _adapter_of_row(Any, conditions)
 
 
 def _accept(value: Any) -> None:

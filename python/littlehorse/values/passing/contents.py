@@ -1,46 +1,99 @@
-"""Reads the contents of events and the answers of forms, which other programs have written."""
+"""Reads the contents of events, requests, replies and answers, whose senders do not know their types."""
 
 from __future__ import annotations
 
 import dataclasses
 import re
-from datetime import UTC
-from typing import Any
+from dataclasses import replace
+from typing import Any, NamedTuple
 
 from littlehorse.exceptions import SerdeException
-from littlehorse.model.type_definition_pb2 import TypeDefinition
+from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.text.keys import Key, id_of_key, key_text
-from littlehorse.utils import extract_value
-from littlehorse.values.converter import codec_for
-from littlehorse.values.converter.json_values import to_json_value
-from littlehorse.values.converter.type_hints import to_typed_value
+from littlehorse.values.converter import UnsupportedAnnotation
+from littlehorse.values.converter.type_hints import json_value
+from littlehorse.values.notes.annotations import full_codec_for
+from littlehorse.values.notes.format import notes_around_member, notes_of, notes_of_member, with_notes
+from littlehorse.values.notes.messages import data_of_message
+from littlehorse.values.notes.parts import Part
+from littlehorse.values.notes.restoring import Rules, restore
 from littlehorse.values.passing.annotations import class_of, known_fields, type_of
-from littlehorse.values.passing.passage import passed
-from littlehorse.values.passing.types import NUMBERS, Kind, Type
+from littlehorse.values.passing.sending import ARGUMENT_RULES, send_content
+from littlehorse.values.passing.types import ANY, NUMBERS, Kind, Type
+from littlehorse.values.registry.forms import add_state_form
 
 _DEPTH_MAX = 80
 """Maximum number of runs above each other (03/E-1166)."""
 
 
+class NotedContent(NamedTuple):
+    """JSON data with type notes, which can only be applied once its annotation is known."""
+
+    data: Any
+    notes: bytes
+
+
+add_state_form("littlehorse.content", NotedContent, list, NotedContent._make)
+
+
+def content_of(message: VariableValue, member: str | None = None) -> Any:
+    """Returns the JSON data of an event, or a `NotedContent`. Of a request or a reply, only one `member` gets notes."""
+    data = data_of_message(message)
+    notes = notes_of(message)
+    if member is None:
+        return NotedContent(data, notes) if notes else data
+    if notes and isinstance(data, dict) and member in data and (own_notes := notes_of_member(notes, member)):
+        data[member] = NotedContent(data[member], own_notes)
+    return data
+
+
+def message_of(content: Any) -> VariableValue:
+    """Reverses `content_of`, for an event that a run passes on to its continuation."""
+    if type(content) is NotedContent:
+        return with_notes(json_value(content.data), content.notes)
+    for name, member in content.items() if type(content) is dict else ():
+        if type(member) is NotedContent:
+            return with_notes(json_value(content | {name: member.data}), notes_around_member(member.notes, name))
+    return json_value(content)
+
+
 def as_sent(content: Any) -> Any:
-    """Returns the JSON data that a run gets for the content that a client sends. Raises SerdeException."""
-    sent = to_typed_value(content, TypeDefinition())
-    return to_json_value(sent.utc_timestamp.ToDatetime(UTC) if sent.HasField("utc_timestamp") else extract_value(sent))
-
-
-def read_data(data: Any, annotation: Any, what: str) -> Any:
-    """Returns JSON data as a value of the annotated type. Raises SerdeException, whose text begins with `what`."""
-    expected = type_of(annotation)
-    if data is None and not expected.may_be_none:
-        raise SerdeException(f"{what} is empty, but must be {expected}")
+    """Returns what a run gets for the content that a client sends. Raises SerdeException."""
     try:
-        value = None if data is None else codec_for(annotation).from_json(data)
+        return content if type(content) is NotedContent else content_of(send_content(content))
+    except (TypeError, ValueError) as error:
+        raise SerdeException(f"Error when serializing value: {error}") from error
+
+
+def read_data(content: Any, annotation: Any, what: str, rules: Rules = ARGUMENT_RULES) -> Any:
+    """Returns a content as a value of the annotated type. Raises SerdeException, whose text begins with `what`."""
+    data, notes = content if type(content) is NotedContent else (content, b"")
+    expected = _type_of(annotation)
+    name = getattr(annotation, "__name__", annotation) if expected is ANY else expected
+    if data is None and not notes and not _allows_none(annotation, expected):
+        raise SerdeException(f"{what} is empty, but must be {name}")
+    try:
+        codec = full_codec_for(annotation)
+        if notes:
+            value = restore(notes, Part(data, codec), replace(rules, prefers_annotation=True))
+        else:
+            value = None if data is None else codec.from_json(data)
         _require_type(value, expected, "it")
-        # The sender may have called the constructor, too. A default need not have the class that is read back.
-        return passed(value, must_be_equal=False)
     except ValueError as error:
-        reason = str(error).removeprefix(f"not a valid {expected}: ")
-        raise SerdeException(f"{what} is not a valid {expected}: {reason}") from error
+        reason = str(error).removeprefix(f"not a valid {name}: ")
+        raise SerdeException(f"{what} is not a valid {name}: {reason}") from error
+    return value
+
+
+def _type_of(annotation: Any) -> Type:
+    try:
+        return type_of(annotation)
+    except UnsupportedAnnotation:  # its codec is the only check
+        return ANY
+
+
+def _allows_none(annotation: Any, expected: Type) -> bool:
+    return expected.may_be_none and (expected is not ANY or not isinstance(annotation, type))
 
 
 def _require_type(value: Any, expected: Type, place: str) -> None:

@@ -52,7 +52,7 @@ def _omitted(data: dict[str, Any], record: Any) -> Iterator[tuple[str, Any]]:
     """Yields the fields that a factory has filled, with the result of another call."""
     if is_pydantic_model(type(record)):
         for name, field in type(record).model_fields.items():
-            if field.default_factory and name not in record.model_fields_set:
+            if field.default_factory and name not in record.model_fields_set and name not in data:
                 yield name, field.get_default(call_default_factory=True, validated_data=vars(record))
         return
     for each in dataclasses.fields(record):

@@ -11,11 +11,10 @@ from inspect import Parameter, Signature
 from typing import Any, get_args
 
 from littlehorse.lh_struct import fields_of, get_struct_def_name, is_lh_struct
-from littlehorse.values.converter import codec_for
 from littlehorse.values.converter.json_schema import AS_SENT, FORMAT_BOUNDS, WRAPPED, Schema
 from littlehorse.values.converter.reflection import members_of
-from littlehorse.values.converter.unions import UnionCodec
-from littlehorse.values.passing.passage import is_checked
+from littlehorse.values.notes.annotations import full_codec_for, is_passable
+from littlehorse.values.passing.sending import is_wrapped
 from littlehorse.values.passing.unions import unions_in
 from littlehorse.values.schemas.builder import SchemaBuilder
 
@@ -92,8 +91,8 @@ def attributes_of_structs(annotation: Any) -> dict[str, dict[str, str]]:
 
 
 def _wrapping(annotation: Any) -> Schema:
-    codec = codec_for(annotation) if is_checked(annotation) else None
-    return {WRAPPED: True} if isinstance(codec, UnionCodec) and not codec.stands_alone else {}
+    is_known = is_passable(annotation) and annotation is not Signature.empty
+    return {WRAPPED: True} if is_known and is_wrapped(full_codec_for(annotation)) else {}
 
 
 def resolved(schema: Schema, root: Schema) -> Schema:

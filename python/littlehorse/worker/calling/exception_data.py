@@ -8,6 +8,8 @@ A *part* is a JSON scalar or a list that begins with a tag:
 | `[tag, *parts]` | a container of `CONTAINERS`; a dict has keys and values in turn |
 | `["enum", class, name, value, text]` | a member of an enumeration |
 | `["object", class, attributes]` | a record or any other object; a renamed field is there under each name |
+| `["registered", name, data, details]` | a value of a registered type |
+| `["self"]` | the exception that has the part |
 | `["content", message]` | a `VariableValue` |
 | `["error", classes, text, data]` | an exception; see `_Writer.data` |
 | `["missing"]` | something that is no data, or does not fit |
@@ -24,7 +26,6 @@ import itertools
 import json
 import math
 import pathlib
-import sys
 import types
 from collections.abc import Callable, Collection, Iterable
 from decimal import Decimal
@@ -35,16 +36,28 @@ from zoneinfo import ZoneInfo
 
 from google.protobuf.json_format import MessageToDict
 
-from littlehorse.definitions.spec_extensions import class_name, class_names, other_class_names, stable_module_name
+from littlehorse.definitions.spec_extensions import class_name, class_names, other_class_names
 from littlehorse.model import VariableValue
+from littlehorse.text.class_names import is_installed
 from littlehorse.utils import sendable
+from littlehorse.values.compiled.checks import is_plain_json
 from littlehorse.values.converter.codec_builder import aliases_of
+from littlehorse.values.registry import form_of
+from littlehorse.worker.calling.exception_libraries import library_attributes
 from littlehorse.worker.reports import truncate_text
 
 RECEIVED = "_lh_received"
 """Attribute of what a run has rebuilt without its class: the JSON text of what it passes on about it."""
 
 MISSING = ["missing"]
+
+SELF = ["self"]
+
+_ABSENT = object()
+"""Stands for a property that raises AttributeError, as it then does in the workflow."""
+
+_VALIDATION_ERRORS_MAX = 20
+"""Number of the errors of a ValidationError that are sent if not all of them fit."""
 
 _WITHHELD = len
 """Stands for a value that stays in the task. Like any function, it is missing."""
@@ -120,12 +133,6 @@ def former_names(cls: type) -> dict[str, str]:
     return {old: name for name, each in aliases.items() for old in each if old not in aliases}
 
 
-def is_installed(cls: type) -> bool:
-    """Returns whether a class belongs to Python or to a library, rather than to the project."""
-    file = getattr(sys.modules.get(cls.__module__), "__file__", None) or ""
-    return cls.__module__.partition(".")[0] in sys.stdlib_module_names or "-packages" in file
-
-
 def attributes_of(cls: type) -> set[str]:
     """Returns the fields of a class, and the attributes that its methods assign."""
     found = {*getattr(cls, "__pydantic_fields__", ()), *getattr(cls, "_fields", ())}
@@ -135,14 +142,6 @@ def attributes_of(cls: type) -> set[str]:
         step for each in filter(inspect.isfunction, methods) for step in dis.get_instructions(inspect.unwrap(each))
     )
     return found | {step.argval for step in steps if step.opname == "STORE_ATTR"}
-
-
-def loaded_class(name: str) -> Any:
-    """Returns the class that this process has under a name; None if there is none. Nothing is imported."""
-    module, _, last = name.rpartition(".")
-    similar = (key for key in list(sys.modules) if key.rpartition(".")[2] in (module.rpartition(".")[2], "__main__"))
-    found = (vars(sys.modules[key]).get(last) for key in similar if stable_module_name(key) == module)
-    return next((each for each in found if isinstance(each, type)), None)
 
 
 def _attributes(value: Any) -> dict[str, Any]:
@@ -167,12 +166,14 @@ def _public(attributes: dict[str, Any]) -> dict[str, Any]:
 
 
 def _member(error: BaseException, cls: type, name: str) -> Any:
-    """Returns a constant or a property of the project's exception; `_WITHHELD` for anything else."""
+    """Returns a constant or a property of an exception; `_WITHHELD` for anything else."""
     member = vars(cls)[name]
     if not hasattr(member, "__get__"):
         return member
     try:
-        return getattr(error, name) if isinstance(member, property) and not is_installed(cls) else _WITHHELD
+        return getattr(error, name) if isinstance(member, property) else _WITHHELD
+    except AttributeError:
+        return _ABSENT
     except Exception:  # reading it fails in the workflow too
         return _WITHHELD
 
@@ -183,6 +184,8 @@ class _Writer:
     def __init__(self, bytes_max: int, has_causes: bool) -> None:
         self._remaining, self._has_causes = bytes_max, has_causes
         self._around: list[int] = []
+        self._errors: list[BaseException] = []
+        """The exceptions that are being written, the innermost last."""
 
     def data(self, error: BaseException, sent: Collection[str] = ()) -> dict[str, Any]:
         """Returns the parts of an exception, apart from the attributes that are `sent` otherwise.
@@ -191,6 +194,13 @@ class _Writer:
         `members` are those of each class, for a workflow that lacks it. The class "" has the properties that may need
         a private attribute.
         """
+        self._errors.append(error)
+        try:
+            return self._data(error, sent)
+        finally:
+            self._errors.pop()
+
+    def _data(self, error: BaseException, sent: Collection[str]) -> dict[str, Any]:
         own, received = _public(_attributes(error)), vars(error).get(RECEIVED)
         skipped = {*sent, *(vars(type(error)) if received else ())}
         is_text = list(map(type, error.args)) == [str] and error.args[0] == text_of(error) != ""
@@ -202,8 +212,7 @@ class _Writer:
             own.pop("obj", None)
         attributes |= {name: it for name, it in own.items() if name not in skipped and not name.startswith("_lh_")}
         if type(error).__module__.startswith("pydantic_core") and not received and hasattr(error, "errors"):
-            found = [(it["type"], it["msg"], it["loc"], it["input"], it.get("ctx")) for it in error.errors()]
-            attributes = {"__errors__": (getattr(error, "title", ""), *found)}
+            attributes = {"__errors__": self._validation_errors(error)}
         context = None if error.__context__ is error.__cause__ else error.__context__
         links = {"__cause__": error.__cause__, "__context__": context}
         attributes |= {name: link for name, link in links.items() if link is not None and self._has_causes}
@@ -211,6 +220,20 @@ class _Writer:
         parts = self._spend(dict.fromkeys(("members", "attributes")))
         parts |= {"members": members, "attributes": self._fields(attributes)}
         return {key: part for key, part in parts.items() if part}
+
+    def _validation_errors(self, error: Any) -> tuple[Any, ...]:
+        """Returns the title and the errors of a ValidationError; if too large, the first ones without inputs."""
+        found = [(it["type"], it["msg"], it["loc"], it["input"], it.get("ctx")) for it in error.errors()]
+        title = getattr(error, "title", "")
+        remaining = self._remaining
+        try:
+            self._part((title, *found))
+        except Exception:  # it is too large, or the class of an input computes what is read here
+            found = [
+                (kind, text, place, None, context) for kind, text, place, _, context in found[:_VALIDATION_ERRORS_MAX]
+            ]
+        self._remaining = remaining
+        return title, *found
 
     def _members(self, error: BaseException, own: dict[str, Any]) -> dict[str, Any]:
         found: dict[str, Any] = {}
@@ -220,7 +243,9 @@ class _Writer:
             names = [it for it in vars(cls) if it not in seen and (it == "__repr__" or not it.startswith("_"))]
             seen.update(names)
             values = {it: text_of(error, repr) if it == "__repr__" else _member(error, cls, it) for it in names}
-            computed = [it for it in names if has_private and isinstance(vars(cls)[it], property)]
+            values = {name: value for name, value in values.items() if value is not _ABSENT}
+            may_lack_parts = has_private or (is_installed(cls) and not is_plain_json(own))
+            computed = [it for it in values if may_lack_parts and isinstance(vars(cls)[it], property)]
             found.setdefault("", {}).update(self._fields({name: values.pop(name) for name in computed}))
             found[self._spend(class_name(cls))] = self._fields(values)
         return {owner: members for owner, members in found.items() if members}
@@ -247,6 +272,8 @@ class _Writer:
         is_number = (cls is int and value.bit_length() < 64) or (cls is float and math.isfinite(value))
         if value is None or cls is bool or is_number or (cls is str and sendable(value) == value):
             return self._spend(value)
+        if value is self._errors[-1]:
+            return self._spend(SELF)
         if id(value) in self._around or len(self._around) >= _DEPTH_MAX:
             return self._spend(MISSING)
         self._around.append(id(value))
@@ -273,24 +300,26 @@ class _Writer:
             if isinstance(value, base):
                 items: Iterable[Any] = itertools.chain.from_iterable(value.items()) if tag == "dict" else value
                 return [self._spend(tag), *map(self._part, items)]
+        form = None if is_record(cls) else form_of(cls)
+        if form is not None and form.is_passed and not form.name.startswith("pydantic"):  # a URL may have a password
+            data = self._part(form.to_data(value))
+            head = self._spend(["registered", form.name])
+            return data if form.from_data is None else [*head, data, self._part(form.details(value))]
         if callable(value) or isinstance(value, types.ModuleType):
             return self._spend(MISSING)
-        return [*self._spend(["object", class_name(cls)]), self._fields(_sent_attributes(value))]
+        attributes = _sent_attributes(value, text_of(self._errors[0]))
+        return [*self._spend(["object", class_name(cls)]), self._fields(attributes)]
 
 
-def _sent_attributes(value: Any) -> dict[str, Any]:
-    """Returns the attributes of an object, as far as they may leave the task.
-
-    An object of a library may hold credentials, as a request does, so it gives only its numbers, flags and enums.
-    """
+def _sent_attributes(value: Any, error_text: str) -> dict[str, Any]:
+    """Returns the attributes of an object, as far as they may leave the task."""
     cls = type(value)
     if is_record(cls) and isinstance(value, tuple):
         return dict(zip(cls._fields, value, strict=True))
     if is_record(cls) or not is_installed(cls):
         found = _public(_attributes(value))
         return found | {old: found[name] for old, name in former_names(cls).items() if name in found}
-    simple = (int, float, enum.Enum, type(None))
-    return {name: it for name, it in _attributes(value).items() if not name.startswith("_") and isinstance(it, simple)}
+    return library_attributes(value, _attributes(value), error_text)
 
 
 def exception_data(error: BaseException, sent: Collection[str], bytes_max: int, has_causes: bool) -> dict[str, Any]:

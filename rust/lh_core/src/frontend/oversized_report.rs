@@ -172,7 +172,8 @@ impl ReportTruncator {
                 (OUTPUT, _) => fail_attempt(&mut report, length),
                 (LOG_OUTPUT, LongFieldContent::Message(log)) => {
                     let text = log.text(STR).unwrap_or_else(|| format!("[A log of {length} bytes was left out.]"));
-                    report.log_output = Some(pb::VariableValue { value: Some(Value::Str(text)) });
+                    report.log_output =
+                        Some(pb::VariableValue { value: Some(Value::Str(text)), type_notes: Vec::new() });
                 }
                 (ERROR, LongFieldContent::Message(inner)) => {
                     let mut error: pb::LhTaskError = inner.decode()?;
@@ -230,7 +231,7 @@ fn fail_attempt(report: &mut pb::ReportTaskRun, bytes: usize) {
     error.set_type(pb::LhErrorType::TaskError);
     report.set_status(TaskStatus::TaskOutputSerdeError);
     report.result = Some(Sent::Error(error));
-    report.log_output = Some(pb::VariableValue { value: Some(Value::Str(message)) });
+    report.log_output = Some(pb::VariableValue { value: Some(Value::Str(message)), type_notes: Vec::new() });
 }
 
 #[cfg(test)]
@@ -239,7 +240,7 @@ mod tests {
     use super::*;
 
     fn text(length: usize) -> pb::VariableValue {
-        pb::VariableValue { value: Some(Value::Str("é".repeat(length / 2))) }
+        pb::VariableValue { value: Some(Value::Str("é".repeat(length / 2))), type_notes: Vec::new() }
     }
 
     fn report(status: TaskStatus, result: Sent) -> pb::ReportTaskRun {

@@ -184,12 +184,12 @@ fn assigned(source: Source) -> VariableAssignment {
 }
 
 fn integer(value: i64) -> VariableValue {
-    VariableValue { value: Some(Value::Int(value)) }
+    VariableValue { value: Some(Value::Int(value)), type_notes: Vec::new() }
 }
 
 /// Returns a STR value.
 pub fn text(value: String) -> VariableValue {
-    VariableValue { value: Some(Value::Str(value)) }
+    VariableValue { value: Some(Value::Str(value)), type_notes: Vec::new() }
 }
 
 fn task_node(task_def: &str, timeout_s: i32) -> TaskNode {

@@ -14,7 +14,7 @@ pub fn put_external_event_def(
     definitions: &dyn DefinitionLookup,
     now_ms: i64,
 ) -> Result<pb::ExternalEventDef, Rejection> {
-    name::require("PutExternalEventDefRequest", &request.name)?;
+    name::require_event("PutExternalEventDefRequest", &request.name)?;
     let mut type_information = request.content_type;
     if let Some(content) = &mut type_information {
         types::normalize_return_type(content, definitions)

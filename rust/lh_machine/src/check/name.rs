@@ -38,6 +38,12 @@ pub(super) fn require(request: &str, name: &str) -> Result<(), Rejection> {
     Err(Rejection::invalid(format!("{request} is invalid: name '{name}' must be a valid hostname")))
 }
 
+/// Like [`require`], but the name of an event may also have inner dots and underscores, as those of webhooks do
+/// (02/E-2240).
+pub(super) fn require_event(request: &str, name: &str) -> Result<(), Rejection> {
+    if is_name(&name.replace(['.', '_'], "-")) { Ok(()) } else { require(request, name) }
+}
+
 /// Returns whether only the engine may throw this failure name (N-5).
 pub(super) fn is_reserved_failure(name: &str) -> bool {
     RESERVED_FAILURES.contains(&name)

@@ -64,7 +64,8 @@ impl CommandBehavior for internal::ClaimTask {
                 claimed = claim(&mut run, &entry, sequence, stamp.now_ms, self);
             }
             if let Some(task) = &mut claimed {
-                if self.takes_preview && entry.reminder.is_none() {
+                let would_misread = !fit.reads_type_notes && run::activation::request::requires_type_notes(&run);
+                if self.takes_preview && entry.reminder.is_none() && !would_misread {
                     let at = task_run_ref(&entry).node_run;
                     let preview =
                         run::activation::early::preview(&run, at, &self.client_id, stamp.now_ms, &state.definitions);
@@ -125,22 +126,25 @@ fn move_to_workflow_queue(run: &mut Run, (sequence, entry): (u64, &internal::Que
     }
 }
 
-/// Appends the attempt to a side queue if the poll declines its version (04/E-1301). Returns whether it did.
+/// Appends the attempt to a side queue if the poll declines its version, or would misread its values (04/E-1301,
+/// E-2206). Returns whether it did.
 fn move_aside(
     run: &mut Run,
     (sequence, entry): (u64, &internal::QueueEntry),
     fit: &WorkerFit,
     (state, stamp, effects): (&mut State, &Stamp, &mut Effects),
 ) -> bool {
-    if fit.declined.is_empty() || entry.is_void {
+    let at = task_run_ref(entry);
+    let unread_notes = misfits::unread_type_notes(run, at, fit);
+    if fit.declined.is_empty() && unread_notes.is_none() || entry.is_void {
         return false;
     }
-    let at = task_run_ref(entry);
     let Some((task_run, task_state)) = run.task_mut(at).filter(|(_, it)| it.queue_sequence == sequence) else {
         return false;
     };
     let key = misfits::key_of(task_run);
-    let Some(misfit) = fit.declined.iter().find(|misfit| misfit.key == key) else { return false };
+    let declined = fit.declined.iter().find(|misfit| misfit.key == key);
+    let Some(misfit) = unread_notes.as_ref().or(declined) else { return false };
     if task_state.has_workflow_queue {
         return false;
     }

@@ -17,7 +17,7 @@ use crate::{
     read::public_wf_run,
     run::{
         NodeRunRef, Run,
-        activation::{self, cancelled_children, rescue::ChildRescue},
+        activation::{self, cancelled_children, rescue::ChildRescue, supplied_result},
         advance, edge, halt, handler, history, is_terminal, milliseconds,
         related_runs::RelatedRuns,
     },
@@ -61,19 +61,25 @@ fn rescue_all(
 ) -> Result<Reply, Rejection> {
     let run = stop_wf_run::take_to_continue(state, tenant, request.wf_run_id.as_ref(), request.thread_run_number)?;
     let (id, skip_current_node) = (run.id(), request.skip_current_node);
-    let uses_latest = request.uses_latest && MachineVersion::from_stamp(stamp).has_repair_choices();
+    let version = MachineVersion::from_stamp(stamp);
+    let uses_latest = request.uses_latest && version.has_repair_choices();
     let is_whole = !skip_current_node && activation::rescue::applies(&run) && check(&run, 0).is_ok();
     let mut threads = if is_whole { targets::all(state, &run) } else { vec![(id.clone(), request.thread_run_number)] };
+    let has_result = skip_current_node && !request.supplied_result.is_empty() && version.takes_supplied_results();
+    let supplied_result =
+        has_result.then(|| supplied_result::accept(&run, &request.supplied_result, &state.definitions, version));
     state.return_run(run);
+    let supplied_result = supplied_result.transpose()?;
     let (first, thread_run_number) = threads.remove(0);
-    let rescued = RescuedThread { thread_run_number, skip_current_node, uses_latest, ..Default::default() };
+    let rescued =
+        RescuedThread { thread_run_number, skip_current_node, uses_latest, supplied_result, ..Default::default() };
     execute(state, stamp, (tenant, &first), &rescued, effects)?;
     for (further, thread_run_number) in threads {
         // A child that cannot be rescued stays failed, and its parent gets that failure.
         let rescued = RescuedThread { thread_run_number, uses_latest, ..Default::default() };
         drop(execute(state, stamp, (tenant, &further), &rescued, effects));
     }
-    let shown = state.run(&key::run(tenant, &id)).map(|run| public_wf_run(run, MachineVersion::from_stamp(stamp)));
+    let shown = state.run(&key::run(tenant, &id)).map(|run| public_wf_run(run, version));
     Ok(Reply::WfRun(Box::new(shown.unwrap_or_default())))
 }
 
@@ -249,6 +255,7 @@ fn rescue_copy(
         let above = if is_alone { None } else { rescue_waiting_parent(run, ancestors, context)? };
         let mut rescued = Box::new(run.clone());
         revive(&mut rescued, 0);
+        supplied_result::keep(&mut rescued, request.supplied_result.clone());
         activation::rescue::rescue(&mut rescued, skip, context);
         ancestors.extend(above);
         return Ok(rescued);

@@ -60,6 +60,15 @@ fn zone_name(schedule: &internal::Schedule) -> &str {
     schedule.command.as_ref().map_or("", |command| &command.time_zone)
 }
 
+/// Returns a request without the type notes that a client of an earlier release would have left out.
+fn essence_of(request: &pb::ScheduleWfRequest) -> pb::ScheduleWfRequest {
+    let mut essence = request.clone();
+    for value in essence.variables.values_mut().filter(|value| !crate::value::type_notes::are_required(value)) {
+        value.type_notes.clear();
+    }
+    essence
+}
+
 /// Returns the public form of a schedule, without the values of masked variables (07/S-13).
 pub fn masked_schedule(schedule: &internal::Schedule) -> pb::ScheduledWfRun {
     let mut request = request_of(schedule).cloned().unwrap_or_default();
@@ -125,7 +134,8 @@ impl CommandBehavior for internal::ScheduleWf {
         let known = state.record(&record_key(tenant, id)).and_then(|record| record.kind.schedule());
         if let Some(known) = known {
             let reply = || Reply::ScheduledWfRun(Box::new(masked_schedule(known)));
-            return (request_of(known) == Some(request)).then(reply).ok_or_else(|| already_exists(id, ""));
+            let is_same = request_of(known).is_some_and(|known| essence_of(known) == essence_of(request));
+            return is_same.then(reply).ok_or_else(|| already_exists(id, ""));
         }
         let version = MachineVersion::from_stamp(stamp);
         let mut schedule = internal::Schedule {

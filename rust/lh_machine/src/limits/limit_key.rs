@@ -41,7 +41,7 @@ pub struct LimitKey {
 impl LimitKey {
     /// Returns the key of a value; `None` for NULL.
     pub fn of(value: Option<&VariableValue>, is_masked: bool) -> Option<Self> {
-        let value = value.unwrap_or(&NULL);
+        let value = value.unwrap_or(crate::value::NULL_REF);
         let shared = || (VariableType::Str, String::new());
         let (kind, text) = typed_text(value).or_else(|| mutants::is_on(Mutant::MissingKeyShared).then(shared))?;
         let digest = digest_of(kind, xxh3_128(text.as_bytes()));

@@ -35,7 +35,7 @@ pub(super) fn progress(run: &mut Run, node_ref: NodeRunRef, context: &Context<'_
                 if let Some(state) = run.threads.get_mut(&node_ref.thread) {
                     state.has_masked_output = output.is_masked && context.machine_version.masks_all_by_source();
                 }
-                let output = match output.value {
+                let output = match value::type_notes::accept(output.value) {
                     value if node_ref.thread == 0 => {
                         crate::schema::entrances::run_result(run, &spec, (content, value), context)
                     }

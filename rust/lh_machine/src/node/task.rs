@@ -44,9 +44,36 @@ pub(super) fn arrive(
     }
     record.task_run = Some(task_run);
     record.task_state = Some(task_state);
+    let name = task_def.id.as_ref().map_or("", |id| &id.name);
+    if let Some(result) = run::activation::supplied_result::take(run, node_ref, name) {
+        succeed_with(run, at, result, context);
+        return Ok(());
+    }
     task_expiry::start(run, node_ref, context);
     schedule_attempt(run, at, context);
     Ok(())
+}
+
+/// Stands for the worker in an attempt whose result a rescue has supplied (03/E-2231).
+const SUPPLYING_WORKER: &str = "rescue";
+
+/// Gives a new TaskRun an attempt that has succeeded.
+fn succeed_with(run: &mut Run, at: TaskRunRef, result: pb::VariableValue, context: &Context<'_>) {
+    run.add_grown_bytes(prost::Message::encoded_len(&result));
+    let Some((task_run, state)) = run.task_mut(at) else { return };
+    let now = Some(timestamp(context.now_ms));
+    task_run.attempts.push(pb::TaskAttempt {
+        status: TaskStatus::TaskSuccess as i32,
+        task_worker_id: SUPPLYING_WORKER.to_owned(),
+        schedule_time: now,
+        start_time: now,
+        end_time: now,
+        masked_value: is_masked(state),
+        result: Some(task_attempt::Result::Output(result)),
+        ..pb::TaskAttempt::default()
+    });
+    task_run.set_status(TaskStatus::TaskSuccess);
+    size_limit::enforce(task_run, 0, context.machine_version);
 }
 
 /// Creates a TaskRun with evaluated inputs and without attempts.

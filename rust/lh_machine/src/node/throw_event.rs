@@ -36,6 +36,7 @@ fn content(
 ) -> Result<pb::VariableValue, VarSubError> {
     let Some(assignment) = &node.content else { return Ok(pb::VariableValue::default()) };
     let content = value::resolve::resolve(assignment, &RunScope::of(run, node_ref.thread, context))?;
+    let content = value::type_notes::accept(content);
     let bytes = prost::Message::encoded_len(&content);
     if bytes > RECORD_BYTES_MAX && !context.machine_version.shares_values() {
         let text = format!("RESOURCE_EXHAUSTED: the event would have {bytes} bytes, the limit is {RECORD_BYTES_MAX}.");

@@ -10,7 +10,7 @@ use super::{
     view::{corrupt, latest_value, nodes_at, with_any_run},
 };
 use crate::{
-    Rejection, State,
+    MachineVersion, Rejection, State,
     admin::{OutdatedRun, RescuePlan, rescue_plan::Reason},
     command::rescue_thread_run::{self as command, targets},
     extensions::{COMPUTING_TASK, PYTHON_RULES, title_of},
@@ -22,7 +22,7 @@ use crate::{
         activation::{
             forced,
             later_nodes::{self, LATER_NODES_MAX},
-            rescue,
+            rescue, supplied_result,
         },
         encoding::record,
         history,
@@ -92,7 +92,10 @@ fn plan(reader: &PlanReader<'_>, id: &pb::WfRunId) -> Result<Option<RescuePlan>,
         None => reader.refusal_above(&run, thread, &above)?.or_else(|| useless(&run, &failed)).unwrap_or_default(),
     };
     let (wf_run_id, thread_run_number) = whole.unwrap_or_else(|| (run.id(), thread));
+    let takes_result = MachineVersion::from_number(state.applied().machine_version).takes_supplied_results();
+    let failed_task = supplied_result::failed_task(&run).filter(|_| takes_result);
     Ok(Some(RescuePlan {
+        task_def: failed_task.map(|(_, name)| name.to_owned()).unwrap_or_default(),
         wf_run_id: Some(wf_run_id),
         thread_run_number,
         origin_wf_run_id: Some(run.id()),

@@ -40,7 +40,8 @@ pub(super) fn take_shortcut(run: &mut Run, node_ref: NodeRunRef, context: &mut C
 }
 
 /// Returns the sink and the writes of the first edge of a node of thread 0 whose condition holds, if the variables had
-/// the `given` values. Returns `None` if there is none, or something cannot be evaluated.
+/// the `given` values. Returns `None` if there is none, something cannot be evaluated, or type notes would be
+/// lost (03/E-2203).
 pub(super) fn choose_shortcut(
     run: &Run,
     name: &str,
@@ -49,7 +50,11 @@ pub(super) fn choose_shortcut(
 ) -> Option<(String, VariableWrites)> {
     let node = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, name)?;
     let source = EdgeSource { thread: 0, name, node, node_ref: None, mutates: true, given };
-    choose_from(run, &source, context).ok()
+    context.work.lost_notes.set(None);
+    let chosen = choose_from(run, &source, context).ok();
+    // A standalone workflow may have no worker, and only its external tasks would have got the notes.
+    let tolerated = run.spec.is_standalone.then_some(value::type_notes::NotesKind::Optional);
+    chosen.filter(|_| context.work.lost_notes.get() <= tolerated)
 }
 
 /// Applies the mutations of an edge that leaves a NodeRun.

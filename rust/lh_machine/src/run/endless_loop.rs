@@ -85,7 +85,7 @@ fn source(assignment: &pb::VariableAssignment) -> Option<&Source> {
 
 fn int_literal(assignment: &pb::VariableAssignment) -> Option<i64> {
     match source(assignment)? {
-        Source::LiteralValue(pb::VariableValue { value: Some(Value::Int(number)) }) => Some(*number),
+        Source::LiteralValue(pb::VariableValue { value: Some(Value::Int(number)), .. }) => Some(*number),
         _ => None,
     }
 }

@@ -45,6 +45,8 @@ pub struct Work {
     changes: u64,
     /// Whether a thread has stopped at a NOP node because the slice has ended.
     is_interrupted: bool,
+    /// The most important type notes that the evaluation of the latest shortcut has lost.
+    pub(super) lost_notes: Cell<Option<crate::value::type_notes::NotesKind>>,
 }
 
 impl Work {

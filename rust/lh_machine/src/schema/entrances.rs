@@ -16,7 +16,7 @@ use crate::{
     run::Run,
     spec::CompiledWfSpec,
     state::{Context, Definitions},
-    value::{StructDefs, types::var_def_type},
+    value::{StructDefs, type_notes, types::var_def_type},
     version::MachineVersion,
 };
 
@@ -361,6 +361,10 @@ pub fn task_result(
     version: MachineVersion,
 ) -> Result<VariableValue, String> {
     let Some(expected) = schemas.and_then(|it| it.task_results.get(task_def)) else { return Ok(output) };
+    // Its worker has read the value back with these notes, which may say more than the annotation (03/E-2202).
+    if !expected.is_external && type_notes::are_required(&output) {
+        return Ok(output);
+    }
     let declared = return_type.and_then(|it| it.return_type.as_ref()).map(|it| (it, defs));
     let strictness = if expected.is_external { Strictness::Strict } else { Strictness::Python };
     let read = |schema: &Schema| wire::read((schema, &schema.root), &output, declared, strictness, version);
@@ -397,7 +401,10 @@ pub fn run_result(
         let is_converted = context.machine_version.returns_structs_as_json() && run.id().parent_wf_run_id.is_none();
         wire::structs_as_json(&output, &spec.schemas().filter(|_| is_converted)?.attributes)
     };
-    schema.map_or_else(of_task, |it| wire::result_of(&it.root, &output).or_else(of_structs)).unwrap_or(output)
+    match schema.map_or_else(of_task, |it| wire::result_of(&it.root, &output).or_else(of_structs)) {
+        Some(converted) => type_notes::attach(converted, output.type_notes),
+        None => output,
+    }
 }
 
 /// Returns the task whose output the first thread returns without giving it a type (03/E-1385).

@@ -91,7 +91,7 @@ pub(crate) fn text_in(wf_spec: &pb::WfSpec) -> Option<&str> {
             return None;
         };
         match content.source.as_ref()? {
-            Source::LiteralValue(pb::VariableValue { value: Some(Value::Str(text)) }) => Some(text.as_str()),
+            Source::LiteralValue(pb::VariableValue { value: Some(Value::Str(text)), .. }) => Some(text.as_str()),
             _ => None,
         }
     })

@@ -72,11 +72,17 @@ pub fn read(
         name_fields(&mut json, declared, defs).then(|| json.to_string())
     });
     let text = renamed.as_ref().unwrap_or(&reading.text);
-    value_of(text, declared).map(Some).map_err(|mismatch| match Data::parse(text) {
-        Some(data) if version.reads_schemas_closely() && !has_distinct_keys(&data) => {
-            Mismatch::new("must not have two keys with the same meaning")
+    let notes = match &reading.unset_fields {
+        Some(unset_fields) => value::type_notes::with_unset_fields(&value.type_notes, unset_fields),
+        None => value.type_notes.clone(),
+    };
+    value_of(text, declared).map(|stored| Some(value::type_notes::attach(stored, notes))).map_err(|mismatch| {
+        match Data::parse(text) {
+            Some(data) if version.reads_schemas_closely() && !has_distinct_keys(&data) => {
+                Mismatch::new("must not have two keys with the same meaning")
+            }
+            _ => mismatch,
         }
-        _ => mismatch,
     })
 }
 
@@ -162,7 +168,7 @@ pub fn text_of(value: &VariableValue) -> Option<Cow<'_, str>> {
         }
         Some(Value::Map(map)) => {
             let entries = map.entries.iter().map(|entry| {
-                let key = text_of(entry.key.as_ref().unwrap_or(&value::NULL))?;
+                let key = text_of(entry.key.as_ref().unwrap_or(value::NULL_REF))?;
                 let key = if key.starts_with('"') { key } else { Cow::Owned(quoted(&key)) };
                 Some(format!("{key}:{}", text_of(entry.value.as_ref().unwrap_or(&value::NULL))?))
             });

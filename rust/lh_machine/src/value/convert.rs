@@ -7,7 +7,7 @@ use crate::pb::{TypeDefinition, VariableType, VariableValue, WfRunId, variable_v
 use super::{
     NULL, StructDefs, VarSubError, bounds, ingress,
     json::{self, JsonShape},
-    of, text,
+    of, text, type_notes,
     types::{self, TypeKind},
 };
 
@@ -120,7 +120,7 @@ pub fn convert(value: &VariableValue, target: VariableType) -> Result<VariableVa
     let Some(inner) = &value.value else { return Ok(NULL) };
     if types::primitive_of_value(value) == Some(target) {
         // A literal can contain JSON that has not been validated yet (VAL-2, VAL-4).
-        return ingress::canonical(value.clone());
+        return type_notes::carry(value.clone(), ingress::canonical);
     }
     let unsupported = || not_convertible(value, &types::primitive(target));
     if types::primitive_of_value(value).is_none() {

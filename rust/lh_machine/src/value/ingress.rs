@@ -10,7 +10,7 @@ use crate::pb::{
 use super::{
     NULL, StructDefs, VarSubError, bounds, convert,
     json::{self, JsonShape},
-    of,
+    of, type_notes,
     types::{self, TypeKind},
 };
 
@@ -24,7 +24,7 @@ pub fn accept(
     defs: &dyn StructDefs,
 ) -> Result<VariableValue, VarSubError> {
     bounds::check_messages(&value)?;
-    let value = convert_typed(declared, value, defs)?;
+    let value = type_notes::carry(value, |value| convert_typed(declared, value, defs))?;
     bounds::check_messages(&value)?;
     Ok(value)
 }
@@ -74,7 +74,7 @@ pub fn task_output(
 /// Malformed JSON at any depth, or too many nested messages.
 pub fn accept_untyped(value: VariableValue, defs: &dyn StructDefs) -> Result<VariableValue, VarSubError> {
     bounds::check_messages(&value)?;
-    convert_untyped(value, defs)
+    type_notes::carry(value, |value| convert_untyped(value, defs))
 }
 
 fn convert_typed(
@@ -116,7 +116,7 @@ pub(super) fn canonical(value: VariableValue) -> Result<VariableValue, VarSubErr
         Some(Value::JsonArr(text)) => {
             json::canonical(&text, JsonShape::Array)?.map_or(NULL, |text| of(Value::JsonArr(text)))
         }
-        inner => VariableValue { value: inner },
+        inner => VariableValue { value: inner, type_notes: Vec::new() },
     })
 }
 
@@ -259,7 +259,7 @@ fn convert_untyped(value: VariableValue, defs: &dyn StructDefs) -> Result<Variab
             of(Value::Map(map))
         }
         Some(Value::Struct(structure)) => of(Value::Struct(untyped_struct(structure, defs)?)),
-        inner => canonical(VariableValue { value: inner })?,
+        inner => canonical(VariableValue { value: inner, type_notes: Vec::new() })?,
     })
 }
 

@@ -272,7 +272,7 @@ fn from_fields(structure: &pb::Struct) -> Result<Map<String, Json>, VarSubError>
 fn from_entries(map: &pb::Map) -> Result<Map<String, Json>, VarSubError> {
     let entries = map.entries.iter().map(|entry| {
         let key = match &entry.key {
-            Some(VariableValue { value: Some(_) }) => super::convert::to_text(entry.key.as_ref().unwrap_or(&NULL))?,
+            Some(VariableValue { value: Some(_), .. }) => super::convert::to_text(entry.key.as_ref().unwrap_or(&NULL))?,
             _ => "null".to_owned(),
         };
         Ok((key, from_value(entry.value.as_ref().unwrap_or(&NULL))?))

@@ -4,7 +4,7 @@ use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use serde_json::Value as Json;
 
 use super::{
-    NULL, StructDefs, VarSubError, bounds, convert, ingress, json, of, text,
+    NULL, StructDefs, VarSubError, bounds, convert, ingress, json, of, text, type_notes,
     types::{self, TypeKind},
 };
 use crate::{
@@ -43,7 +43,8 @@ pub fn convert(
     if !is_needed || !defs.converts_json() {
         return Ok(value);
     }
-    let converted = ingress::accept(target, to_native(&json::from_value(&value)?, Some(target), defs)?, defs)?;
+    let native = type_notes::carry(value, |value| to_native(&json::from_value(&value)?, Some(target), defs))?;
+    let converted = ingress::accept(target, native, defs)?;
     bounds::check_value(&converted)?;
     Ok(converted)
 }

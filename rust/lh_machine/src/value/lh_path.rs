@@ -9,7 +9,7 @@ use crate::pb::{
 };
 
 use super::{
-    NULL, Scope, VarSubError, bounds, compare, convert, ingress,
+    NULL, NULL_REF, Scope, VarSubError, bounds, compare, convert, ingress,
     json::{self, JsonShape},
     of, resolve,
     text::excerpt,
@@ -48,7 +48,7 @@ impl ResolvedSelector<'_> {
     fn key(&self) -> Result<&str, VarSubError> {
         match self {
             Self::Key(key) => Ok(key),
-            Self::Dynamic(VariableValue { value: Some(Value::Str(key)) }) => Ok(key),
+            Self::Dynamic(VariableValue { value: Some(Value::Str(key)), .. }) => Ok(key),
             other => Err(VarSubError::new(format!("a key is needed, not {}", other.name()))),
         }
     }
@@ -57,7 +57,7 @@ impl ResolvedSelector<'_> {
     fn index(&self) -> Result<i64, VarSubError> {
         match self {
             Self::Index(index) => Ok(*index),
-            Self::Dynamic(VariableValue { value: Some(Value::Int(index)) }) => Ok(*index),
+            Self::Dynamic(VariableValue { value: Some(Value::Int(index)), .. }) => Ok(*index),
             other => Err(VarSubError::new(format!("an index is needed, not {}", other.name()))),
         }
     }
@@ -103,7 +103,7 @@ pub fn read(value: &VariableValue, path: &[Selector], scope: &dyn Scope) -> Resu
             Some(Value::Struct(structure)) => field(structure, chosen(selector, scope)?.key()?, scope),
             Some(Value::Array(array)) => &array.items[chosen(selector, scope)?.position(array.items.len())?],
             Some(Value::Map(map)) => match entry(map, &chosen(selector, scope)?)? {
-                Some(position) => map.entries[position].value.as_ref().unwrap_or(&NULL),
+                Some(position) => map.entries[position].value.as_ref().unwrap_or(NULL_REF),
                 None => return Ok(NULL),
             },
             _ => return Err(no_parts(current)),
@@ -123,11 +123,11 @@ fn field<'a>(structure: &'a pb::Struct, name: &str, scope: &'a dyn Scope) -> &'a
         if field.masked {
             scope.on_masked_read();
         }
-        return field.value.as_ref().unwrap_or(&NULL);
+        return field.value.as_ref().unwrap_or(NULL_REF);
     }
     let schema = structure.struct_def_id.as_ref().and_then(|id| scope.struct_def(id)?.struct_def.as_ref());
     let declared = schema.and_then(|schema| schema.fields.get(name));
-    declared.and_then(|field| field.default_value.as_ref()).unwrap_or(&NULL)
+    declared.and_then(|field| field.default_value.as_ref()).unwrap_or(NULL_REF)
 }
 
 /// Returns the position of the entry with this key. A text that cannot be parsed as the key type matches no entry.
@@ -140,7 +140,7 @@ fn entry(map: &pb::Map, selector: &ResolvedSelector<'_>) -> Result<Option<usize>
 }
 
 fn find(map: &pb::Map, key: &VariableValue) -> Option<usize> {
-    map.entries.iter().position(|entry| compare::exactly_equal(entry.key.as_ref().unwrap_or(&NULL), key))
+    map.entries.iter().position(|entry| compare::exactly_equal(entry.key.as_ref().unwrap_or(NULL_REF), key))
 }
 
 /// Follows the remaining selectors in JSON. A missing part is NULL; a negative index counts from the end (PTH-2).
@@ -217,7 +217,7 @@ fn descend(
         Some(Value::Array(array)) => next.in_array(array, declared, &selector),
         Some(Value::Map(map)) => next.in_map(map, declared, &selector),
         Some(Value::Struct(structure)) => next.in_struct(structure, declared, selector.key()?),
-        other => Err(no_parts(&VariableValue { value: other })),
+        other => Err(no_parts(&VariableValue { value: other, type_notes: Vec::new() })),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::pb::{VariableValue, variable_value::Value};
 
-use super::{json, of, text};
+use super::{json, of, text, type_notes};
 
 /// Text that clients get instead of a masked value (MSK-1).
 pub const MASK: &str = "*****";
@@ -54,6 +54,7 @@ pub struct Secrets {
 impl Secrets {
     /// Adds all parts of a masked value, or the masked fields of another one.
     pub fn add(&mut self, value: &VariableValue, is_masked: bool) {
+        type_notes::secrets_of(value).iter().for_each(|secret| self.add_json(secret));
         match &value.value {
             Some(Value::Struct(structure)) => {
                 for field in structure.r#struct.iter().flat_map(|inline| inline.fields.values()) {
@@ -166,9 +167,10 @@ pub fn apply(value: &mut VariableValue, is_masked: bool) {
     if is_masked { *value = mask_value() } else { mask_structs(value) }
 }
 
-/// Returns whether a struct in the value has a masked field.
+/// Returns whether a struct in the value has a masked field, or its notes have a secret (03/E-2205).
 pub fn has_masked_fields(value: &VariableValue) -> bool {
     match &value.value {
+        _ if type_notes::have_secret(value) => true,
         Some(Value::Struct(structure)) => {
             let mut fields = structure.r#struct.iter().flat_map(|inline| inline.fields.values());
             fields.any(|field| field.masked || field.value.as_ref().is_some_and(has_masked_fields))
@@ -180,8 +182,11 @@ pub fn has_masked_fields(value: &VariableValue) -> bool {
 }
 
 /// Replaces the value of every masked struct field, including those inside arrays, maps and other structs (MSK-2,
-/// MSK-3).
+/// MSK-3). It also removes notes that have a secret.
 pub fn mask_structs(value: &mut VariableValue) {
+    if type_notes::have_secret(value) {
+        value.type_notes = Vec::new();
+    }
     match &mut value.value {
         Some(Value::Struct(structure)) => {
             for field in structure.r#struct.iter_mut().flat_map(|inline| inline.fields.values_mut()) {

@@ -33,6 +33,7 @@ pub mod operators;
 pub mod resolve;
 mod text;
 pub mod truncate;
+pub mod type_notes;
 pub mod types;
 
 pub use bounds::{
@@ -91,6 +92,8 @@ pub trait Scope: StructDefs {
     fn on_masked_read(&self) {}
     /// Records that the evaluation has read this value, which may have masked fields.
     fn on_read(&self, _value: &pb::VariableValue) {}
+    /// Records that a function has computed with a value whose notes its result lacks (03/E-2203).
+    fn on_lost_notes(&self, _kind: type_notes::NotesKind) {}
     /// Masks the values that an error quotes, if the evaluation has read a masked value (MSK-5).
     fn mask_error(&self, error: VarSubError) -> VarSubError {
         error
@@ -98,9 +101,12 @@ pub trait Scope: StructDefs {
 }
 
 /// The NULL value: an unset oneof (VAL-1).
-pub const NULL: pb::VariableValue = pb::VariableValue { value: None };
+pub const NULL: pb::VariableValue = pb::VariableValue { value: None, type_notes: Vec::new() };
+
+/// A reference to [`NULL`] that lives as long as any other one.
+pub const NULL_REF: &pb::VariableValue = &NULL;
 
 /// Creates a value of this case.
 pub fn of(value: pb::variable_value::Value) -> pb::VariableValue {
-    pb::VariableValue { value: Some(value) }
+    pb::VariableValue { value: Some(value), type_notes: Vec::new() }
 }

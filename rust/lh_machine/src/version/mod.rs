@@ -46,6 +46,18 @@ impl MachineVersion {
         self.0 >= 18
     }
 
+    /// Returns whether values keep their type notes. Before version 18, they were dropped like any unknown field
+    /// (03/E-2200).
+    pub fn keeps_type_notes(self) -> bool {
+        self.0 >= 18
+    }
+
+    /// Returns whether a rescue can supply the result of a task. Before version 18, it only skipped the step
+    /// (03/E-2230).
+    pub fn takes_supplied_results(self) -> bool {
+        self.0 >= 18
+    }
+
     /// Returns whether users can work on tasks through an inbox. Before version 10, the command for it was rejected
     /// (06/U-90).
     pub fn has_inboxes(self) -> bool {

@@ -157,7 +157,7 @@ impl Shards {
             event_id: String::new(),
             key: "order-1".to_owned(),
             external_event_def_id: Some(pb::ExternalEventDefId { name: "paid".to_owned() }),
-            content: content.map(|value| pb::VariableValue { value: Some(value) }),
+            content: content.map(|value| pb::VariableValue { value: Some(value), type_notes: Vec::new() }),
         };
         self.put_request(Self::key_shard(), request)
     }
@@ -260,7 +260,7 @@ fn race() -> pb::ThreadSpec {
 }
 
 fn literal(value: Value) -> pb::VariableAssignment {
-    let source = Some(Source::LiteralValue(pb::VariableValue { value: Some(value) }));
+    let source = Some(Source::LiteralValue(pb::VariableValue { value: Some(value), type_notes: Vec::new() }));
     pb::VariableAssignment { source, ..Default::default() }
 }
 

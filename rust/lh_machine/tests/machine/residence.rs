@@ -132,7 +132,10 @@ impl CommandGenerator {
                     wf_spec_name: NAMES[numbers.below(18) as usize].to_owned(),
                     ..Default::default()
                 };
-                let value = pb::VariableValue { value: Some(pb::variable_value::Value::Int(now_ms + 100)) };
+                let value = pb::VariableValue {
+                    value: Some(pb::variable_value::Value::Int(now_ms + 100)),
+                    type_notes: Vec::new(),
+                };
                 request.variables.insert("n".to_owned(), value);
                 Kind::RunWf(internal::RunWf { request: Some(request), id_is_generated: false, ..Default::default() })
             }
@@ -447,7 +450,12 @@ fn eviction_changes_nothing() {
 #[test]
 fn unflushed_values_count_as_memory() {
     const BYTES: usize = 100_000;
-    let text = || Some(pb::VariableValue { value: Some(pb::variable_value::Value::Str("x".repeat(BYTES))) });
+    let text = || {
+        Some(pb::VariableValue {
+            value: Some(pb::variable_value::Value::Str("x".repeat(BYTES))),
+            type_notes: Vec::new(),
+        })
+    };
     let (mut replica, mut generator) = (Replica::new(), CommandGenerator::default());
     let task_def = language::task_def(&["copy", "text:STR"]).encode_to_vec();
     let wf_spec = language::wf_spec("long", "text:STR", "task copy in=$text -> exit").encode_to_vec();

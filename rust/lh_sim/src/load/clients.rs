@@ -168,7 +168,7 @@ pub fn run_name(number: u64) -> String {
 async fn client(simulation: Arc<Simulation>, run: String, mut random: Random) {
     let plan = simulation.plan;
     let spec = specs::spec_name(random.within(0..plan.specs));
-    let value = |value| pb::VariableValue { value: Some(value) };
+    let value = |value| pb::VariableValue { value: Some(value), type_notes: Vec::new() };
     let input = value(pb::variable_value::Value::Int(random.within(0..10) as i64));
     let own_key = value(pb::variable_value::Value::Str(run.clone()));
     let own_group = value(pb::variable_value::Value::Int(limits::group(&run) as i64));

@@ -56,7 +56,7 @@ const MINUTE_TOLERANCE_MS: i64 = 12_000;
 
 /// Creates a schedule that starts a run in every minute, and repeats the call until it is acknowledged.
 async fn schedule(simulation: &Simulation, id: &str, random: &mut Random) {
-    let by = pb::VariableValue { value: Some(Value::Str(id.to_owned())) };
+    let by = pb::VariableValue { value: Some(Value::Str(id.to_owned())), type_notes: Vec::new() };
     let request = pb::ScheduleWfRequest {
         id: Some(id.to_owned()),
         wf_spec_name: SPEC.to_owned(),

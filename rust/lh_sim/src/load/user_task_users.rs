@@ -60,7 +60,8 @@ pub async fn act(simulation: &Simulation, random: &mut Random, task: &str, actio
         Some(pb::UserTaskRunId { wf_run_id: Some(view::wf_run_id(run)), user_task_guid: guid.to_owned() });
     let user_id = (*random.pick(&NAMES)).to_owned();
     let token = format!("{task} {:x}", random.bits());
-    let value = pb::VariableValue { value: Some(pb::variable_value::Value::Str(token.clone())) };
+    let value =
+        pb::VariableValue { value: Some(pb::variable_value::Value::Str(token.clone())), type_notes: Vec::new() };
     let results = BTreeMap::from([(RESULT.to_owned(), value)]);
     let request = match action {
         Action::Assign => Request::Assign(pb::AssignUserTaskRunRequest {

@@ -226,13 +226,13 @@ impl TaskReporter {
 /// Returns the output that a worker prints. It makes log records span several sectors.
 fn log_output(random: &mut Random) -> pb::VariableValue {
     let text = "x".repeat(random.within(0..900) as usize);
-    pb::VariableValue { value: Some(pb::variable_value::Value::Str(text)) }
+    pb::VariableValue { value: Some(pb::variable_value::Value::Str(text)), type_notes: Vec::new() }
 }
 
 fn result(is_success: bool, is_exception: bool, token: &str) -> (pb::TaskStatus, pb::report_task_run::Result) {
     use pb::{report_task_run::Result, variable_value::Value};
     if is_success {
-        let output = pb::VariableValue { value: Some(Value::Str(token.to_owned())) };
+        let output = pb::VariableValue { value: Some(Value::Str(token.to_owned())), type_notes: Vec::new() };
         return (pb::TaskStatus::TaskSuccess, Result::Output(output));
     }
     if is_exception {

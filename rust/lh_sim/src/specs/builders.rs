@@ -15,7 +15,7 @@ pub fn variable(name: &str, kind: pb::VariableType, default: Value) -> pb::Threa
     let definition = pb::VariableDef {
         name: name.to_owned(),
         type_def: Some(primitive(kind)),
-        default_value: Some(pb::VariableValue { value: Some(default) }),
+        default_value: Some(pb::VariableValue { value: Some(default), type_notes: Vec::new() }),
         ..Default::default()
     };
     pb::ThreadVarDef {
@@ -31,11 +31,11 @@ pub fn assignment(source: Source) -> pb::VariableAssignment {
 }
 
 pub fn literal(number: i64) -> pb::VariableAssignment {
-    assignment(Source::LiteralValue(pb::VariableValue { value: Some(Value::Int(number)) }))
+    assignment(Source::LiteralValue(pb::VariableValue { value: Some(Value::Int(number)), type_notes: Vec::new() }))
 }
 
 pub fn text(text: impl Into<String>) -> pb::VariableAssignment {
-    assignment(Source::LiteralValue(pb::VariableValue { value: Some(Value::Str(text.into())) }))
+    assignment(Source::LiteralValue(pb::VariableValue { value: Some(Value::Str(text.into())), type_notes: Vec::new() }))
 }
 
 pub fn variable_value(name: &str) -> pb::VariableAssignment {

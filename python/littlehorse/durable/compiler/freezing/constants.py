@@ -26,8 +26,9 @@ from littlehorse.durable.format.rows import ConstantRows
 from littlehorse.durable.machine import operations
 from littlehorse.durable.options import task_overrides
 from littlehorse.durable.state.heap import Heap
-from littlehorse.durable.state.instances import INSTANCE
+from littlehorse.durable.state.instances import INSTANCE, MAPPED_MODEL, built_in_shape
 from littlehorse.durable.state.shapes import BY_CLASS, NotStorable, Shape
+from littlehorse.durable.state.shapes.registered import REGISTERED
 from littlehorse.durable.state.table import Table
 from littlehorse.values.passing.annotations import plain_annotation
 from littlehorse.worker.calling.task_function import is_coroutine_function
@@ -165,6 +166,8 @@ class ConstantTable(Table):
     def shape_of(self, cls: type) -> Shape:
         """Returns the stored form, unless the instances are services rather than data."""
         shape = super().shape_of(cls)
+        if shape in (REGISTERED, MAPPED_MODEL):  # a registration must not change the digest of a version
+            shape = built_in_shape(cls)
         if cls in (set, frozenset):  # their order differs between processes
             return shape._replace(parts=lambda items: sorted(items, key=repr))
         if shape is INSTANCE and cls not in BY_CLASS and cls is not operations.Definition:

@@ -52,7 +52,7 @@ from littlehorse.durable.compiler.syntax.trees import children, line_of, walk
 from littlehorse.durable.definitions import DEFINITION_CLASSES
 from littlehorse.durable.format.flows import Flows, Source
 from littlehorse.durable.format.nodes import DEADLINE, SLEEP
-from littlehorse.worker.calling.exception_data import is_installed
+from littlehorse.text.class_names import is_installed
 
 _DISPLAYS = (ast.List, ast.Set, ast.Dict, ast.ListComp, ast.SetComp, ast.DictComp)
 
@@ -63,6 +63,8 @@ class Derivation(NamedTuple):
     flows: Flows
     returned: set[Source]
     """Those that the result is or contains, as opposed to those that it is computed from."""
+    parameter_sources: Callable[[str], set[Source]]
+    """Returns those of the parameters with a name, in all functions but the workflow's own."""
 
 
 def derive(
@@ -75,7 +77,7 @@ def derive(
     """Interprets a workflow whose code is not lowered yet. `main` is the tree inside the decorators of `function`."""
     interpreter = _Interpreter(table, places, main)
     interpreter.run(function, variables)
-    return Derivation(interpreter.flows(), interpreter.returned_sources())
+    return Derivation(interpreter.flows(), interpreter.returned_sources(), interpreter.parameter_sources)
 
 
 class _Interpreter(Calls):
@@ -129,6 +131,11 @@ class _Interpreter(Calls):
             lines={line: sources_of(self._lines[line]) for line in sorted(self._lines)},
             unnamed=sorted(self._unnamed),
         )
+
+    def parameter_sources(self, name: str) -> set[Source]:
+        calls = (call for call in self._calls.values() if not self._is_main(call))
+        values = [call.variables[name] for call in calls if name in parameter_names(call.function.node.args)]
+        return set(sources_of(set().union(*values)))
 
     def returned_sources(self) -> set[Source]:
         held: Value = set()

@@ -13,6 +13,7 @@ lose `form.approved` because `pin` is masked.
 from __future__ import annotations
 
 import ast
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 from littlehorse.definitions.spec_extensions import MASKED
@@ -55,7 +56,7 @@ def find_masked_sources(workflow: AnyWorkflow, graph: Graph, derivation: Derivat
     flows = derivation.flows
     masked = workflow.options.masked
     steps = _steps_to_mask(masked, graph.steps, flows)
-    nodes = frozenset(step.name for step in steps)
+    nodes = frozenset(step.name for step in steps).union(*(handled_nodes(name, graph, derivation) for name in masked))
     sources = set(map(_source_of, steps))
     is_computed = any(masked.isdisjoint(used) and not sources.isdisjoint(used) for used in flows["results"].values())
     if RESULT in masked or not is_computed or not sources.isdisjoint(derivation.returned):
@@ -64,6 +65,26 @@ def find_masked_sources(workflow: AnyWorkflow, graph: Graph, derivation: Derivat
     spared = sources | (holders - masked - workflow.signature.parameters.keys())
     results = {line: sorted(set(used) - spared) for line, used in flows["results"].items()}
     return MaskedSources(nodes, {**flows, "results": results, "partly_masked": sorted(sources)})
+
+
+def handled_nodes(parameter: str, graph: Graph, derivation: Derivation) -> set[str]:
+    """Returns the nodes of the events that handlers get in a parameter of this name (03/E-2241)."""
+    sources = derivation.parameter_sources(parameter)
+    events = {step.target for step in graph.steps if step.kind == HANDLE and _source_of(step) in sources}
+    return {step.name for step in graph.steps if step.kind in _EVENTS and step.target in events}
+
+
+def readable_events(graph: Graph, masks: MaskedSources) -> Iterator[str]:
+    """Describes each event that is not masked, although its handler gives it to a masked parameter of a task."""
+    handlers = [step for step in graph.steps if step.kind == HANDLE and step.name not in masks.nodes]
+    for task in (step for step in graph.steps if step.kind == TASK):
+        for given in masks.flows["arguments"].get(_source_of(task), {}).values():
+            for parameter in sorted(task.definition.options.masked & given.keys()):
+                for handler in (step for step in handlers if _source_of(step) in given[parameter]):
+                    yield (
+                        f"the event {handler.target} is readable, although it reaches the masked parameter "
+                        f"{parameter} of {task.definition.name}: add the parameter of its handler to the option masked"
+                    )
 
 
 def _steps_to_mask(masked: frozenset[str], all_steps: list[Step], flows: Flows) -> list[Step]:

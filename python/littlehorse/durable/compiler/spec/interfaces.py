@@ -32,9 +32,8 @@ from littlehorse.model import (
 from littlehorse.values.converter import UnsupportedAnnotation
 from littlehorse.values.converter.json_schema import Schema
 from littlehorse.values.converter.json_values import is_pydantic_model
-from littlehorse.values.passing.annotations import fields_of, type_of
+from littlehorse.values.notes.annotations import full_codec_for
 from littlehorse.values.passing.contents import form_name
-from littlehorse.values.passing.losses import Unstorable
 from littlehorse.values.passing.types import Kind
 from littlehorse.values.readers.schema_values import field_type, json_types
 from littlehorse.values.schemas import any_schema, attributes_of_structs, function_schemas, record_schema_of, schema_of
@@ -116,9 +115,8 @@ class Interfaces:
             self._refuse("the form must be a dataclass or a Pydantic model: write its name", place)
             return name
         try:
-            type_of(form)
-            fields_of(form)
-        except (UnsupportedAnnotation, Unstorable) as error:
+            full_codec_for(form)
+        except UnsupportedAnnotation as error:
             self._refuse(f"{form.__name__} cannot be a form: {error}", place)
             return name
         request = _form_request(name, record_schema_of(form))

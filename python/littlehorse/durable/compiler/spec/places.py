@@ -65,7 +65,7 @@ _KINDS_OF_FUNCTIONS: dict[object, NodeKind] = {
 """The functions that start operations. What replaces each in `library/` takes the number of the place as `_place_`."""
 _KINDS_OF_METHODS: dict[str, NodeKind] = {"start": START, "continue_as_new": RENEW}
 _KINDS_WITH_DEFINITIONS = (TASK, CHILD, START, RENEW)
-_EVENT_NAME = re.compile(r"[A-Za-z0-9]([-A-Za-z0-9]*[A-Za-z0-9])?")
+_EVENT_NAME = re.compile(r"[A-Za-z0-9]([-._A-Za-z0-9]*[A-Za-z0-9])?")
 
 _ASSIGNMENTS_MAX = 4
 """Number of the assignments and calls through which the name of an event is followed."""
@@ -199,7 +199,7 @@ class Places:
         names = [value for value in values if isinstance(value, str) and _EVENT_NAME.fullmatch(value)]
         if not names or len(names) < len(values):
             raise _InvalidTarget(
-                "an event needs a constant name of letters, digits and hyphens: put the rest in its key"
+                "an event needs a constant name of letters, digits, `-`, `_` and `.`: put the rest in its key"
             )
         return names
 

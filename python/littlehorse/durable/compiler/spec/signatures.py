@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-import inspect
 from typing import Any
 
-from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.refusal import Location, Refusals
 from littlehorse.durable.compiler.spec.annotations import Annotation
-from littlehorse.durable.definitions import AnyDefinition, AnyWorkflow
+from littlehorse.durable.definitions import AnyDefinition
 from littlehorse.values.converter import UnsupportedAnnotation
-from littlehorse.values.passing.annotations import type_of
-from littlehorse.values.passing.losses import Unstorable
-from littlehorse.values.passing.unset_fields import unset_fields_refusal
+from littlehorse.values.notes.annotations import full_codec_for
 
 
 def require_type(annotation: Annotation, what: str, location: Location, refusals: Refusals) -> bool:
@@ -24,13 +20,11 @@ def require_type(annotation: Annotation, what: str, location: Location, refusals
 
 
 def _problem(annotation: Annotation, what: str) -> str | None:
-    if annotation is inspect.Signature.empty:
-        return f"{what} has no annotation: add one"
     if isinstance(annotation, str):
         return f"{what} has the type {annotation}, which its module does not define at run time: import it"
     try:
-        type_of(annotation)
-    except (UnsupportedAnnotation, Unstorable) as error:
+        full_codec_for(annotation)
+    except UnsupportedAnnotation as error:
         return f"{what}: {error}"
     return None
 
@@ -48,20 +42,3 @@ def require_signature(definition: AnyDefinition, location: Location, refusals: R
     result = Any if signature.return_annotation is signature.empty else signature.return_annotation
     is_valid &= require_type(result, f"the result of {definition.__name__}", location, refusals)
     return is_valid
-
-
-def require_no_unset_fields(workflow: AnyWorkflow, table: UnitTable, location: Location) -> None:
-    """Refuses tasks, and code of the workflow, that would ask an arriving model which of its fields were set."""
-    callees = list(table.definitions.values())
-    own_functions = [unit.value for unit in table.own_trees() if not isinstance(unit.value, type)]
-    arriving = _parameter_annotations(workflow) + [callee.signature.return_annotation for callee in callees]
-    reasons = [unset_fields_refusal(own_functions, arriving)]
-    for callee in callees:
-        if callee is not workflow:
-            reasons.append(unset_fields_refusal([callee.function], _parameter_annotations(callee)))
-    for reason in filter(None, reasons):
-        table.refusals.add(reason, location)
-
-
-def _parameter_annotations(definition: AnyDefinition) -> list[Annotation]:
-    return [parameter.annotation for parameter in definition.signature.parameters.values()]

@@ -28,9 +28,10 @@ from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.definitions import DEFINITION_CLASSES, TaskDefinition
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import ThreadVarDef, VariableType, WfRunVariableAccessLevel
-from littlehorse.values.converter.type_hints import type_definition, value_writer
-from littlehorse.values.passing.annotations import type_of
+from littlehorse.values.notes.annotations import declared_type
+from littlehorse.values.passing.annotations import is_optional
 from littlehorse.values.passing.conditions import is_field_info
+from littlehorse.values.passing.sending import default_value
 from littlehorse.values.passing.types import Kind
 from littlehorse.worker.task_definition import input_name
 
@@ -160,10 +161,10 @@ def input_definition(
     """Returns the variable of a parameter of the workflow."""
     declared = ThreadVarDef(access_level=WfRunVariableAccessLevel.PRIVATE_VAR, var_def={"name": input_name(parameter)})
     variable = declared.var_def
-    variable.type_def.CopyFrom(type_definition(parameter.annotation))
+    variable.type_def.CopyFrom(declared_type(parameter.annotation))
     variable.type_def.masked = is_marked_masked(parameter)
     # The server replaces an explicit None by the default, unless the input is required (03/E-1404).
-    is_ambiguous = type_of(parameter.annotation).is_optional and parameter.default is not None
+    is_ambiguous = is_optional(parameter.annotation) and parameter.default is not None
     declared.required = parameter.default is parameter.empty or is_ambiguous
     if not declared.required:
         variable.default_value.SetInParent()  # the explicit null distinguishes it from a local variable
@@ -172,7 +173,7 @@ def input_definition(
         refusals.add(f"the default of {parameter.name} is a Field: {advice}", location)
     elif not declared.required and parameter.default is not None:
         try:
-            variable.default_value.CopyFrom(value_writer(parameter.annotation, variable.type_def)(parameter.default))
+            variable.default_value.CopyFrom(default_value(parameter.default, parameter.annotation, variable.type_def))
         except (SerdeException, TypeError, ValueError) as error:
             refusals.add(f"the default of {parameter.name} cannot be stored: {error}", location)
         if hides_default:

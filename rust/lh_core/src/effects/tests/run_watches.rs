@@ -47,7 +47,7 @@ fn request(watches: &RunWatches, kind: Kind) -> Reply {
 
 fn report(watches: &RunWatches, numbers: impl IntoIterator<Item = i64>, bytes: usize) {
     let text = Some(pb::variable_value::Value::Str("x".repeat(bytes)));
-    let value = Some(pb::VariableValue { value: text });
+    let value = Some(pb::VariableValue { value: text, type_notes: Vec::new() });
     let message = |number| TaskProgress { number, value: value.clone(), ..TaskProgress::default() }.encode_to_vec();
     let messages = numbers.into_iter().map(message).collect();
     assert!(request(watches, Kind::Progress(ProgressBatch { messages })).try_recv().unwrap().is_ok());

@@ -260,7 +260,7 @@ mod tests {
     }
 
     fn start(wf_spec: &str, bytes: usize) -> PendingCommand {
-        let value = VariableValue { value: Some(Value::Str("x".repeat(bytes))) };
+        let value = VariableValue { value: Some(Value::Str("x".repeat(bytes))), type_notes: Vec::new() };
         let request = RunWfRequest {
             wf_spec_name: wf_spec.to_owned(),
             variables: [("n".to_owned(), value)].into(),
@@ -380,13 +380,17 @@ mod tests {
         let mut without_caller = start("any", limits::CHUNK_BYTES);
         without_caller.reply = None;
         assert!(heavy.enqueue(without_caller, &state).is_some());
-        let large = VariableValue { value: Some(Value::Str("x".repeat(1 << 20))) };
+        let large = VariableValue { value: Some(Value::Str("x".repeat(1 << 20))), type_notes: Vec::new() };
         let report = Kind::ReportTask(ReportTaskRun { log_output: Some(large), ..ReportTaskRun::default() });
         let command = Command { tenant: "default".to_owned(), kind: Some(report) };
         assert!(
             heavy.enqueue(PendingCommand::new(Box::new(command), Some(oneshot::channel().0.into())), &state).is_none()
         );
-        let results = [("scan".to_owned(), VariableValue { value: Some(Value::Str("x".repeat(1 << 20))) })].into();
+        let results = [(
+            "scan".to_owned(),
+            VariableValue { value: Some(Value::Str("x".repeat(1 << 20))), type_notes: Vec::new() },
+        )]
+        .into();
         let request = CompleteUserTaskRunRequest { results, ..CompleteUserTaskRunRequest::default() };
         let request = internal::UserTaskCommand { request: Some(Request::Complete(request)) };
         let command = Command { tenant: "default".to_owned(), kind: Some(Kind::UserTask(request)) };

@@ -30,7 +30,7 @@ fn output() -> String {
 fn large_report(task: &TaskDispatch) -> Kind {
     let mut kind = report(task);
     if let Kind::ReportTask(report) = &mut kind {
-        report.log_output = Some(VariableValue { value: Some(Value::Str(output())) });
+        report.log_output = Some(VariableValue { value: Some(Value::Str(output())), type_notes: Vec::new() });
     }
     kind
 }

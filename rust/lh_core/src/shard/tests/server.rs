@@ -543,7 +543,7 @@ pub fn definitions(name: &str, tasks: usize) -> Kind {
         }));
     }
     if tasks == 0 {
-        let seconds = pb::VariableValue { value: Some(pb::variable_value::Value::Int(60)) };
+        let seconds = pb::VariableValue { value: Some(pb::variable_value::Value::Int(60)), type_notes: Vec::new() };
         let seconds = pb::VariableAssignment { source: Some(Source::LiteralValue(seconds)), ..Default::default() };
         kinds.push(Node::Sleep(pb::SleepNode { sleep_length: Some(SleepLength::RawSeconds(seconds)) }));
     }

@@ -82,7 +82,9 @@ async fn small_commands_overtake_large_ones() {
         let mut kind = run_wf("chain", &format!("large-{number}"));
         if let Kind::RunWf(internal::RunWf { request: Some(request), .. }) = &mut kind {
             let value = Value::Str("x".repeat(limits::CHUNKS_PER_BATCH_MAX * CHUNK_BYTES));
-            request.variables.insert("unknown".to_owned(), pb::VariableValue { value: Some(value) });
+            request
+                .variables
+                .insert("unknown".to_owned(), pb::VariableValue { value: Some(value), type_notes: Vec::new() });
         }
         kind
     };

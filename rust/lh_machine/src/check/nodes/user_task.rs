@@ -45,7 +45,7 @@ pub(super) fn require(view: &ThreadSpecView<'_>, node: &pb::UserTaskNode) -> Res
 
 fn is_blank(assignment: &pb::VariableAssignment) -> bool {
     match &assignment.source {
-        Some(Source::LiteralValue(pb::VariableValue { value: Some(Value::Str(text)) })) => text.trim().is_empty(),
+        Some(Source::LiteralValue(pb::VariableValue { value: Some(Value::Str(text)), .. })) => text.trim().is_empty(),
         _ => false,
     }
 }

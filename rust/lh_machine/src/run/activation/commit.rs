@@ -261,6 +261,7 @@ pub(super) fn store(run: &mut Run, node_ref: NodeRunRef, mut activation: Activat
 
 fn write_variables(run: &mut Run, node_ref: NodeRunRef, variables: Vec<ActivationVariable>, context: &mut Context<'_>) {
     for ActivationVariable { name, value, is_masked, .. } in variables {
+        let value = value.map(value::type_notes::accept);
         // The request had no room for what a client or a shortcut has written.
         if activations_mut(run).written.contains_key(&name) {
             continue;

@@ -106,7 +106,7 @@ fn header(spec: &CompiledWfSpec) -> Option<String> {
         return None;
     };
     match task.variables.first()?.source.as_ref()? {
-        Source::LiteralValue(pb::VariableValue { value: Some(Value::Str(header)) }) => Some(header.clone()),
+        Source::LiteralValue(pb::VariableValue { value: Some(Value::Str(header)), .. }) => Some(header.clone()),
         _ => None,
     }
 }

@@ -12,7 +12,8 @@
 //! `early` takes an activation together with the report that causes it · `prediction` names the tasks that follow one ·
 //! `forced` rescues a run that has reacted to its failure ·
 //! `shortcuts` continues without a worker · `order` lets retries precede other outcomes ·
-//! `cancelled_children` lets a rescue continue child runs · `later_nodes` records what a refused rescue names.
+//! `cancelled_children` lets a rescue continue child runs · `later_nodes` records what a refused rescue names ·
+//! `supplied_result` lets a rescue give a task its result.
 
 pub mod affinity;
 pub mod arguments;
@@ -36,6 +37,7 @@ mod retries;
 pub(super) mod shortcuts;
 pub mod staging;
 mod steps;
+pub mod supplied_result;
 pub(crate) mod unfinished_events;
 
 use super::{NodeRunRef, Run, TaskRunRef, advance, is_terminal};
@@ -109,7 +111,7 @@ pub(super) fn is_awaited(run: &Run, node_ref: NodeRunRef) -> bool {
 /// Returns whether only an activation can take an edge, which exists for the diagram.
 pub fn is_drawn_only(edge: &pb::Edge) -> bool {
     let Some(pb::edge::EdgeCondition::Condition(condition)) = &edge.edge_condition else { return false };
-    matches!(&condition.source, Some(Source::LiteralValue(pb::VariableValue { value: Some(Value::Bool(false)) })))
+    matches!(&condition.source, Some(Source::LiteralValue(pb::VariableValue { value: Some(Value::Bool(false)), .. })))
 }
 
 /// Returns whether a variable is no input, so that it can hold a value of any type, as in Python.

@@ -37,7 +37,7 @@ pub fn fed_queues<'a>(run: &'a Run, at: TaskRunRef, report: &pb::ReportTaskRun) 
     let names = match (run.nodes.get(&at.node_run)?.activation.as_deref(), &report.result) {
         (
             Some(record),
-            Some(report_task_run::Result::Output(pb::VariableValue { value: Some(Value::Bytes(bytes)) })),
+            Some(report_task_run::Result::Output(pb::VariableValue { value: Some(Value::Bytes(bytes)), .. })),
         ) => {
             let steps = ResultOutline::decode(bytes.as_slice()).ok()?.steps;
             let next = (inbox.len() > record.outcomes as usize).then(|| ACTIVATION_NODE.to_owned());

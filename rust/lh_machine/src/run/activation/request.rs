@@ -32,6 +32,20 @@ pub fn add_to(task: &mut pb::ScheduledTask, run: &mut Run, node_ref: NodeRunRef,
     task.variables.push(to_input(&request));
 }
 
+/// Returns whether a NodeRun is the activation that is due or running.
+pub fn is_current(run: &Run, node_ref: NodeRunRef) -> bool {
+    run.history.activations.as_deref().and_then(|activations| activations.current).map(node_ref_of) == Some(node_ref)
+}
+
+/// Returns whether the next activation gets a value that depends on its type notes.
+pub fn requires_type_notes(run: &Run) -> bool {
+    let Some(activations) = run.history.activations.as_deref() else { return false };
+    let stored = activations.written.keys().filter_map(|name| run.variables.get(&VariableRef::new(0, name)));
+    let variables = stored.filter_map(|variable| variable.value.as_ref());
+    let outcomes = activations.inbox.iter().filter_map(|pending| pending.outcome.as_ref()?.value.as_ref());
+    variables.chain(outcomes).any(value::type_notes::are_required)
+}
+
 /// Returns the request for an activation in a thread, without rows.
 pub(super) fn without_changes(run: &Run, activations: &Activations, thread: i32, now_ms: i64) -> ActivationRequest {
     let mut request = ActivationRequest {

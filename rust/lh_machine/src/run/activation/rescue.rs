@@ -165,9 +165,14 @@ fn causes(run: &Run) -> impl Iterator<Item = Option<&PendingOutcome>> {
     })
 }
 
+/// Returns the first of the outcomes that have caused the failure of the run.
+pub(super) fn first_cause(run: &Run) -> Option<&PendingOutcome> {
+    causes(run).next()?
+}
+
 /// Returns the child run whose failure is the first cause of that of the run.
 pub fn causing_child(run: &Run) -> Option<pb::WfRunId> {
-    let child = retries::awaited_child(causes(run).next()??)?;
+    let child = retries::awaited_child(first_cause(run)?)?;
     Some(child).filter(|id| id.parent_wf_run_id.as_deref() == run.wf_run.id.as_ref())
 }
 
@@ -305,6 +310,8 @@ pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
         (activations.is_rescued, activations.allows_shortcuts, activations.needs_cleanup) = (true, false, true);
     }
     outcomes::set_idle(run, 0);
+    // Other failed tasks may have done their work too, so they stay failed.
+    let supplied = activations_mut(run).supplied_result.as_ref().map(|supplied| supplied.operation);
     let mut retried = Vec::new();
     for mut pending in undone {
         if context.machine_version.retries_unreadable_results() {
@@ -313,11 +320,12 @@ pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
         let Some(outcome) = &pending.outcome else { continue };
         let is_cause = failure.operations.contains(&outcome.operation);
         let is_further = !skips && failure.further_operations.contains(&outcome.operation);
+        let is_retried = (!skips && (is_cause || is_further)) || supplied == Some(outcome.operation);
         match outcome.kind() {
             Kind::RunCancelled if was_cancelled => {}
             Kind::Finished if is_cause => retries::set_outdated(run, outcome.clone()),
-            Kind::Failed if is_cause && skips => skip(run, pending, context),
-            Kind::Failed | Kind::Skipped if !skips && (is_cause || is_further) => match whole::pending(run) {
+            Kind::Failed if is_cause && skips && supplied.is_none() => skip(run, pending, context),
+            Kind::Failed | Kind::Skipped if is_retried => match whole::pending(run) {
                 Some(_) => retries::retry_later(run, pending),
                 None if failure.has_rivals && context.machine_version.rescues_spare_other_work() => {
                     let place = activations_mut(run).inbox.len();

@@ -22,7 +22,7 @@ pub(super) fn awaited_child(pending: &PendingOutcome) -> Option<pb::WfRunId> {
         return None;
     };
     match node.child_wf_run_id?.source? {
-        Source::LiteralValue(pb::VariableValue { value: Some(Value::WfRunId(id)) }) => Some(id),
+        Source::LiteralValue(pb::VariableValue { value: Some(Value::WfRunId(id)), .. }) => Some(id),
         _ => None,
     }
 }

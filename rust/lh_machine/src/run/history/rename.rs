@@ -108,7 +108,8 @@ mod tests {
             ..Default::default()
         };
         let task_run = pb::TaskRun { id: Some(task_run_id), ..Default::default() };
-        let value = pb::VariableValue { value: Some(pb::variable_value::Value::WfRunId(child)) };
+        let value =
+            pb::VariableValue { value: Some(pb::variable_value::Value::WfRunId(child)), type_notes: Vec::new() };
         RunRecord {
             wf_run: Some(pb::WfRun { id: Some(id.clone()), ..Default::default() }),
             nodes: vec![NodeRecord { node_run: Some(node_run), task_run: Some(task_run), ..Default::default() }],

@@ -9,7 +9,7 @@ use super::{Run, VariableRef, loop_guard::Work, related_runs::RelatedRuns};
 use crate::{
     MachineVersion, extensions, pb,
     state::{Context, Definitions},
-    value::{Scope, StructDefs, VarSubError, mask, of},
+    value::{Scope, StructDefs, VarSubError, mask, of, type_notes::NotesKind},
 };
 
 /// The scope of one ThreadRun. `written` has the results of earlier mutations of the same edge (01/MUT-1).
@@ -61,7 +61,7 @@ pub type VariableLocation = (u32, i32, String);
 
 use pb::WfRunVariableAccessLevel as Level;
 
-static NULL: pb::VariableValue = pb::VariableValue { value: None };
+static NULL: pb::VariableValue = pb::VariableValue { value: None, type_notes: Vec::new() };
 
 impl<'a> RunScope<'a> {
     /// Creates the scope of a ThreadRun in its current state.
@@ -192,6 +192,10 @@ impl Scope for RunScope<'_> {
         if mask::has_masked_fields(value) && self.machine_version.masks_all_by_source() {
             self.masked_read.set(self.masked_read.get().max(MaskedRead::Fields));
         }
+    }
+
+    fn on_lost_notes(&self, kind: NotesKind) {
+        self.work.lost_notes.set(self.work.lost_notes.get().max(Some(kind)));
     }
 
     fn mask_error(&self, error: VarSubError) -> VarSubError {

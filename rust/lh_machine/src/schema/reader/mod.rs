@@ -6,6 +6,8 @@ mod scalars;
 
 use std::collections::BTreeSet;
 
+use serde_json::{Map, Value as Json, json};
+
 use super::{
     data::{Content, Data, quoted},
     decimal::ExactNumber,
@@ -98,6 +100,9 @@ pub struct StoredForm {
     pub is_changed: bool,
     /// Whether a decimal came as a number with more digits than a double has.
     pub has_long_number: bool,
+    /// The type note that names the omitted fields of models whose defaults were filled in (03/E-2204). While a value is
+    /// being read, it is the note of the latest part.
+    pub unset_fields: Option<Json>,
 }
 
 struct Reader<'a> {
@@ -127,7 +132,7 @@ pub fn read(
 ) -> Result<StoredForm, Mismatch> {
     let mut reader = Reader {
         schema,
-        reading: StoredForm { text: String::with_capacity(data.raw.len()), is_changed: false, has_long_number: false },
+        reading: StoredForm { text: String::with_capacity(data.raw.len()), ..StoredForm::default() },
         steps: Some(STEPS_MIN + STEPS_PER_BYTE * data.raw.len()),
         pattern_steps: PATTERN_STEPS_MAX,
         depth: 0,
@@ -152,6 +157,23 @@ impl Reader<'_> {
     fn copy(&mut self, data: &Data<'_>) -> Result<(), Mismatch> {
         self.write(data.raw);
         self.spend(data.raw.len() / 64)
+    }
+
+    /// Moves the note of the part that was just read to those of its container.
+    fn take_note(&mut self, key: impl ToString, notes: &mut Map<String, Json>) {
+        if let Some(note) = self.reading.unset_fields.take() {
+            notes.insert(key.to_string(), note);
+        }
+    }
+
+    /// Gives a container or a record the notes of its parts, and the names of its own omitted fields.
+    fn set_note(&mut self, parts: Map<String, Json>, unset: Vec<&str>) {
+        self.reading.unset_fields = match (parts.is_empty(), unset.is_empty()) {
+            (true, true) => None,
+            (true, false) => Some(json!({"unset": unset})),
+            (false, true) => Some(json!({"parts": parts})),
+            (false, false) => Some(json!({"unset": unset, "parts": parts})),
+        };
     }
 
     /// Writes the comma before a part of an array or an object, unless it is the first.
@@ -179,13 +201,16 @@ impl Reader<'_> {
             (RuleKind::List(list), Content::Items(items)) => self.read_list(list, items, strictness),
             (RuleKind::List(_), _) => Err(Mismatch::new("must be an array")),
             (RuleKind::Map(map), Content::Members(members)) => self.read_map(map, members, strictness),
-            (RuleKind::Record(record), Content::Members(members)) => self.read_record(record, members, strictness),
+            (RuleKind::Record(record), Content::Members(members)) => {
+                self.read_record(record, members, strictness, rule.is_lax.is_some())
+            }
             (RuleKind::Map(_) | RuleKind::Record(_), _) => Err(Mismatch::new("must be an object")),
             (kind, _) => self.read_scalar(kind, data, strictness),
         };
         self.depth -= 1;
         let Err(mismatch) = outcome else { return Ok(()) };
         self.reading.text.truncate(start);
+        self.reading.unset_fields = None;
         match strictness {
             Strictness::Python if !mismatch.is_unreadable => self.copy(data),
             Strictness::Bounds if !mismatch.is_out_of_bounds => self.copy(data),
@@ -294,6 +319,7 @@ impl Reader<'_> {
         self.write(&form.text);
         self.reading.is_changed |= form.is_changed;
         self.reading.has_long_number |= form.has_long_number;
+        self.reading.unset_fields.clone_from(&form.unset_fields);
         Ok(())
     }
 
@@ -308,12 +334,14 @@ impl Reader<'_> {
 
     fn read_list(&mut self, list: &ListRule, items: &[Data<'_>], strictness: Strictness) -> Result<(), Mismatch> {
         let (mut seen, mut count) = (BTreeSet::new(), 0);
+        let mut notes = Map::new();
         self.write("[");
         for (index, item) in items.iter().enumerate() {
             let before = self.reading.text.len();
             self.separate();
             let start = self.reading.text.len();
             self.read(list.first.get(index).unwrap_or(&list.other), item, strictness).map_err(|it| it.inside(index))?;
+            self.take_note(count, &mut notes);
             if list.is_set && !seen.insert(self.identity(&list.other, &self.reading.text[start..])) {
                 self.reading.text.truncate(before);
                 self.reading.is_changed = true;
@@ -322,6 +350,7 @@ impl Reader<'_> {
             }
         }
         self.write("]");
+        self.set_note(notes, Vec::new());
         check_length(count, list.length, "item")
     }
 
@@ -340,6 +369,7 @@ impl Reader<'_> {
         members: &records::Members<'_>,
         strictness: Strictness,
     ) -> Result<(), Mismatch> {
+        let mut notes = Map::new();
         self.write("{");
         for (key, item) in members {
             self.separate();
@@ -351,8 +381,10 @@ impl Reader<'_> {
                 mismatch.path.push(MismatchStep::Key(key.chars().take(100).collect()));
                 mismatch
             })?;
+            self.take_note(key, &mut notes);
         }
         self.write("}");
+        self.set_note(notes, Vec::new());
         check_length(members.len(), map.length, "key")
     }
 }

@@ -86,14 +86,17 @@ impl Reader<'_> {
         Ok(members.iter().map(|(name, member)| (name.as_ref(), member)).collect())
     }
 
+    /// Reads an object. Only a record that `is_model` can tell an omitted field from one that has its default.
     pub(super) fn read_record(
         &mut self,
         record: &RecordRule,
         members: &Members<'_>,
         strictness: Strictness,
+        is_model: bool,
     ) -> Result<(), Mismatch> {
         let given = self.index(record, members)?;
         let (mut used, mut omitted) = (BTreeSet::new(), Vec::new());
+        let (mut notes, mut unset) = (serde_json::Map::new(), Vec::new());
         self.write("{");
         for field in &record.fields {
             let start = self.reading.text.len();
@@ -108,11 +111,16 @@ impl Reader<'_> {
                 let name =
                     if self.version.reads_schemas_closely() && has_alias(field, key) { key } else { &field.name };
                 self.read(&field.rule, found, strictness).map_err(|it| it.inside(name))?;
+                self.take_note(&field.name, &mut notes);
                 continue;
             }
             omitted.push(field);
             if self.fill(field, strictness)? {
                 self.reading.is_changed = true;
+                self.reading.unset_fields = None;
+                if is_model && !field.is_required {
+                    unset.push(field.name.as_str());
+                }
             } else {
                 self.reading.text.truncate(start);
             }
@@ -132,6 +140,7 @@ impl Reader<'_> {
             self.copy(member)?;
         }
         self.write("}");
+        self.set_note(notes, unset);
         Ok(())
     }
 

@@ -15,7 +15,11 @@ use std::borrow::Cow;
 
 use prost::Message;
 
-use super::{Scope, VarSubError, bounds, json, of, resolve, types};
+use super::{
+    Scope, VarSubError, bounds, json, of, resolve,
+    type_notes::{self, NotesKind},
+    types,
+};
 use crate::pb::{
     VariableAssignment, VariableValue,
     variable_assignment::{FormatString, Source},
@@ -27,7 +31,7 @@ type Computed = Result<VariableValue, VarSubError>;
 /// Returns the name of the function that a format string calls, or `None` for an ordinary format string.
 pub fn name_of(call: &FormatString) -> Option<&[u8]> {
     match &call.format.as_ref()?.source {
-        Some(Source::LiteralValue(VariableValue { value: Some(Value::Bytes(name)) })) => Some(name),
+        Some(Source::LiteralValue(VariableValue { value: Some(Value::Bytes(name)), .. })) => Some(name),
         _ => None,
     }
 }
@@ -77,9 +81,25 @@ pub(super) fn call<'s>(
         values.push(value);
     }
     let values: Vec<&VariableValue> = values.iter().map(AsRef::as_ref).collect();
-    let result = apply(name, &values)?;
+    let result = apply_to_noted(name, &values, scope)?;
     bounds::check_value(&result)?;
     Ok(Cow::Owned(result))
+}
+
+/// Applies a function, and tells the scope if Python would have got another result because of type notes.
+fn apply_to_noted(name: &[u8], values: &[&VariableValue], scope: &dyn Scope) -> Computed {
+    let result = apply(name, values);
+    let Some(kind) = values.iter().filter_map(|value| type_notes::kind_of(value)).max() else { return result };
+    let may_have_models = result.as_ref().is_ok_and(|result| {
+        matches!(result.value, Some(Value::JsonObj(_) | Value::JsonArr(_) | Value::Array(_) | Value::Map(_)))
+    });
+    match (name, values) {
+        (b"json", [value]) => return result.map(|json| type_notes::attach(json, value.type_notes.clone())),
+        (b"is_none", _) => {}
+        _ if kind == NotesKind::UnsetFields && !may_have_models => {}
+        _ => scope.on_lost_notes(kind),
+    }
+    result
 }
 
 fn array_in_variable<'s>(argument: &VariableAssignment, scope: &'s dyn Scope) -> Option<&'s VariableValue> {
@@ -87,7 +107,10 @@ fn array_in_variable<'s>(argument: &VariableAssignment, scope: &'s dyn Scope) ->
     else {
         return None;
     };
-    scope.variable(name).ok().filter(|value| matches!(value.value, Some(Value::Array(_))))
+    scope
+        .variable(name)
+        .ok()
+        .filter(|value| matches!(value.value, Some(Value::Array(_))) && value.type_notes.is_empty())
 }
 
 fn apply(name: &[u8], values: &[&VariableValue]) -> Computed {

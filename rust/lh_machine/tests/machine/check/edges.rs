@@ -139,7 +139,8 @@ fn deprecated_right_hand_sides() {
         main.nodes.get_mut("1-node").unwrap().outgoing_edges = vec![changed];
         flow([("main", main)])
     };
-    let value = |inner: Value| Some(RhsValue::LiteralValue(pb::VariableValue { value: Some(inner) }));
+    let value =
+        |inner: Value| Some(RhsValue::LiteralValue(pb::VariableValue { value: Some(inner), type_notes: Vec::new() }));
     let output = |path| Some(RhsValue::NodeOutput(NodeOutputSource { path }));
     let json = pb::variable_mutation::node_output_source::Path::Jsonpath("$.a".to_owned());
     store.accepts(&with(value(Value::Int(1))));

@@ -260,7 +260,8 @@ fn with_access(declaration: pb::ThreadVarDef, level: pb::WfRunVariableAccessLeve
 }
 
 pub fn with_default(mut declaration: pb::ThreadVarDef, default: Value) -> pb::ThreadVarDef {
-    declaration.var_def.as_mut().unwrap().default_value = Some(pb::VariableValue { value: Some(default) });
+    declaration.var_def.as_mut().unwrap().default_value =
+        Some(pb::VariableValue { value: Some(default), type_notes: Vec::new() });
     declaration
 }
 
@@ -279,7 +280,7 @@ pub fn read(variable: &str) -> pb::VariableAssignment {
 }
 
 pub fn literal(value: Value) -> pb::VariableAssignment {
-    assignment(Source::LiteralValue(pb::VariableValue { value: Some(value) }))
+    assignment(Source::LiteralValue(pb::VariableValue { value: Some(value), type_notes: Vec::new() }))
 }
 
 pub fn int(number: i64) -> pb::VariableAssignment {

@@ -36,7 +36,7 @@ fn invalid_names_are_rejected_first() {
         check::put_user_task_def(pb::PutUserTaskDefRequest { name: bad(), ..Default::default() }, &store, NOW_MS)
             .map(drop),
         check::put_external_event_def(
-            pb::PutExternalEventDefRequest { name: bad(), ..Default::default() },
+            pb::PutExternalEventDefRequest { name: "bad name".to_owned(), ..Default::default() },
             &store,
             NOW_MS,
         )

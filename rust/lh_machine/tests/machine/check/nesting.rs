@@ -86,6 +86,7 @@ fn types_and_values() {
     assert_refusal(&store.put_task_def(request).unwrap_err(), RejectionCode::InvalidArgument, &["nested deeper"]);
     let deep_value = nest(MAX_DEPTH + 1, pb::VariableValue::default(), |inner| pb::VariableValue {
         value: Some(Value::Array(pb::Array { items: vec![inner], element_type: None })),
+        type_notes: Vec::new(),
     });
     let literal = pb::VariableAssignment { source: Some(Source::LiteralValue(deep_value)), ..Default::default() };
     store.refuses(&returning(literal), &["nested deeper"]);

@@ -25,7 +25,13 @@ fn of_type(name: &str, field_type: pb::TypeDefinition) -> Field {
 }
 
 fn defaulting(inner: Field, default: Option<Value>) -> Field {
-    (inner.0, pb::StructFieldDef { default_value: Some(pb::VariableValue { value: default }), ..inner.1 })
+    (
+        inner.0,
+        pb::StructFieldDef {
+            default_value: Some(pb::VariableValue { value: default, type_notes: Vec::new() }),
+            ..inner.1
+        },
+    )
 }
 
 #[track_caller]

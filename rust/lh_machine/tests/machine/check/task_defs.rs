@@ -176,7 +176,8 @@ fn minus_one_stays_idempotent() {
 #[test]
 fn optional_inputs_are_added() {
     let input = |name: &str, default: Option<i64>| pb::VariableDef {
-        default_value: default.map(|int| pb::VariableValue { value: Some(pb::variable_value::Value::Int(int)) }),
+        default_value: default
+            .map(|int| pb::VariableValue { value: Some(pb::variable_value::Value::Int(int)), type_notes: Vec::new() }),
         ..variable_def(name, types::primitive(VariableType::Int))
     };
     let with = |more: &[pb::VariableDef]| pb::PutTaskDefRequest {

@@ -127,7 +127,7 @@ fn defaults() {
         |text: &str| declaring(vec![with_default(var("x", VariableType::JsonObj), Value::JsonObj(text.to_owned()))]);
     let spec = store.accepts(&json("{ \"a\" : 1 }"));
     let stored = spec.thread_specs["main"].variable_defs[0].var_def.as_ref().unwrap();
-    let canonical = pb::VariableValue { value: Some(Value::JsonObj("{\"a\":1}".to_owned())) };
+    let canonical = pb::VariableValue { value: Some(Value::JsonObj("{\"a\":1}".to_owned())), type_notes: Vec::new() };
     assert_eq!(stored.default_value, Some(canonical));
     store.refuses(&json("{ \"a\" "), &["default value"]);
 }

@@ -37,7 +37,7 @@ impl KeyKind {
         if is_reversed {
             entries.reverse();
         }
-        let text = |text: &str| pb::VariableValue { value: Some(Value::Str(text.to_owned())) };
+        let text = |text: &str| pb::VariableValue { value: Some(Value::Str(text.to_owned())), type_notes: Vec::new() };
         let value = match self {
             Self::Text => Value::Str(name.clone()),
             Self::Json => Value::JsonObj(format!("{{{}}}", entries.map(|(k, v)| format!("{k:?}: {v:?}")).join(","))),
@@ -47,6 +47,6 @@ impl KeyKind {
                 Value::Map(pb::Map { entries: entries.into(), map_type: None })
             }
         };
-        pb::VariableValue { value: Some(value) }
+        pb::VariableValue { value: Some(value), type_notes: Vec::new() }
     }
 }

@@ -45,7 +45,7 @@ fn payment(event_id: &str, amount: i64) -> Kind {
     Kind::PutCorrelatedEvent(internal::PutCorrelatedEvent {
         key: "order-1".to_owned(),
         external_event_def_id: Some(pb::ExternalEventDefId { name: "paid".to_owned() }),
-        content: Some(pb::VariableValue { value: Some(Value::Int(amount)) }),
+        content: Some(pb::VariableValue { value: Some(Value::Int(amount)), type_notes: Vec::new() }),
         event_id: event_id.to_owned(),
     })
 }

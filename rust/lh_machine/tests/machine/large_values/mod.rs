@@ -137,7 +137,7 @@ fn id() -> pb::WfRunId {
 }
 
 fn text(letter: char) -> pb::VariableValue {
-    pb::VariableValue { value: Some(Value::Str(letter.to_string().repeat(BYTES))) }
+    pb::VariableValue { value: Some(Value::Str(letter.to_string().repeat(BYTES))), type_notes: Vec::new() }
 }
 
 /// Tasks that read the value, return it and write it to another variable; an event and a child with the same value.

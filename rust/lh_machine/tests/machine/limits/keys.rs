@@ -18,7 +18,7 @@ use crate::scripted::language::{self, literal};
 const DAY_MS: i64 = 86_400_000;
 
 fn of(value: Value) -> VariableValue {
-    VariableValue { value: Some(value) }
+    VariableValue { value: Some(value), type_notes: Vec::new() }
 }
 
 fn array(items: impl IntoIterator<Item = VariableValue>) -> VariableValue {

@@ -171,7 +171,9 @@ impl World {
             let mut report = pb::ReportTaskRun {
                 task_run_id: task.task_run_id,
                 attempt_number: task.attempt_number,
-                result: output.map(|it| pb::report_task_run::Result::Output(pb::VariableValue { value: Some(it) })),
+                result: output.map(|it| {
+                    pb::report_task_run::Result::Output(pb::VariableValue { value: Some(it), type_notes: Vec::new() })
+                }),
                 ..Default::default()
             };
             report.set_status(if fails { pb::TaskStatus::TaskFailed } else { pb::TaskStatus::TaskSuccess });

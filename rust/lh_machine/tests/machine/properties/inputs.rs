@@ -22,7 +22,7 @@ pub struct InputGenerator {
 pub const TASK_DEFS: [&str; 2] = ["work", "other"];
 
 fn int(number: i64) -> pb::VariableValue {
-    pb::VariableValue { value: Some(Value::Int(number)) }
+    pb::VariableValue { value: Some(Value::Int(number)), type_notes: Vec::new() }
 }
 
 impl InputGenerator {
@@ -194,7 +194,7 @@ fn armed(model: &Model) -> impl Iterator<Item = (i64, pb::WfRunId)> {
 }
 
 fn results() -> BTreeMap<String, pb::VariableValue> {
-    [("ok".to_owned(), pb::VariableValue { value: Some(Value::Bool(true)) })].into()
+    [("ok".to_owned(), pb::VariableValue { value: Some(Value::Bool(true)), type_notes: Vec::new() })].into()
 }
 
 fn report(
@@ -227,7 +227,10 @@ fn run_wf(random: &mut Random, now_ms: i64) -> Kind {
         wf_spec_name: random.pick(&["tree", "tree", "tree", "leaf"]).to_string(),
         ..Default::default()
     };
-    request.variables.insert("flag".to_owned(), pb::VariableValue { value: Some(Value::Bool(random.one_in(3))) });
+    request.variables.insert(
+        "flag".to_owned(),
+        pb::VariableValue { value: Some(Value::Bool(random.one_in(3))), type_notes: Vec::new() },
+    );
     if request.wf_spec_name == "tree" {
         request.variables.insert("n".to_owned(), int(now_ms + 100));
     }

@@ -102,7 +102,7 @@ impl World {
         id: &str,
         variables: &[(&str, Value)],
     ) -> Result<pb::WfRun, Rejection> {
-        let value = |value: &Value| pb::VariableValue { value: Some(value.clone()) };
+        let value = |value: &Value| pb::VariableValue { value: Some(value.clone()), type_notes: Vec::new() };
         let command = internal::RerunWfRun {
             wf_run_id: Some(run_id(from)),
             id: id.to_owned(),
@@ -170,8 +170,9 @@ impl World {
             };
             let fails = name == "broken" || name == "flaky" && task.attempt_number == 0;
             report.set_status(if fails { pb::TaskStatus::TaskFailed } else { pb::TaskStatus::TaskSuccess });
-            report.result =
-                output.map(|value| pb::report_task_run::Result::Output(pb::VariableValue { value: Some(value) }));
+            report.result = output.map(|value| {
+                pb::report_task_run::Result::Output(pb::VariableValue { value: Some(value), type_notes: Vec::new() })
+            });
             (report.task_run_id, report.attempt_number) = (task.task_run_id, task.attempt_number);
             self.apply(Kind::ReportTask(report));
             return true;

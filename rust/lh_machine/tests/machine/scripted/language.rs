@@ -34,7 +34,7 @@ pub fn literal(text: &str) -> pb::VariableValue {
         "big" => Some(Value::Str("x".repeat(rest.parse().unwrap()))),
         other => panic!("unknown kind of value {other}"),
     };
-    pb::VariableValue { value }
+    pb::VariableValue { value, type_notes: Vec::new() }
 }
 
 pub fn assignment(text: &str) -> pb::VariableAssignment {

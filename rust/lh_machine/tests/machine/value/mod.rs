@@ -8,5 +8,6 @@ mod paths;
 mod robust;
 #[allow(clippy::approx_constant)]
 mod text;
+mod type_notes;
 mod types;
 mod world;

@@ -14,6 +14,7 @@ from littlehorse.server.errors import invalid
 from littlehorse.server.internal.record_pb2 import ActivationRecord, VariableBefore, VariableChange
 from littlehorse.server.rpc.runs.erasure import stored_objects
 from littlehorse.server.search.equal_scalars import equal_scalars
+from littlehorse.values.notes.format import notes_of
 
 MASK = "*****"
 # Text fields with names from definitions, or ids that the server generates.
@@ -143,6 +144,8 @@ class Evidence:
                 self._add_field(item, place, is_variable=False)
 
     def _add_value(self, value: VariableValue, names: Names, place: str, *, is_variable: bool = False) -> None:
+        if notes := notes_of(value):  # they have secrets, and the fields that the JSON lacks
+            self._add_text(notes.decode(errors="replace"), (), place)
         match value.WhichOneof("value"):
             case "struct":
                 for name, field in value.struct.struct.fields.items():

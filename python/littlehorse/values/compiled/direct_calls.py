@@ -1,22 +1,23 @@
-"""Checks the values of a direct call as a run checks them."""
+"""Passes the arguments and the result of a direct call as a run does: as copies, in the annotated classes."""
 
 from __future__ import annotations
 
 import contextlib
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextvars import ContextVar
 from functools import partial
 from inspect import Parameter, Signature
 from typing import Any
 
+from littlehorse.model.type_definition_pb2 import VariableValue
+from littlehorse.values.compiled.converters import converter_for
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_values import is_record
-from littlehorse.values.passing.arguments import Floats, received
+from littlehorse.values.notes.annotations import declared_type, is_passable
 from littlehorse.values.passing.conditions import has_conditions, require_conditions
 from littlehorse.values.passing.differences import SEQUENCES, SETS, field_names
 from littlehorse.values.passing.losses import Unstorable
-from littlehorse.values.passing.passage import Passage, is_checked
 
 _rejections: ContextVar[list[Unstorable] | None] = ContextVar("rejections", default=None)
 """The errors for the values that the workflow of the current direct call could not pass."""
@@ -54,41 +55,57 @@ def _ending_the_run() -> Iterator[None]:
         raise _RunEnded from None
 
 
-def check_arguments(call: partial[Any], signature: Signature, name: str) -> None:
-    """Raises Unstorable for an argument or a default that a run could not pass, and TypeError as the call."""
+def _passed(value: Any, write: Callable[[Any], bytes], read: Callable[[VariableValue], Any]) -> Any:
+    with _ending_the_run():
+        return read(VariableValue.FromString(write(value)))
+
+
+def _is_passed(value: Any, annotation: Any) -> bool:
+    return is_passable(annotation) and not _has_mock(value, set())
+
+
+def with_passed_arguments(call: partial[Any], signature: Signature, name: str, is_task: bool) -> partial[Any]:
+    """Returns a call with its arguments and defaults as the function receives them in a run.
+
+    Raises Unstorable for a value that a run could not pass, and TypeError as the call.
+    """
     bound = signature.bind(*call.args, **call.keywords)
     bound.apply_defaults()
     for key, value in bound.arguments.items():
         parameter = signature.parameters[key]
         is_single = parameter.kind not in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD)
-        if is_single and is_checked(parameter.annotation) and not _has_mock(value, set()):
+        if is_single and _is_passed(value, parameter.annotation):
+            converter = converter_for(parameter.annotation)
+            write = converter.argument_writer(f"the parameter {key} of {name}")
+            bound.arguments[key] = _passed(value, write, converter.read if is_task else converter.read_input)
             with _ending_the_run():
-                Passage(parameter.annotation, f"the parameter {key} of {name}").send(value)
-                check_conditions(value, parameter, name)
+                _require_conditions(bound.arguments[key], parameter, name)
+    return partial(call.func, *bound.args, **bound.kwargs)
 
 
-def check_conditions(value: Any, parameter: Parameter, name: str) -> None:
-    """Raises Unstorable for an argument of a function that breaks a bound or a validator in its annotation."""
+def _require_conditions(value: Any, parameter: Parameter, name: str) -> None:
     try:
         if has_conditions(parameter):
-            require_conditions(received(value, parameter.annotation, Floats.OUTSIDE_JSON), parameter)
+            require_conditions(value, parameter)
     except ValueMismatch as mismatch:
         raise Unstorable(f"Invalid argument of {name}: {mismatch}") from mismatch
 
 
-def check_task_result(value: Any, annotation: Any, name: str) -> None:
-    """Raises RejectedResult for a result that a worker could not report."""
-    if is_checked(annotation) and not _has_mock(value, set()):
-        with _ending_the_run():
-            Passage(annotation, f"the result of {name}").send_result(value)
+def passed_task_result(value: Any, annotation: Any, name: str) -> Any:
+    """Returns a result as a workflow receives it. Raises RejectedResult for one that a worker could not report."""
+    if not _is_passed(value, annotation):
+        return value
+    converter = converter_for(annotation)
+    write = converter.task_result_writer(f"the result of {name}", declared_type(annotation))
+    return _passed(value, write, converter.read_in_workflow)
 
 
-def check_workflow_result(value: Any, annotation: Any, name: str) -> None:
-    """Raises Unstorable for a result that a run could not return."""
-    annotation = Any if annotation is Signature.empty else annotation
-    if is_checked(annotation) and not _has_mock(value, set()):
-        with _ending_the_run():
-            Passage(annotation, f"the result of {name}").check_json(value)
+def passed_workflow_result(value: Any, annotation: Any, name: str) -> Any:
+    """Returns a result as a parent receives it. Raises Unstorable for one that a run could not return."""
+    if not _is_passed(value, annotation):
+        return value
+    converter = converter_for(annotation)
+    return _passed(value, converter.run_result_writer(f"the result of {name}"), converter.read_in_workflow)
 
 
 def _has_mock(value: Any, seen: set[int]) -> bool:

@@ -1,0 +1,57 @@
+"""Stands for the HTTP response in the exception of a task, which a workflow reads like the real one (03/E-2220)."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from littlehorse.durable.machine.copies import Copy
+from littlehorse.values.registry.forms import add_state_form
+
+
+class Headers(dict[str, str]):
+    """The headers of a response, whose names are stored in lower case."""
+
+    def __getitem__(self, name: str) -> str:
+        return super().__getitem__(name.lower())
+
+    def __contains__(self, name: object) -> bool:
+        return isinstance(name, str) and super().__contains__(name.lower())
+
+    def get(self, name: str, default: Any = None) -> Any:
+        """Returns a header by its name in any case."""
+        return super().get(name.lower(), default)
+
+
+class ResponseCopy(Copy):
+    """Has the status, the harmless headers and the beginning of the body."""
+
+    @property
+    def content(self) -> bytes:
+        """The text as UTF-8."""
+        return str(self.text).encode()
+
+    def json(self, **options: Any) -> Any:
+        """Parses the text. Raises ValueError."""
+        return json.loads(self.text, **options)
+
+    def __bool__(self) -> bool:  # type: ignore[override]
+        return bool(vars(self).get("ok", True))  # as in requests
+
+    def __repr__(self) -> str:
+        return f"<Response [{self.status_code}]>"
+
+    __str__ = __repr__
+
+
+def response_copy(attributes: dict[str, Any]) -> ResponseCopy:
+    """Returns the copy with the attributes of a `Copy`."""
+    response = ResponseCopy()
+    vars(response).update(attributes)
+    if isinstance(attributes.get("headers"), dict):
+        vars(response)["headers"] = Headers(attributes["headers"])
+    return response
+
+
+add_state_form("littlehorse.response", ResponseCopy, lambda response: dict(vars(response)), response_copy)
+add_state_form("littlehorse.headers", Headers, dict, Headers)

@@ -1,0 +1,67 @@
+"""Refuses the values whose JSON would lose something, for workflows of the first compiler, which have no type notes."""
+
+from __future__ import annotations
+
+from typing import Any, cast
+
+from littlehorse.values.converter import codec_for
+from littlehorse.values.converter.codec import item_from_json
+from littlehorse.values.converter.json_values import is_record, to_json_value
+from littlehorse.values.converter.records import ObjectCodec
+from littlehorse.values.converter.reflection import field_annotations
+from littlehorse.values.passing.annotations import known_fields
+from littlehorse.values.passing.losses import Unstorable, require_no_loss
+from littlehorse.values.passing.passage import classes_with_validators
+from littlehorse.values.passing.types import ANY
+
+_CONTAINERS = (list, tuple, set, frozenset)
+
+
+def passed(value: Any, must_be_equal: bool = True) -> Any:
+    """Returns a value that leaves a run. Raises Unstorable if the converter would read a record in it differently."""
+    if is_record(value):
+        checked_json(value, type(value), must_be_equal)
+    elif isinstance(value, (dict, *_CONTAINERS)):
+        for item in value.values() if isinstance(value, dict) else value:
+            passed(item, must_be_equal)
+    return value
+
+
+def checked_json(value: Any, annotation: Any, must_be_equal: bool = True) -> Any:
+    """Returns the form that the converter gives a value, if it reads that as the same value. Raises Unstorable."""
+    what = f"a value of {type(value).__qualname__}"
+    try:
+        data = to_json_value(value)
+        again = codec_for(annotation).from_json(data)
+    except (TypeError, ValueError) as error:
+        raise Unstorable(f"{what} cannot be stored: {error}") from error
+    require_no_loss(value, again, annotation, what, must_be_equal)
+    require_stored_fields(again, classes_with_validators(annotation), what)
+    return data
+
+
+def require_stored_fields(value: Any, classes: set[Any], what: str) -> None:
+    """Raises Unstorable for a field that only the code of one of the classes restores: a run reads it without."""
+    pending = [value] if classes else []
+    while pending:
+        part = pending.pop()
+        if isinstance(part, (dict, list, tuple, set, frozenset)):
+            pending += part.values() if isinstance(part, dict) else part
+        elif is_record(part):
+            cls: Any = type(part)
+            fields = {name: getattr(part, name) for name, field in known_fields(cls).items() if field != ANY}
+            pending += fields.values()
+            if cls in classes:
+                _require_fields_in_json(part, fields, what)
+
+
+def _require_fields_in_json(record: Any, fields: dict[str, Any], what: str) -> None:
+    cls: Any = type(record)
+    data, codec, annotations = to_json_value(record), cast(ObjectCodec, codec_for(cls)), field_annotations(cls)
+    for name, value in fields.items():
+        place = f"{what}, at {cls.__qualname__}.{name}"
+        try:
+            stored = item_from_json(codec.fields[name], data[name], name) if name in data else value
+        except ValueError as error:
+            raise Unstorable(f"{place}: {error}") from error
+        require_no_loss(value, stored, annotations[name], place)

@@ -1,0 +1,79 @@
+"""Corrects the trees of frozen code when they are loaded, so that versions of all releases keep their digests.
+
+A correction calls a function of `machine/corrections.py`, which frozen code sees as `_fix_`.
+"""
+
+from __future__ import annotations
+
+import ast
+import logging
+from collections import deque
+
+from littlehorse.durable.format.host import RUNTIME
+from littlehorse.text.forgotten_awaits import unawaited_calls
+
+CORRECTIONS = "_fix_"
+
+_PLAIN_METHODS = frozenset(name for cls in (str, bytes, list, dict, set, deque, logging.Logger) for name in dir(cls))
+"""Their results are no new calls. `pending.pop()` may drop an older call on purpose."""
+
+
+def correct(tree: ast.AST, is_library: bool) -> ast.AST:
+    """Returns a tree with all corrections."""
+    forgotten = set() if is_library else _checked_calls(tree)
+    corrected: ast.AST = _Corrector(forgotten).visit(tree)
+    return corrected
+
+
+def _checked_calls(tree: ast.AST) -> set[ast.Call]:
+    """Returns the calls that nothing awaits, and of which the deployment could not know the function (03/E-2251)."""
+    variables = {node.arg for node in ast.walk(tree) if isinstance(node, ast.arg)}
+    for node in ast.walk(tree):
+        if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
+            variables.add(node.id)
+        elif isinstance(node, ast.FunctionDef) and node is not tree:
+            variables.add(node.name)
+    return {call for call in unawaited_calls(tree, _is_tracking) if _is_chosen_by_run(call.func, variables)}
+
+
+def _is_tracking(call: ast.Call) -> bool:
+    """Returns whether a call only reports that its argument is used."""
+    match call.func:
+        case ast.Attribute(value=ast.Name(id="_rt_"), attr=name):
+            return name in RUNTIME["tracking"]
+    return False
+
+
+def _is_chosen_by_run(callee: ast.expr, variables: set[str]) -> bool:
+    match callee:
+        case ast.Name():
+            return callee.id in variables
+        case ast.Call() if _is_tracking(callee):
+            return _is_chosen_by_run(callee.args[0], variables)
+        case ast.Attribute(value=ast.Name(id="_rt_" | "_f_")):
+            return False
+        case ast.Attribute():
+            return callee.attr not in _PLAIN_METHODS
+        case ast.Subscript(value=ast.Name(id="_live_")):
+            return False
+    return True
+
+
+class _Corrector(ast.NodeTransformer):
+    def __init__(self, forgotten: set[ast.Call]) -> None:
+        self._forgotten = forgotten
+
+    def visit_Call(self, node: ast.Call) -> ast.AST:
+        self.generic_visit(node)
+        match node:
+            case ast.Call(args=[ast.Call(func=ast.Attribute(attr="__anext__")) as step, _, _]) if ast.unparse(
+                node.func
+            ).endswith("Awaiting"):
+                node.args[0] = _call("next_item", step.func)
+        return _call("unawaited", node) if node in self._forgotten else node
+
+
+def _call(function: str, argument: ast.expr) -> ast.Call:
+    module = ast.copy_location(ast.Name(CORRECTIONS, ast.Load()), argument)
+    callee = ast.copy_location(ast.Attribute(module, function, ast.Load()), argument)
+    return ast.copy_location(ast.Call(callee, [argument], []), argument)

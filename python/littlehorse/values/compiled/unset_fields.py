@@ -1,0 +1,84 @@
+"""Writes and applies the notes that only name unset fields, which most models need, in few Python calls."""
+
+from __future__ import annotations
+
+import functools
+import itertools
+import json
+import re
+from collections.abc import Callable, Iterable
+from typing import Any
+
+from littlehorse.values.compiled.source import Source
+from littlehorse.values.notes.format import Kind, compact
+
+_TEXTS_MAX = 256
+"""Number of the notes of one class, and of all parsed notes, that are kept."""
+
+_CACHED_BYTES_MAX = 1_000
+
+names_only_unset = re.compile(Kind.UNSET_FIELDS.value + rb'\{"(?:unset|parts|each)"').match
+"""Recognises the notes that `apply_unset` can apply, as opposed to hints."""
+
+
+def _unset_writer(fields: Iterable[str]) -> Callable[[frozenset[str]], str]:
+    @functools.lru_cache(maxsize=_TEXTS_MAX)
+    def write(given: frozenset[str]) -> str:
+        unset = [name for name in fields if name not in given]
+        return f'"unset":{compact(unset)}' if unset else ""
+
+    return write
+
+
+def record_note(source: Source, name: str, optional_fields: list[str], parts: dict[str, str | None]) -> str | None:
+    """Appends the statements for the note of a record. Notes are variables with JSON text, which may be empty."""
+    members = []
+    if optional_fields:
+        write = source.constant(_unset_writer(optional_fields))
+        members.append(source.assign(f"{write}(frozenset({name}.__pydantic_fields_set__))"))
+    labelled = [f"{note} and {compact(field) + ':'!r} + {note}" for field, note in parts.items() if note]
+    if labelled:
+        joined = source.assign(f"','.join(filter(None, ({', '.join(labelled)},)))")
+        members.append(source.assign(f"{joined} and '\"parts\":{{%s}}' % {joined}"))
+    if not members:
+        return None
+    content = members[0] if len(members) == 1 else source.assign(f"','.join(filter(None, ({', '.join(members)})))")
+    return source.assign(f"{content} and '{{%s}}' % {content}")
+
+
+def items_note(source: Source, notes: str) -> str:
+    """Does the same for a list, from the variable with the notes of its items."""
+    distinct = source.assign(f"dict(zip(dict.fromkeys({notes}), {source.constant(itertools.count)}()))")
+    note = source.assign("''")
+    with source.block(f"if len({distinct}) > 1"):
+        each = f"','.join(map({source.constant({'': 'null'})}.get, {distinct}, {distinct}))"
+        positions = f"','.join(map(str, map({distinct}.get, {notes})))"
+        source.add(f'{note} = \'{{"each":[%s],"at":[%s]}}\' % ({each}, {positions})')
+    with source.block(f"elif any({distinct})"):
+        source.add(f"{note} = '{{\"each\":[%s]}}' % {notes}[0]")
+    return note
+
+
+_parse = json.JSONDecoder().scan_once  # type: ignore[attr-defined]
+_parse_short = functools.lru_cache(maxsize=_TEXTS_MAX)(_parse)
+
+
+def apply_unset(value: Any, notes: bytes) -> Any:
+    """Marks fields as unset, and returns the value. Raises one of many errors for notes that the general code needs."""
+    whole, end = (_parse_short if len(notes) <= _CACHED_BYTES_MAX else _parse)(notes.decode("ascii"), 1)
+    pending = [(value, whole)]
+    for part, note in pending:
+        if note is None:
+            continue
+        if "unset" in note:
+            part.__pydantic_fields_set__.difference_update(note["unset"])
+        if "parts" in note:
+            fields = part if type(part) is dict else part.__dict__
+            pending += zip(map(fields.__getitem__, note["parts"]), note["parts"].values(), strict=True)
+        if "each" in note:
+            positions = note.get("at") or itertools.repeat(0, len(part))
+            items = part.values() if type(part) is dict else part
+            pending += zip(items, map(note["each"].__getitem__, positions), strict=True)
+    if end < len(notes):
+        raise ValueError("the server has added a line")
+    return value

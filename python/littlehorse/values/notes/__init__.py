@@ -1,0 +1,16 @@
+"""Passes any value as it is: what its JSON would lose travels beside it, as *type notes* (decision 067).
+
+The receiver reads the JSON by its annotation, and then corrects the parts that have a note. The sender finds the notes
+by reading the JSON in the same way, and comparing. Most values need none.
+
+| File | Contents |
+|---|---|
+| `format.py` | the notes inside a `VariableValue`, and the keys of a note |
+| `annotations.py` | the codec of any annotation, including those whose values may need notes |
+| `messages.py` | the JSON and the `VariableValue` of any value |
+| `describing.py` | finds the notes of a value |
+| `restoring.py` | applies them |
+| `parts.py` | the steps from a value to its parts, which both must take alike |
+| `records.py` | the fields of dataclasses, models, attrs classes and plain objects |
+| `classes.py` | the only ways from a name in a note to a class |
+"""

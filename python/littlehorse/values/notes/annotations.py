@@ -1,0 +1,367 @@
+"""Creates the codec of any annotation whose values can be passed, if necessary with type notes.
+
+`converter.codec_for` accepts only the annotations whose JSON is unambiguous, because shortcuts and functions without
+`@task` have nothing but the JSON. Both give those annotations the same codec.
+"""
+
+from __future__ import annotations
+
+import collections.abc
+import contextlib
+import functools
+import importlib
+import inspect
+import json
+import typing
+from datetime import date, datetime
+from enum import Enum
+from types import GenericAlias, NoneType
+from typing import Any, get_args, get_origin
+
+from littlehorse.lh_struct import is_lh_struct
+from littlehorse.model.common_enums_pb2 import VariableType
+from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
+from littlehorse.text.class_names import class_name
+from littlehorse.values.converter.codec import TypeCodec, UnsupportedAnnotation, ValueMismatch
+from littlehorse.values.converter.codec_builder import ANYTHING, CodecBuilder, substitute, type_arguments_of
+from littlehorse.values.converter.containers import DictCodec
+from littlehorse.values.converter.json_values import is_pydantic_model
+from littlehorse.values.converter.records import ObjectCodec, PydanticCodec, RecordCodec, invalid_fields
+from littlehorse.values.converter.reflection import (
+    Container,
+    hints_of,
+    is_alias,
+    is_named_tuple,
+    is_typeddict,
+    unqualified,
+    unwrapped,
+)
+from littlehorse.values.converter.unions import UnionCodec
+from littlehorse.values.notes import records
+from littlehorse.values.notes.classes import class_form
+from littlehorse.values.notes.derived import derived_form, remember_metadata, require_pydantic, schema_annotation
+from littlehorse.values.notes.messages import data_of_message, json_data
+from littlehorse.values.registry import TypeForm, form_of
+
+_PYDANTIC_TIMES = {
+    **dict.fromkeys(("AwareDatetime", "FutureDatetime", "PastDatetime"), datetime),
+    **dict.fromkeys(("FutureDate", "PastDate"), date),
+}
+"""The classes of the values of Pydantic's annotations that only add a condition."""
+
+_CALLABLE: Any = collections.abc.Callable
+
+
+class AnyArgument:
+    """Stands for `Any` as the annotation of a parameter, which needs one type in the contract: `{"value": ...}`."""
+
+
+class FormCodec(TypeCodec):
+    """A registered type, which is represented by its simpler value."""
+
+    def __init__(self, form: TypeForm, simpler: TypeCodec) -> None:
+        self.form = form
+        self.simpler = simpler
+        self.definition = simpler.definition
+        self.stands_alone = simpler.stands_alone
+
+    def read(self, value: VariableValue) -> Any:
+        data = data_of_message(value)
+        return None if data is None else self.from_json(data)
+
+    def from_json(self, data: Any) -> Any:
+        if isinstance(data, self.form.cls) and type(data) not in (str, int, float, list, dict):
+            return data
+        simpler = self.simpler.from_json(data)
+        try:
+            return self.form.build(simpler)
+        except Exception as error:  # the function of a registered type may raise anything
+            raise ValueMismatch(f"not a valid {self.form.cls.__qualname__}: {invalid_fields(error)}") from error
+
+    def matches(self, data: Any) -> bool:
+        try:
+            return self.simpler.matches(data) and self.from_json(data) is not None
+        except ValueMismatch:
+            return False
+
+    def classes(self) -> tuple[type, ...]:
+        return (self.form.cls,)
+
+    def parts(self) -> list[TypeCodec]:
+        return [self.simpler]
+
+
+class EnumCodec(TypeCodec):
+    """An enum whose values are not all text or all whole numbers."""
+
+    definition = TypeDefinition(primitive_type=VariableType.JSON_OBJ)
+    stands_alone = False
+
+    def __init__(self, kind: type[Enum]) -> None:
+        self.kind = kind
+        self._by_text: dict[str, Enum] = {}
+        for member in kind:
+            with contextlib.suppress(ValueError):  # such a member cannot be passed
+                self._by_text.setdefault(json.dumps(json_data(member)), member)
+
+    def from_json(self, data: Any) -> Any:
+        if not self.matches(data):
+            raise ValueMismatch(f"{data!r} is not of type {self.kind.__qualname__}")
+        return self._by_text[json.dumps(data)]
+
+    def matches(self, data: Any) -> bool:
+        return json.dumps(data, default=repr) in self._by_text
+
+    def classes(self) -> tuple[type, ...]:
+        return (self.kind,)
+
+
+class _Builder(CodecBuilder):
+    """Finds a codec where the builder for plain JSON gives up."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._aliases: list[Any] = []
+
+    def build(self, annotation: Any) -> TypeCodec:
+        codec = self.codec(annotation)
+        is_wrapped = not codec.stands_alone and codec is not ANYTHING and not isinstance(codec, UnionCodec)
+        return UnionCodec([codec]) if is_wrapped else codec
+
+    def codec(self, annotation: Any) -> TypeCodec:
+        alias = _alias_in(annotation)
+        if alias is None:
+            return self._codec_of_type(annotation)
+        if alias in self._aliases:  # it contains itself
+            return ANYTHING
+        self._aliases.append(alias)
+        try:
+            parameters = dict(zip(getattr(get_origin(alias), "__type_params__", ()), get_args(alias), strict=False))
+            return self.codec(substitute(alias.__value__, parameters))
+        finally:
+            self._aliases.pop()
+
+    def _codec_of_type(self, annotation: Any) -> TypeCodec:
+        plain = unwrapped(annotation)
+        if plain is AnyArgument:
+            return UnionCodec([ANYTHING])
+        if plain is None or isinstance(plain, (str, typing.ForwardRef)) or plain is typing.LiteralString:
+            return self.codec(str) if plain is typing.LiteralString else ANYTHING
+        try:
+            return super().codec(annotation)
+        except UnsupportedAnnotation:
+            cls = get_origin(plain) or plain
+            if get_origin(plain) is typing.Literal:
+                return UnionCodec([ANYTHING])
+            if isinstance(cls, type) and (form := remember_metadata(cls, annotation)):
+                return self._form(form, ())
+            raise
+
+    def _union(self, arguments: tuple[Any, ...]) -> TypeCodec:
+        """Leaves out the members that cannot be passed, if others can."""
+        members = []
+        errors = []
+        for argument in (argument for argument in arguments if argument is not NoneType):
+            try:
+                members.append(self.codec(argument))
+            except UnsupportedAnnotation as error:
+                errors.append(error)
+        if not members:
+            raise errors[0]
+        return ANYTHING if ANYTHING in members else UnionCodec(members)
+
+    def _container(self, container: Container) -> TypeCodec:
+        if container.cls is not dict:
+            return super()._container(container)
+        key, item = map(self.codec, container.parts)
+        try:
+            return DictCodec(key, item)
+        except UnsupportedAnnotation:  # its keys are the texts of their JSON
+            return DictCodec(self.codec(str), item)
+
+    def _class(self, plain: Any, kind: type, arguments: tuple[Any, ...]) -> TypeCodec:
+        if plain in self._classes:
+            return self._classes[plain]
+        form = form_of(kind)
+        if kind is type:
+            return self._form(class_form(*map(unwrapped, arguments[:1])), ())
+        if kind.__module__ == "pydantic.types" and kind.__name__ in _PYDANTIC_TIMES:
+            return self.codec(_PYDANTIC_TIMES[kind.__name__])
+        if issubclass(kind, Enum):
+            try:
+                return super()._class(plain, kind, arguments)
+            except UnsupportedAnnotation:
+                return EnumCodec(kind)
+        if is_lh_struct(kind) or is_named_tuple(kind) or is_typeddict(kind):
+            return super()._class(plain, kind, arguments)
+        if getattr(kind, "_is_protocol", False) or kind.__module__ in ("collections.abc", "numbers", "typing"):
+            if kind is _CALLABLE or kind.__name__.endswith(("Iterator", "Generator", "Awaitable", "Coroutine")):
+                raise UnsupportedAnnotation(f"a {kind.__name__} cannot be passed: pass the data that it stands for")
+            return UnionCodec([ANYTHING])
+        if form is not None and form.is_passed and (form.cls is kind or class_name(form.cls) == class_name(kind)):
+            return self._form(form, arguments)
+        if is_pydantic_model(kind):
+            return self._model(plain, kind)
+        if records.has_declared_fields(kind):
+            return self._record(plain, kind, arguments)
+        if found := derived_form(kind) or (form if form is not None and form.is_passed else None):
+            return self._form(found, arguments)
+        if records.is_plain_class(kind):
+            return RecordCodec(kind, functools.partial(_plain_object, kind), keeps_unknown=True)
+        raise UnsupportedAnnotation(
+            f"values of the class {kind.__qualname__} cannot be passed: pass the data that you need from it, "
+            "or describe the class with register_type()"
+        )
+
+    def _form(self, form: TypeForm, arguments: tuple[Any, ...]) -> TypeCodec:
+        simpler = form.data_annotation
+        if form.cls is collections.Counter and arguments:
+            arguments = (*arguments, int)
+        is_container = form.cls.__module__ == "collections" and bool(arguments)
+        return FormCodec(form, self.codec(GenericAlias(simpler, arguments) if is_container else simpler))
+
+    def _model(self, plain: Any, kind: Any) -> TypeCodec:
+        """Pydantic is the authority on a model. Its fields have codecs only for the parts that need notes."""
+        require_pydantic(kind)
+        codec = self._classes[plain] = PydanticCodec(kind, TypeDefinition(primitive_type=VariableType.JSON_OBJ))
+        if records.is_root_model(kind) or kind.__pydantic_decorators__.model_serializers:
+            written_as = schema_annotation(kind, dict)
+            codec.definition = self.codec(written_as).definition
+            codec.stands_alone = written_as is not Any
+        for name, field in kind.model_fields.items():
+            try:
+                codec.fields[name] = self._field(name, field.rebuild_annotation())
+            except UnsupportedAnnotation:
+                if field.is_required() and schema_annotation(kind, None) is None:
+                    raise
+                codec.fields[name] = ANYTHING
+        return codec
+
+    def _record(self, plain: Any, kind: Any, arguments: tuple[Any, ...]) -> TypeCodec:
+        declared = records.declared_fields(kind)
+        if not records.is_attrs_class(kind):
+            try:
+                return super()._class(plain, kind, arguments)
+            except UnsupportedAnnotation as error:
+                if error.path:
+                    raise
+        # Its constructor needs more than its fields, or it belongs to attrs.
+        codec = RecordCodec(kind, functools.partial(records.construct, kind))
+        codec.required = frozenset(
+            name
+            for name, parameter in inspect.signature(kind).parameters.items()
+            if parameter.default is parameter.empty and name in declared
+        )
+        return self._with_fields(plain, codec, type_arguments_of(kind, arguments))
+
+    def _field_annotations(self, kind: Any) -> dict[str, Any]:
+        hints = _readable_hints(kind)
+        if records.is_attrs_class(kind):
+            return {name: hints.get(name, field.type or Any) for name, field in records.declared_fields(kind).items()}
+        return {name: hints.get(name, Any) for name in self._field_names(kind, hints)}
+
+    def _record_field(self, codec: ObjectCodec, name: str, annotation: Any) -> TypeCodec:
+        """A field that cannot be passed is refused only if every instance has a value for it."""
+        try:
+            return super()._record_field(codec, name, annotation)
+        except UnsupportedAnnotation:
+            if name in codec.required:
+                raise
+            return ANYTHING
+
+
+def _alias_in(annotation: Any) -> Any:
+    """Returns the `type X = ...` that an annotation is, with its arguments; None for anything else."""
+    plain = unqualified(annotation)
+    if get_origin(plain) is typing.Annotated:
+        return _alias_in(get_args(plain)[0])
+    present = [member for member in get_args(plain) if member is not NoneType]
+    if len(present) == 1 and NoneType in get_args(plain) and get_origin(plain) is typing.Union:
+        return _alias_in(present[0])
+    return plain if is_alias(plain) or is_alias(get_origin(plain)) else None
+
+
+def _readable_hints(kind: type) -> dict[str, Any]:
+    """Returns the annotations of a class, with Any for those whose names exist only for type checkers."""
+    with contextlib.suppress(UnsupportedAnnotation):
+        return hints_of(kind)
+    hints: dict[str, Any] = {}
+    for base in reversed(kind.__mro__):
+        for name, annotation in _written_annotations(base).items():
+            holder = type(base.__name__, (), {"__annotations__": {name: annotation}, "__module__": base.__module__})
+            try:
+                hints |= hints_of(holder)
+            except UnsupportedAnnotation:
+                hints[name] = Any
+    return hints
+
+
+def _written_annotations(cls: type) -> dict[str, Any]:
+    try:
+        return dict(inspect.get_annotations(cls))
+    except NameError:  # from Python 3.14 on, reading them evaluates them
+        annotationlib = importlib.import_module("annotationlib")
+        return dict(annotationlib.get_annotations(cls, format=annotationlib.Format.STRING))
+
+
+def _plain_object(cls: type, attributes: dict[str, Any]) -> Any:
+    instance = records.blank_record(cls)
+    for name, value in attributes.items():
+        records.set_field(instance, name, value)
+    return instance
+
+
+@functools.lru_cache(maxsize=4096)
+def _cached_codec(annotation: Any, spelling: str) -> TypeCodec:
+    return _Builder().build(annotation)
+
+
+def full_codec_for(annotation: Any) -> TypeCodec:
+    """Returns the codec of an annotation. Raises UnsupportedAnnotation, which names the field that cannot be passed."""
+    try:
+        hash(annotation)
+    except TypeError:  # the metadata of Annotated is not hashable
+        return _Builder().build(annotation)
+    return _cached_codec(annotation, "" if isinstance(annotation, type) else repr(annotation))
+
+
+def declared_type(annotation: Any) -> TypeDefinition:
+    """Returns the type of the contract for an annotation; an empty one for Any. Raises UnsupportedAnnotation."""
+    definition = TypeDefinition()
+    if not accepts_anything(annotation):
+        definition.CopyFrom(full_codec_for(annotation).definition)  # a copy, because callers may set `masked`
+    return definition
+
+
+def is_passable(annotation: Any) -> bool:
+    """Returns whether an annotation, or the lack of one, allows values that can be passed."""
+    if annotation in (None, NoneType) or isinstance(annotation, str):
+        return False
+    try:
+        return annotation is inspect.Signature.empty or bool(full_codec_for(annotation))
+    except UnsupportedAnnotation:
+        return False
+
+
+def accepts_anything(annotation: Any) -> bool:
+    """Returns whether an annotation is missing, or says nothing about its values. Raises nothing."""
+    return annotation is inspect.Signature.empty or (is_passable(annotation) and full_codec_for(annotation) is ANYTHING)
+
+
+def codecs_in(codec: TypeCodec) -> list[TypeCodec]:
+    """Returns a codec and those of its parts, at any depth."""
+    found = {id(codec): codec}
+    pending = [codec]
+    while pending:
+        for part in pending.pop().parts():
+            if id(part) not in found:
+                found[id(part)] = part
+                pending.append(part)
+    return list(found.values())
+
+
+def has_secrets(annotation: Any) -> bool:
+    """Returns whether an annotation has a secret type, such as `SecretStr`, at any depth. Raises nothing."""
+    is_known = is_passable(annotation) and annotation is not inspect.Signature.empty
+    codecs = codecs_in(full_codec_for(annotation)) if is_known else []
+    return any(isinstance(codec, FormCodec) and codec.form.is_secret for codec in codecs)

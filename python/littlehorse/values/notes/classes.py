@@ -1,0 +1,89 @@
+"""Finds the class that a note names. Nothing is imported, so data can only choose among loaded records and enums."""
+
+from __future__ import annotations
+
+import weakref
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from enum import Enum
+from typing import Any
+
+from littlehorse.text.class_names import class_name, is_frozen, loaded_class
+from littlehorse.values.converter.reflection import is_named_tuple
+from littlehorse.values.notes.records import is_record_class, origin_of
+from littlehorse.values.registry.forms import TypeForm, add_form
+
+class_sources: list[Callable[[], Mapping[str, type]]] = []
+"""Functions that return classes by name which take precedence, such as those of the version that is being executed."""
+
+_written: weakref.WeakValueDictionary[str, type] = weakref.WeakValueDictionary()
+"""The classes that this process has named. A class in a function has no other place."""
+
+
+def name_of_class(cls: type) -> str:
+    """Returns the name of a class for a note."""
+    name = class_name(origin := origin_of(cls))
+    if not is_frozen(origin):
+        _written[name] = origin
+    return name
+
+
+def _family(cls: type) -> Iterator[type]:
+    yield cls
+    subclasses: list[type] = type.__subclasses__(cls)
+    for subclass in subclasses:
+        yield from _family(subclass)
+
+
+def _may_be_named(cls: type) -> bool:
+    has_finalizer = any("__del__" in vars(base) for base in cls.__mro__)
+    return (is_record_class(cls) or issubclass(cls, Enum) or is_named_tuple(cls)) and not has_finalizer
+
+
+def is_kind_of(cls: type, annotated: Sequence[type]) -> bool:
+    """Returns whether a class derives from an annotated one, or from another version's copy of that."""
+    bases = [origin_of(base) for base in cls.__mro__[:-1]]
+    origins = [origin_of(base) for base in annotated]
+    if any(base in bases for base in origins):
+        return True
+    copies = {class_name(base) for base in origins if is_frozen(base) or is_frozen(cls)}
+    return bool(copies) and not copies.isdisjoint(map(class_name, bases))
+
+
+def find_class(name: str, annotated: Sequence[type]) -> type:
+    """Returns the class with a name, preferably one that derives from an annotated class. Raises LookupError."""
+    for base in filter(_may_be_named, annotated):
+        if class_name(origin_of(base)) == name:
+            return base
+    preferred = [classes[name] for classes in (source() for source in class_sources) if name in classes]
+    found = preferred[0] if preferred else loaded_class(name) or _written.get(name)
+    last = name.rpartition(".")[2]
+    for base in map(origin_of, filter(_may_be_named, annotated)):
+        # `dataclass` with slots leaves an earlier class of the same name behind.
+        namesakes = [cls for cls in _family(base) if cls.__name__ == last and class_name(cls) == name]
+        if namesakes and found not in namesakes:
+            found = namesakes[-1]
+    if found is None or not _may_be_named(found):
+        raise LookupError(f"this program has no class {name[:200]} that can be passed: import its module")
+    return found
+
+
+def _checked_name(cls: type) -> str:
+    if not _may_be_named(cls):
+        raise ValueError("only the class of a record or an enum can be passed")
+    return name_of_class(cls)
+
+
+def class_form(bound: Any = object) -> TypeForm:
+    """Returns the form of the classes that `type[bound]` allows, such as that of an expected answer."""
+    bases = [bound] if isinstance(bound, type) and bound not in (object, Any) else []
+
+    def find(name: str) -> type:
+        cls = find_class(name, bases)
+        if bases and not is_kind_of(cls, bases):
+            raise ValueError(f"{cls.__qualname__} is no {bound.__qualname__}")
+        return cls
+
+    return TypeForm("littlehorse.class", type, _checked_name, find, str)
+
+
+add_form(class_form())

@@ -1,0 +1,125 @@
+"""Derives the form of a class that nobody has registered: from Pydantic's schema of it, or from its base class."""
+
+from __future__ import annotations
+
+import importlib.util
+import json
+import sys
+import typing
+from typing import Any, get_args, get_origin
+
+from littlehorse.text.class_names import class_name, is_frozen
+from littlehorse.values.converter import UnsupportedAnnotation
+from littlehorse.values.converter.reflection import is_union
+from littlehorse.values.registry import TypeForm, form_of
+
+PYDANTIC_MIN = (2, 11)
+"""The first version that can read the fields of any model by their names."""
+
+_BY_SCHEMA_TYPE = {"string": str, "integer": int, "number": float, "boolean": bool, "array": list, "object": dict}
+_BASES = (str, int, float, list, dict, set, frozenset, tuple)
+
+_derived: dict[type, TypeForm] = {}
+
+
+def require_pydantic(model: Any) -> None:
+    """Completes a model whose schema is built at its first use. Raises UnsupportedAnnotation."""
+    version = sys.modules["pydantic"].VERSION
+    if tuple(map(int, version.split(".")[:2])) < PYDANTIC_MIN:
+        needed = ".".join(map(str, PYDANTIC_MIN))
+        raise UnsupportedAnnotation(f"the model {model.__name__} needs Pydantic {needed} or later, not {version}")
+    try:
+        if not model.__pydantic_complete__:
+            model.model_rebuild(_parent_namespace_depth=0)
+    except (NameError, TypeError) as error:
+        raise UnsupportedAnnotation(
+            f"Pydantic cannot complete {model.__name__}: {str(error).splitlines()[0]}"
+        ) from error
+
+
+def schema_annotation(annotation: Any, default: Any) -> Any:
+    """Returns the class of the JSON that Pydantic writes; Any if there are several, `default` if it cannot say."""
+    from pydantic import PydanticUserError, TypeAdapter
+
+    try:
+        schema = TypeAdapter(annotation).json_schema(mode="serialization")
+    except PydanticUserError:
+        return default
+    return dict if schema.keys() <= {"title", "description"} and default is dict else _class_of_schema(schema)
+
+
+def _class_of_schema(schema: dict[str, Any]) -> Any:
+    if "$ref" in schema:
+        return _class_of_schema(schema["$defs"][schema["$ref"].rpartition("/")[2]])
+    return _BY_SCHEMA_TYPE.get(str(schema.get("type")), Any)
+
+
+def _adapter_form(cls: type, annotation: Any) -> TypeForm | None:
+    from pydantic import PydanticUserError, TypeAdapter
+
+    try:
+        adapter = TypeAdapter[Any](annotation)
+    except PydanticUserError:
+        return None
+    if adapter.core_schema["type"] in ("is-instance", "is-subclass", "callable"):
+        return None
+    return TypeForm(
+        class_name(cls),
+        cls,
+        lambda value: adapter.dump_python(value, mode="json", round_trip=True, warnings=False),
+        lambda data: adapter.validate_json(json.dumps(data)),
+        schema_annotation(annotation, Any),
+    )
+
+
+def _subclass_form(cls: Any) -> TypeForm | None:
+    """Returns the form of a class such as `class UserId(str)`, whose instances are created without its constructor."""
+    base: Any = next((base for base in _BASES if issubclass(cls, base)), None)
+    if base in (str, int, float, tuple, frozenset):
+        return TypeForm(class_name(cls), cls, _exact(base), lambda data: base.__new__(cls, data), base)
+    if base is not None and cls.__init__ is base.__init__:
+        return TypeForm(class_name(cls), cls, base, cls, base)
+    inherited = form_of(cls)
+    if inherited is not None and inherited.name in ("decimal", "uuid"):
+        return TypeForm(class_name(cls), cls, inherited.to_data, cls, str)
+    return None
+
+
+def _exact(base: Any) -> Any:
+    return base if base in (tuple, frozenset) else lambda value: base.__getnewargs__(value)[0]
+
+
+def derived_form(cls: type) -> TypeForm | None:
+    """Returns the form of a class that is no record, if it can be derived."""
+    if cls not in _derived:
+        has_schema = hasattr(cls, "__get_pydantic_core_schema__") and importlib.util.find_spec("pydantic")
+        if (form := _adapter_form(cls, cls) if has_schema else _subclass_form(cls)) is None:
+            return None
+        _derived[cls] = form
+    return _derived[cls]
+
+
+def known_derived_form(cls: type) -> TypeForm | None:
+    """Returns the form of a class that an annotation has named before."""
+    return _derived.get(cls)
+
+
+def remember_metadata(cls: type, annotation: Any) -> TypeForm | None:
+    """Returns the form that a serializer and a validator in `Annotated` give a class.
+
+    It then serves the bare class too, because the stored code of a workflow keeps no metadata.
+    """
+    members = get_args(annotation) if is_union(annotation) else (annotation,)
+    annotated = next((member for member in members if get_origin(member) is typing.Annotated), None)
+    metadata = get_args(annotated)[1:]
+    if any(hasattr(item, "__get_pydantic_core_schema__") for item in metadata) and (
+        form := _adapter_form(cls, annotated)
+    ):
+        _derived[cls] = form
+    return _derived.get(cls)
+
+
+def derived_form_named(name: str) -> TypeForm | None:
+    """Returns a form that this process has derived. Pydantic's own classes only mark annotations, as `ImportString`."""
+    forms = [form for form in list(_derived.values()) if form.name == name and not name.startswith("pydantic.")]
+    return min(forms, key=lambda form: is_frozen(form.cls), default=None)

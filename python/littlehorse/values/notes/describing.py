@@ -1,0 +1,386 @@
+"""Finds the type notes of a value, by comparing it with what its receiver reads from the JSON alone.
+
+A *conversion* to the annotated class gets no note, such as that of a tuple where a list is declared.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import abc
+from datetime import datetime, time
+from decimal import Decimal
+from enum import Enum
+from types import NoneType
+from typing import Any
+
+from littlehorse.lh_struct import is_lh_struct
+from littlehorse.model.object_id_pb2 import WfRunId
+from littlehorse.model.type_definition_pb2 import VariableValue
+from littlehorse.values.converter import TypeCodec, UnsupportedAnnotation
+from littlehorse.values.converter.codec_builder import ANYTHING
+from littlehorse.values.converter.json_values import is_pydantic_model
+from littlehorse.values.converter.reflection import is_named_tuple
+from littlehorse.values.notes import records
+from littlehorse.values.notes.annotations import full_codec_for
+from littlehorse.values.notes.classes import name_of_class
+from littlehorse.values.notes.format import AS_WRITTEN, CONTAINERS, LONG_INT, NUMBER_KEY, Kind, Note, compact
+from littlehorse.values.notes.messages import (
+    ITEMS,
+    JsonWriter,
+    Unpassable,
+    base_scalar,
+    json_data,
+    passed_form,
+    simpler_value,
+)
+from littlehorse.values.notes.parts import MISSING, Failed, Part
+from littlehorse.values.registry import TypeForm
+from littlehorse.values.registry.standard import is_plain_zone
+
+_SCALARS = (NoneType, bool, int, float, str)
+_JSON_CLASSES = (bool, int, float, str, list, dict)
+_KINDS = list(Kind)
+
+
+class _NotInJson(Unpassable):
+    """The JSON does not have a part, so that the record around it must embed it."""
+
+    def __init__(self) -> None:
+        super().__init__("its JSON does not have all of it")
+
+
+def is_kept(value: Any, arrived: Any, codec: TypeCodec = ANYTHING) -> bool:
+    """Returns whether a value has arrived as it was sent, apart from conversions to its annotation."""
+    try:
+        return Describer().describe(value, Part(MISSING, codec, arrived)) is None
+    except Unpassable:
+        return False
+
+
+def _is_same_scalar(value: Any, other: Any) -> bool:
+    return type(value) is type(other) and (repr(value) == repr(other) if type(value) is float else value == other)
+
+
+def _is_same_in_form(form: TypeForm, value: Any, other: Any) -> bool:
+    if form.from_data is None:
+        return is_kept(simpler_value(form, value), other)
+    if not isinstance(other, form.cls) and type(other) is not type(value):
+        return False
+    if getattr(passed_form(type(other)), "name", form.name) != form.name:
+        return False
+    if not is_kept(simpler_value(form, value), simpler_value(form, other)):
+        return False
+    if form.cls in (datetime, time) and is_plain_zone(value.tzinfo) and is_plain_zone(other.tzinfo):
+        return bool(value.fold == other.fold)
+    return is_kept(form.details(value), form.details(other))
+
+
+def _is_conversion(value: Any, part: Part) -> bool:
+    """Returns whether a single value has become an equal one of the annotated class."""
+    arrived = part.current
+    if arrived is None or arrived is MISSING or isinstance(arrived, Failed) or type(arrived) is type(value):
+        return False
+    if part.is_any or type(value) in part.codec.classes():
+        return False
+    if isinstance(value, Enum):
+        return not isinstance(arrived, Enum) and _is_same_scalar(value.value, arrived)
+    if isinstance(value, int) and type(arrived) in (int, float, Decimal):
+        return bool((float(value) if type(arrived) is float else value) == arrived)
+    if type(arrived) in _JSON_CLASSES and isinstance(value, type(arrived)):  # the float of NumPy, or a safe string
+        return is_kept(type(arrived)(value) if type(arrived) in (list, dict) else base_scalar(value), arrived)
+    return type(value) in _SCALARS and type(arrived) not in _JSON_CLASSES
+
+
+def _shortest(note: dict[str, Any]) -> Note:
+    """Returns a note without its empty keys."""
+    filled = {key: content for key, content in note.items() if content}
+    return filled["type"] if filled.keys() == {"type"} else filled or None
+
+
+def _of_items(notes: list[Note]) -> dict[str, Any]:
+    """Returns the keys `each` and `at` for the notes of items."""
+    if not any(notes):
+        return {}
+    texts = list(map(compact, notes))
+    distinct = dict(zip(texts, notes, strict=True))
+    positions = {text: position for position, text in enumerate(distinct)}
+    return {"each": list(distinct.values()), "at": [positions[text] for text in texts] if len(distinct) > 1 else None}
+
+
+class Describer:
+    """Describes one value. With `gives_hints`, the annotation is unknown, and each record stands in for its own."""
+
+    def __init__(self, gives_hints: bool = False) -> None:
+        self._gives_hints = gives_hints
+        self.kind = Kind.UNSET_FIELDS
+        """How much depends on the notes so far."""
+
+    def _depends(self, kind: Kind = Kind.REQUIRED) -> None:
+        self.kind = max(self.kind, kind, key=_KINDS.index)
+
+    def describe(self, value: Any, part: Part) -> Note:
+        """Returns the note of a part; None if it arrives without one. Raises Unpassable."""
+        part = part.read()
+        cls = type(value)
+        if cls in _SCALARS:
+            return self._scalar(value, part)
+        if isinstance(value, Enum):
+            return self._member(value, part)
+        if value is part.current and isinstance(value, type):
+            return None
+        if (form := passed_form(cls)) is not None:
+            return self._registered(form, value, part)
+        if cls in (WfRunId, VariableValue) or is_lh_struct(cls):  # the contract decides what is kept of them
+            return None
+        if records.is_record_class(cls):
+            return self._record(value, part)
+        if isinstance(value, _SCALARS):
+            return self._scalar(base_scalar(value), part)
+        if isinstance(value, abc.Mapping):
+            return self._mapping(value, part)
+        if isinstance(value, ITEMS):
+            return self._items(value, part)
+        if type(part.current) is cls:  # the serializer and the validator of a model know it
+            return None
+        return json_data(value)  # type: ignore[no-any-return]  # raises the error for its class
+
+    def _embedded(self, value: Any, codec: TypeCodec = ANYTHING) -> list[Any]:
+        data = json_data(value)
+        note = self.describe(value, Part(data, codec, data))
+        return [data] if note is None else [data, note]
+
+    # ---- Single values
+
+    def _scalar(self, value: Any, part: Part) -> Note:
+        if _is_same_scalar(value, part.current) or _is_conversion(value, part):
+            return None
+        if isinstance(part.current, Failed) and _is_same_scalar(value, part.data):
+            raise Unpassable(f"its receiver could not read it: {part.current.error}")
+        self._depends()
+        if _is_same_scalar(value, part.data):
+            return AS_WRITTEN
+        if type(value) is float and not math.isfinite(value) and part.data is not MISSING:
+            return repr(value)
+        if type(value) is int and part.data == json_data(value):
+            return LONG_INT
+        raise _NotInJson
+
+    def _member(self, member: Enum, part: Part) -> Note:
+        if part.current is member or _is_conversion(member, part):
+            return None
+        cls = type(member)
+        is_named = member.name in cls.__members__
+        if part.data is MISSING or not (is_named or _is_same_scalar(member.value, part.data)):
+            raise _NotInJson
+        self._depends()
+        return _shortest({"class": name_of_class(cls), "member": member.name if is_named else None})
+
+    def _registered(self, form: TypeForm, value: Any, part: Part) -> Note:
+        if form.from_data is None:
+            return self.describe(simpler_value(form, value), part)
+        if _is_same_in_form(form, value, part.current) or _is_conversion(value, part):
+            return None
+        is_container = isinstance(value, (dict, abc.MutableSequence)) and type(part.current) in (dict, list)
+        if is_container and not part.is_any and type(value) not in part.codec.classes():  # it is converted
+            return self.describe(simpler_value(form, value), part)
+        if part.data is MISSING:
+            raise _NotInJson
+        # Earlier releases have passed an instance of a subclass as one of its base class.
+        has_arrived_as_base = type(part.current) in type(value).__mro__[1:] and part.current == value
+        kind_before = self.kind
+        note = self._in_form(form, value, part)
+        if has_arrived_as_base and not (isinstance(value, datetime) and value.utcoffset() != part.current.utcoffset()):
+            self.kind = kind_before
+        self._depends(Kind.OPTIONAL if has_arrived_as_base and self.kind is kind_before else Kind.REQUIRED)
+        if form.is_secret:
+            self._depends(Kind.SECRET)
+        return note
+
+    def _in_form(self, form: TypeForm, value: Any, part: Part) -> Note:
+        simpler = simpler_value(form, value)
+        details = form.details(value)
+        note: dict[str, Any] = {"type": form.name}
+        if type(simpler) is not str:
+            note["of"] = self.describe(simpler, part.simpler(form))
+        elif self._is_built(form, value, part.data, None):  # the JSON may spell it in another way
+            return form.name
+        elif not self._is_built(form, value, part.data, details):
+            raise _NotInJson
+        if details is not None:
+            note["secret" if form.is_secret else "with"] = self._embedded(details)
+        return _shortest(note)
+
+    @staticmethod
+    def _is_built(form: TypeForm, value: Any, data: Any, details: Any) -> bool:
+        try:
+            return _is_same_in_form(form, value, form.build(data, details))
+        except Exception:  # the function of a registered type may raise anything
+            return False
+
+    # ---- Containers
+
+    def _part(self, value: Any, part: Part, key: object) -> Note:
+        try:
+            return self.describe(value, part)
+        except _NotInJson:
+            raise
+        except Unpassable as error:
+            raise error.in_item(key) from None
+
+    def _container_type(self, value: Any, cls: type, part: Part, is_kept_as: tuple[type, ...]) -> str | None:
+        """Returns the name of the type that a container must be given; None if what has been read is right."""
+        arrived = part.current
+        is_declared = part.is_any or cls in part.codec.classes()
+        is_complete = isinstance(arrived, is_kept_as) and len(arrived) == len(value)  # type: ignore[arg-type]
+        if is_complete and (type(arrived) is cls or not is_declared):
+            return None
+        is_convertible = any(issubclass(named, is_kept_as) for named in part.codec.classes())
+        if isinstance(arrived, Failed) and not (is_declared or is_convertible):
+            raise Unpassable(f"its receiver could not read it: {arrived.error}")
+        if type(part.data) is not (dict if cls is dict else list) or len(part.data) != len(value):
+            raise _NotInJson
+        self._depends()
+        return cls.__name__
+
+    def _items(self, value: Any, part: Part) -> Note:
+        cls = next((base for base in CONTAINERS.values() if isinstance(value, base)), list)
+        is_row = is_named_tuple(type(value)) and (part.is_any or part.names(type(value)))
+        if type(value) is list and not part.is_any and _is_converted_to_record(part):
+            return None
+        name = self._container_type(
+            value, type(value) if is_row else cls, part, (list, tuple, set, frozenset, abc.MutableSequence)
+        )
+        if name is None and isinstance(part.current, (set, frozenset)):
+            arrived = {item: item for item in part.current}
+            codec = part.items(1)[0].codec
+            if all(
+                isinstance(item, abc.Hashable) and is_kept(item, arrived.get(item, MISSING), codec) for item in value
+            ):
+                return None
+            if type(part.data) is not list or len(part.data) != len(value):
+                raise _NotInJson
+            name = type(part.current).__name__ if isinstance(value, (set, frozenset)) else None
+            self._depends(Kind.OPTIONAL if name else Kind.UNSET_FIELDS)
+        elif name is None and not isinstance(part.current, (list, tuple)):
+            part = part._replace(current=list(part.current))
+        parts = zip(value, part.items(len(value)), strict=True)
+        notes = [self._part(item, inner, index) for index, (item, inner) in enumerate(parts)]
+        head = {"class": name_of_class(type(value))} if is_row and name else {"type": name}
+        return _shortest(head | _of_items(notes))
+
+    def _mapping(self, value: abc.Mapping[Any, Any], part: Part) -> Note:
+        if not part.is_any and dict not in part.codec.classes() and _is_converted_to_record(part):
+            return self._mapping_as_record(value, part)
+        name = self._container_type(value, dict, part, (dict,))
+        has_json = type(part.data) is dict and len(part.data) == len(value)
+        writer = JsonWriter()
+        if not has_json:
+            part = part._replace(data=dict.fromkeys(map(writer.key_text, part.current), MISSING))
+        entries = part.entries()
+        texts = list(value) if value.keys() == entries.keys() else list(entries)
+        notes = {
+            text: self._part(item, entries[text][1], key)
+            for text, (key, item) in zip(texts, value.items(), strict=True)
+        }
+        note: dict[str, Any] = {"type": name}
+        key_codec = part.key_codec()
+        if not all(is_kept(key, entries[text][0], key_codec) for text, key in zip(texts, value, strict=True)):
+            if not has_json:
+                raise _NotInJson
+            note |= self._keys(dict(zip(texts, value, strict=True)), key_codec)
+        shared = _of_items(list(notes.values()))
+        is_uniform = len(notes) > 1 and shared and not shared["at"]
+        return _shortest(note | (shared if is_uniform else {"parts": {text: it for text, it in notes.items() if it}}))
+
+    def _keys(self, keys: dict[str, Any], codec: TypeCodec) -> dict[str, Any]:
+        self._depends()
+        embedded = {text: self._embedded(key, codec) for text, key in keys.items()}
+        if all(len(it) == 1 and type(it[0]) is not str and compact(it[0]) == text for text, it in embedded.items()):
+            return {"key": NUMBER_KEY}
+        notes = [it[1] if len(it) > 1 else AS_WRITTEN for it in embedded.values()]
+        is_uniform = notes.count(notes[0]) == len(notes) and all(it[0] == text for text, it in embedded.items())
+        return {"key": notes[0]} if is_uniform else {"keys": embedded}
+
+    def _mapping_as_record(self, value: abc.Mapping[Any, Any], part: Part) -> Note:
+        """Describes a dict that is converted to the annotated record. Its validators decide about all but the zones."""
+        cls = type(part.current)
+        whole = part.as_record(cls)
+        read_fields = records.fields_of(part.current)
+        typed = {name: item for name, item in value.items() if name in read_fields and type(item) not in _SCALARS}
+        notes = {name: self._part(item, whole.field(cls, name, read_fields), name) for name, item in typed.items()}
+        return _shortest({"parts": {name: note for name, note in notes.items() if note}})
+
+    # ---- Records
+
+    def _record(self, record: Any, part: Part) -> Note:
+        cls = type(record)
+        is_hint = self._gives_hints and part.is_any
+        if is_hint:
+            part = Part(part.data, _codec_of(cls))
+        is_read = records.origin_of(type(part.current)) is records.origin_of(cls)
+        if part.data is MISSING and not is_read:
+            raise _NotInJson
+        whole = part.as_record(cls)
+        is_raw = records.origin_of(type(whole.current)) is not records.origin_of(cls)
+        if is_raw or not (is_read or is_hint):
+            self._depends()
+        note: dict[str, Any] = {"class": None if is_read else name_of_class(cls), "raw": is_raw}
+        note |= self._fields(record, whole, None if is_raw else records.fields_of(whole.current))
+        arrived = None if is_raw else whole.current
+        if is_pydantic_model(cls):
+            unset = records.unset_fields(record)
+            is_known = not (is_raw or note["own"]) and unset == records.unset_fields(arrived)
+            note["unset"] = None if is_known else unset
+            extra = list(records.extra_fields(record))
+            if extra != list(records.extra_fields(arrived)) or (is_raw and cls.model_config.get("extra") == "allow"):
+                self._depends()
+                note["extra"] = {"names": extra}
+        note["attributes"] = self._attributes(records.other_attributes, record, arrived, Kind.OPTIONAL)
+        note["private"] = self._attributes(records.private_attributes, record, arrived, Kind.REQUIRED)
+        return _shortest(note)
+
+    def _fields(self, record: Any, whole: Part, read_fields: dict[str, Any] | None) -> dict[str, Any]:
+        notes: dict[str, Note] = {}
+        own: dict[str, list[Any]] = {}
+        for name, value in records.fields_of(record).items():
+            part = whole.field(type(record), name, read_fields)
+            try:
+                try:
+                    notes[name] = self.describe(value, part)
+                except _NotInJson:
+                    if whole.data is MISSING:
+                        raise
+                    self._depends()
+                    own[name] = self._embedded(value, part.codec)
+            except _NotInJson:
+                raise
+            except Unpassable as error:
+                raise error.in_field(name) from None
+        return {"parts": {name: note for name, note in notes.items() if note}, "own": own}
+
+    def _attributes(
+        self, attributes_of: abc.Callable[[Any], dict[str, Any]], record: Any, arrived: Any, kind: Kind
+    ) -> dict[str, list[Any]]:
+        """Returns the attributes that the constructor does not restore. A lock or a client is left to it."""
+        restored = attributes_of(arrived)
+        found = {}
+        for name, value in attributes_of(record).items():
+            inner = Describer()
+            try:
+                if not is_kept(value, restored.get(name, MISSING)):
+                    found[name] = inner._embedded(value)
+                    self._depends(Kind.SECRET if inner.kind is Kind.SECRET else kind)
+            except Unpassable:
+                continue
+        return found
+
+
+def _is_converted_to_record(part: Part) -> bool:
+    return not isinstance(part.current, Failed) and records.is_record_class(type(part.current))
+
+
+def _codec_of(cls: type) -> TypeCodec:
+    try:
+        return full_codec_for(cls)
+    except UnsupportedAnnotation:  # its fields may still hold what can be passed
+        return ANYTHING

@@ -1,0 +1,255 @@
+"""Converts any value to JSON data and to a `VariableValue`, according to its own type."""
+
+from __future__ import annotations
+
+import json
+import math
+from collections import abc
+from datetime import UTC, datetime
+from enum import Enum, auto
+from typing import Any
+
+from littlehorse.lh_struct import is_lh_struct
+from littlehorse.model.common_enums_pb2 import VariableType
+from littlehorse.model.object_id_pb2 import WfRunId
+from littlehorse.model.type_definition_pb2 import Array, Map, TypeDefinition, VariableValue
+from littlehorse.utils import extract_value, to_variable_value
+from littlehorse.values.converter.json_values import dump_json, is_pydantic_model, to_json_value
+from littlehorse.values.notes import records
+from littlehorse.values.notes.derived import derived_form, known_derived_form
+from littlehorse.values.registry import TypeForm, form_of
+from littlehorse.values.registry.standard import local_offset
+
+DEPTH_MAX = 64
+"""Nesting of JSON that the server accepts. It also ends the walk through a value that contains itself."""
+
+ITEMS = (list, tuple, set, frozenset, abc.Set, abc.ValuesView)
+"""The classes whose values are arrays."""
+
+_PLACE_LENGTH_MAX = 120
+_INTS = range(-(2**63), 2**63)
+_SCALARS = (bool, int, float, str)
+
+
+class Unpassable(ValueError):
+    """A part of a value that cannot be passed. The message names its place."""
+
+    def __init__(self, reason: str, path: str = "") -> None:
+        place = path.removeprefix(".")
+        place = place if len(place) <= _PLACE_LENGTH_MAX else f"{place[:_PLACE_LENGTH_MAX]}…"
+        super().__init__(f"at {place}: {reason}" if path else reason)
+        self.reason = reason
+        self.path = path
+
+    def in_field(self, name: str) -> Unpassable:
+        """Returns the same error for the record that has the part in a field."""
+        return Unpassable(self.reason, f".{name}{self.path}")
+
+    def in_item(self, key: object) -> Unpassable:
+        """Returns the same error for the container that has the part under an index or a key."""
+        return Unpassable(self.reason, f"[{key!r}]{self.path}")
+
+
+def passed_form(cls: type) -> TypeForm | None:
+    """Returns the form in which the values of a class are passed; None for JSON's classes, records and enums."""
+    if cls in _SCALARS or cls in (list, tuple, set, frozenset, dict) or issubclass(cls, Enum):
+        return None
+    if records.has_declared_fields(cls) and records.is_record_class(cls):
+        return None
+    form = form_of(cls)
+    if form is not None and form.is_passed:
+        return form
+    return derived_form(cls) if hasattr(cls, "__get_pydantic_core_schema__") else known_derived_form(cls)
+
+
+def simpler_value(form: TypeForm, value: Any) -> Any:
+    """Returns what stands for a value of a registered type. Raises Unpassable."""
+    try:
+        return form.to_data(value)
+    except Exception as error:  # the function of a registered type may raise anything
+        raise Unpassable(f"this {type(value).__qualname__} cannot be converted: {error}") from error
+
+
+def base_scalar(value: Any) -> Any:
+    """Returns an instance of a subclass of `str`, `int` or `float` as one of that class."""
+    base: Any = next(base for base in _SCALARS if isinstance(value, base))
+    return value if type(value) is base else base.__getnewargs__(value)[0]
+
+
+class ComputedFields(Enum):
+    """The computed fields of models that are written. Only other programs need them."""
+
+    NONE = auto()
+    IF_IGNORED = auto()
+    """Unless a model would refuse them or take them as extra fields, which a worker without notes cannot undo."""
+    ALL = auto()
+
+    def are_written(self, model: type) -> bool:
+        """Returns whether the JSON of a model has computed fields."""
+        computing = records.computes_fields(model)
+        are_ignored = all(cls.model_config.get("extra", "ignore") == "ignore" for cls in computing)
+        return bool(computing) and (self is ComputedFields.ALL or (self is ComputedFields.IF_IGNORED and are_ignored))
+
+
+class JsonWriter:
+    """Turns values into JSON data. Numbers that JSON lacks become null or text.
+
+    Only an external task gets a value that `shows_secrets`.
+    """
+
+    def __init__(self, computed_fields: ComputedFields = ComputedFields.NONE, *, shows_secrets: bool = False) -> None:
+        self._computed_fields = computed_fields
+        self._shows_secrets = shows_secrets
+
+    def data(self, value: Any, depth: int = 0) -> Any:
+        """Returns the data of a value. Raises Unpassable."""
+        cls = type(value)
+        if value is None or cls is bool:
+            return value
+        if cls is str:
+            return _require_encodable(value)
+        if cls is int:
+            return value if value in _INTS else _long_text(value)
+        if cls is float:
+            return value if math.isfinite(value) else None
+        if depth > DEPTH_MAX:
+            raise Unpassable(
+                f"it contains itself, or has more than {DEPTH_MAX} levels: pass an id in place of the part"
+            )
+        if isinstance(value, Enum):
+            return self.data(value.value, depth + 1)
+        if (form := passed_form(cls)) is not None:
+            return self.data(self._simpler(form, value), depth + 1)
+        if is_lh_struct(cls) or cls is WfRunId:
+            return to_json_value(value)
+        if records.is_record_class(cls):
+            return self._record(value, depth + 1)
+        if isinstance(value, _SCALARS):
+            return self.data(base_scalar(value))
+        if isinstance(value, abc.Mapping):
+            return self._entries(value, depth + 1)
+        if isinstance(value, ITEMS):
+            return [self._item(item, index, depth + 1) for index, item in enumerate(value)]
+        raise Unpassable(
+            f"a value of the class {cls.__qualname__} cannot be passed: pass the data that you need from it, "
+            "or describe the class with register_type()"
+        )
+
+    def _simpler(self, form: TypeForm, value: Any) -> Any:
+        return form.details(value) if form.is_secret and self._shows_secrets else simpler_value(form, value)
+
+    def _item(self, item: Any, key: object, depth: int) -> Any:
+        try:
+            return self.data(item, depth)
+        except Unpassable as error:
+            raise error.in_item(key) from None
+
+    def key_text(self, key: Any) -> str:
+        """Returns the key of a JSON object. Raises Unpassable."""
+        data = self.data(key)
+        return data if type(data) is str else dump_json(data)
+
+    def _entries(self, mapping: abc.Mapping[Any, Any], depth: int) -> dict[str, Any]:
+        entries = {self.key_text(key): self._item(item, key, depth) for key, item in mapping.items()}
+        if len(entries) < len(mapping):
+            raise Unpassable("two of its keys look the same in JSON, as 1 and '1' do: use keys of one type")
+        return entries
+
+    def _record(self, record: Any, depth: int) -> Any:
+        cls = type(record)
+        try:
+            fields = records.fields_of(record)
+        except Exception as error:  # an ORM cannot load a column
+            raise Unpassable(f"this {cls.__qualname__} cannot be read: {error}") from error
+        if is_pydantic_model(cls) and not self._shows_secrets:
+            for is_round_trip in (False, True) if self._computed_fields.are_written(cls) else (True,):
+                try:
+                    dumped = record.model_dump(mode="json", round_trip=is_round_trip, warnings=False)
+                except Exception:  # its fields are written one by one below, which names the cause
+                    continue
+                return self.data(dumped, depth - 1)
+        data = {}
+        for name, value in fields.items():
+            try:
+                data[name] = self.data(value, depth)
+            except Unpassable as error:
+                raise error.in_field(name) from None
+        return data["root"] if records.is_root_model(cls) else data
+
+    def message(self, value: Any, definition: TypeDefinition) -> VariableValue:
+        """Returns a value in a type of the contract, as far as it has that. With no type, its own one decides."""
+        kind = definition.WhichOneof("defined_type")
+        is_text = kind == "primitive_type" and definition.primitive_type == VariableType.STR
+        while not (isinstance(value, (bytes, datetime)) and not is_text) and (form := passed_form(type(value))):
+            value = self._simpler(form, value)
+        if kind == "inline_array_def" and isinstance(value, ITEMS):
+            items = enumerate(value)
+            return VariableValue(
+                array=Array(items=[self._part(item, at, definition.inline_array_def.array_type) for at, item in items])
+            )
+        if kind == "inline_map_def" and isinstance(value, abc.Mapping):
+            self._entries(dict.fromkeys(value), 0)
+            return VariableValue(map=Map(entries=[self._entry(key, item, definition) for key, item in value.items()]))
+        if isinstance(value, datetime):
+            return _timestamp(value)
+        if type(value) is float or isinstance(value, (bytes, VariableValue, WfRunId)) or is_lh_struct(type(value)):
+            return to_variable_value(value)
+        return json_message(self.data(value))
+
+    def _part(self, item: Any, key: object, definition: TypeDefinition) -> VariableValue:
+        try:
+            return self.message(item, definition)
+        except Unpassable as error:
+            raise error.in_item(key) from None
+
+    def _entry(self, key: Any, item: Any, definition: TypeDefinition) -> Map.Entry:
+        types = definition.inline_map_def
+        is_text = types.key_type.primitive_type == VariableType.STR
+        written_key = VariableValue(str=self.key_text(key)) if is_text else self.message(key, types.key_type)
+        return Map.Entry(key=written_key, value=self._part(item, key, types.value_type))
+
+
+def _require_encodable(text: str) -> str:
+    if not text.isascii() and any("\ud800" <= character <= "\udfff" for character in text):
+        raise Unpassable(f"{text[:60]!a} contains half a character (a lone surrogate): pass bytes")
+    return text
+
+
+def _long_text(number: int) -> str:
+    try:
+        return str(number)
+    except ValueError:
+        raise Unpassable("the number has too many digits: pass bytes") from None
+
+
+def _timestamp(value: datetime) -> VariableValue:
+    try:
+        instant = datetime.combine(datetime.date(value), datetime.time(value), UTC) - local_offset(value)
+    except OverflowError:
+        raise Unpassable("the time is outside the years 1 to 9999 in UTC") from None
+    return to_variable_value(instant)
+
+
+def json_message(data: Any) -> VariableValue:
+    """Returns JSON data as a value of the contract."""
+    if type(data) is dict:
+        return VariableValue(json_obj=dump_json(data))
+    return VariableValue(json_arr=dump_json(data)) if type(data) is list else to_variable_value(data)
+
+
+def data_of_message(message: VariableValue) -> Any:
+    """Returns a value of the contract as JSON data, which is the same for all of its forms. Raises SerdeException."""
+    case = message.WhichOneof("value")
+    if case == "utc_timestamp":
+        return message.utc_timestamp.ToDatetime(UTC).isoformat()
+    if case == "array":
+        return [data_of_message(item) for item in message.array.items]
+    if case == "map":
+        keys = [data_of_message(entry.key) for entry in message.map.entries]
+        texts = [key if type(key) is str else json.dumps(key) for key in keys]
+        return dict(zip(texts, (data_of_message(entry.value) for entry in message.map.entries), strict=True))
+    content = extract_value(message)
+    return to_json_value(content) if case in ("bytes", "struct", "wf_run_id") else content
+
+
+json_data = JsonWriter().data

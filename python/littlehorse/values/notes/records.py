@@ -1,0 +1,253 @@
+"""Reads and sets the fields of records without their code: dataclasses, models, attrs classes and plain objects."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import types
+from abc import ABC
+from collections import abc
+from collections.abc import Collection, Iterator
+from enum import Enum
+from typing import Any, Generic, Protocol
+
+from littlehorse.lh_struct import is_lh_struct
+from littlehorse.text.class_names import cached_by_class, is_installed
+from littlehorse.values.converter import ValueMismatch
+from littlehorse.values.converter.json_values import is_pydantic_model
+from littlehorse.values.registry import form_of
+
+_NEUTRAL_BASES = (object, ABC, Generic, Protocol)
+
+_TYPE_ERRORS = ("_type", "_parsing", "missing", "literal_error", "enum", "extra_forbidden", "int_from_float")
+_OTHER_TYPE_ERRORS = ("union_tag_invalid", "union_tag_not_found", "is_instance_of", "finite_number", "none_required")
+"""Pydantic's errors for a value of another type, as opposed to one that breaks a bound or a validator."""
+
+
+def is_attrs_class(cls: Any) -> bool:
+    """Returns whether this is a class of the package attrs."""
+    return isinstance(cls, type) and hasattr(cls, "__attrs_attrs__")
+
+
+def has_declared_fields(cls: type) -> bool:
+    """Returns whether a class is a dataclass, a model or an attrs class."""
+    return is_pydantic_model(cls) or dataclasses.is_dataclass(cls) or is_attrs_class(cls)
+
+
+def is_plain_class(cls: type) -> bool:
+    """Returns whether a class of the project has instances that are nothing but their attributes."""
+    bases = [base for base in cls.__mro__ if base not in _NEUTRAL_BASES]
+    is_own = not any(is_installed(base) or base.__module__.partition(".")[0] == "littlehorse" for base in bases)
+    has_behaviour = any(name in vars(base) for base in bases for name in ("__call__", "__del__", "__getattr__"))
+    return bool(bases) and is_own and not has_behaviour and not issubclass(cls, type)
+
+
+@cached_by_class
+def _is_record_class(cls: type) -> bool:
+    if is_lh_struct(cls) or issubclass(cls, (Enum, BaseException)):
+        return False
+    return has_declared_fields(cls) or is_plain_class(cls)
+
+
+def is_record_class(cls: type) -> bool:
+    """Returns whether the instances of a class are passed by their fields. A registered form takes precedence."""
+    form = form_of(cls)
+    return _is_record_class(cls) and not (form is not None and form.is_passed and _is_record_class(form.cls))
+
+
+def origin_of(cls: type) -> type:
+    """Returns a generic model without its type arguments, and any other class itself."""
+    return getattr(cls, "__pydantic_generic_metadata__", {}).get("origin") or cls
+
+
+def is_root_model(cls: type) -> bool:
+    """Returns whether the JSON of a model is that of its only field."""
+    return bool(getattr(cls, "__pydantic_root_model__", False))
+
+
+@cached_by_class
+def computes_fields(model: Any) -> list[Any]:
+    """Returns the models with computed fields among a model and those inside it."""
+    found = []
+    pending = [model.__pydantic_core_schema__]
+    while pending:
+        part = pending.pop()
+        if isinstance(part, abc.Mapping):
+            if part.get("type") == "model" and getattr(part.get("cls"), "model_computed_fields", None):
+                found.append(part["cls"])
+            pending += (
+                inner for key, inner in part.items() if key not in ("default", "metadata") or "type" not in part
+            )
+        elif isinstance(part, (list, tuple)):
+            pending += part
+    return found
+
+
+@cached_by_class
+def declared_fields(cls: Any) -> dict[str, Any]:
+    """Returns the objects that describe the fields of a class, by name; nothing for a plain class."""
+    if is_pydantic_model(cls):
+        return dict(cls.__pydantic_fields__)
+    if is_attrs_class(cls):
+        return {field.name: field for field in cls.__attrs_attrs__}
+    return {field.name: field for field in dataclasses.fields(cls)} if dataclasses.is_dataclass(cls) else {}
+
+
+def _own_attributes(record: Any) -> dict[str, Any]:
+    found = dict(getattr(record, "__dict__", {}))
+    for cls in type(record).__mro__:
+        slots = [name for name, member in vars(cls).items() if type(member) is types.MemberDescriptorType]
+        found |= {name: getattr(record, name) for name in slots if name[:2] != "__" and hasattr(record, name)}
+    return found
+
+
+def fields_of(record: Any) -> dict[str, Any]:
+    """Returns the fields that have a value, including the extra ones of a model."""
+    cls = type(record)
+    if not has_declared_fields(cls):
+        return _own_attributes(record)
+    if not is_pydantic_model(cls):
+        return {name: getattr(record, name) for name in declared_fields(cls) if hasattr(record, name)}
+    own = record.__dict__
+    # An ORM loads an expired column when it is read, or raises an error that says why it cannot.
+    readable = [name for name in declared_fields(cls) if name in own or hasattr(cls, name)]
+    return {name: own[name] if name in own else getattr(record, name) for name in readable} | extra_fields(record)
+
+
+def extra_fields(record: Any) -> dict[str, Any]:
+    """Returns the fields of a model that its class does not declare."""
+    return getattr(record, "__pydantic_extra__", None) or {} if is_pydantic_model(type(record)) else {}
+
+
+def other_attributes(record: Any) -> dict[str, Any]:
+    """Returns what was assigned to a record besides its fields. Cached properties are left out."""
+    cls = type(record)
+    attributes = getattr(record, "__dict__", {}) if has_declared_fields(cls) else {}
+    return {name: value for name, value in attributes.items() if may_be_attribute(cls, name)}
+
+
+def may_be_attribute(cls: type, name: str) -> bool:
+    """Returns whether an instance can get an attribute without hiding a field or a member of its class."""
+    is_member = any(name in vars(base) for base in cls.__mro__)
+    return not (is_member or name in declared_fields(cls) or name.startswith("__"))
+
+
+def private_attributes(record: Any) -> dict[str, Any]:
+    """Returns the private attributes that the class of a model declares."""
+    return getattr(record, "__pydantic_private__", None) or {} if is_pydantic_model(type(record)) else {}
+
+
+def unset_fields(record: Any) -> list[str]:
+    """Returns the fields of a model that were not given."""
+    cls = type(record)
+    if not is_pydantic_model(cls):
+        return []
+    return [name for name in declared_fields(cls) if name not in record.__pydantic_fields_set__]
+
+
+def set_field(record: Any, name: str, value: Any) -> None:
+    """Assigns a field, also of a frozen record. A name that the class has no place for is ignored."""
+    cls = type(record)
+    if is_pydantic_model(cls):
+        is_declared = name in declared_fields(cls)
+        holder = record.__dict__ if is_declared else record.__pydantic_extra__
+        if holder is not None:
+            holder[name] = value
+    elif name in declared_fields(cls):
+        object.__setattr__(record, name, value)
+    elif not has_declared_fields(cls) and not name.startswith("__"):
+        member = next((vars(base)[name] for base in cls.__mro__ if name in vars(base)), None)
+        if type(member) is types.MemberDescriptorType:
+            member.__set__(record, value)
+        elif hasattr(record, "__dict__") and not (callable(member) or isinstance(member, (classmethod, property))):
+            record.__dict__[name] = value
+
+
+def blank_record(cls: Any) -> Any:
+    """Returns an instance without fields. No constructor or validator runs."""
+    manager = vars(cls).get("_sa_class_manager")  # SQLAlchemy's state must exist before any column
+    record = object.__new__(cls) if manager is None else manager.new_instance()
+    if is_pydantic_model(cls):
+        private = dict(_private_defaults(cls)) if cls.__private_attributes__ else None
+        object.__setattr__(record, "__pydantic_fields_set__", set())
+        if not is_root_model(cls):
+            object.__setattr__(record, "__pydantic_extra__", {} if cls.model_config.get("extra") == "allow" else None)
+        if private is not None or not is_root_model(cls):
+            object.__setattr__(record, "__pydantic_private__", private)
+    return record
+
+
+def _private_defaults(cls: Any) -> Iterator[tuple[str, Any]]:
+    from pydantic_core import PydanticUndefined
+
+    for name, attribute in cls.__private_attributes__.items():
+        default = attribute.default_factory() if attribute.default_factory else attribute.get_default()
+        if default is not PydanticUndefined:
+            yield name, default
+
+
+def add_missing_defaults(record: Any) -> None:
+    """Gives a record the defaults of the fields that its class has gained since the record was written."""
+    cls = type(record)
+    is_model = is_pydantic_model(cls)
+    for name, field in declared_fields(cls).items():
+        if name in record.__dict__ if is_model else hasattr(record, name):
+            continue
+        if is_model and not field.is_required():
+            set_field(record, name, field.get_default(call_default_factory=True, validated_data=record.__dict__))
+        elif not is_model:
+            for default in _defaults_of(field, record):
+                set_field(record, name, default)
+
+
+def _defaults_of(field: Any, record: Any) -> list[Any]:
+    """Returns the default of a field of a dataclass or an attrs class, if it has one."""
+    if isinstance(field, dataclasses.Field):
+        if field.default_factory is not dataclasses.MISSING:
+            return [field.default_factory()]
+        return [] if field.default is dataclasses.MISSING else [field.default]
+    if hasattr(field.default, "takes_self"):
+        return [field.default.factory(*[record] if field.default.takes_self else [])]
+    return [] if type(field.default).__name__ == "_Nothing" else [field.default]
+
+
+def construct(cls: Any, fields: dict[str, Any]) -> Any:
+    """Calls the constructor of a dataclass or an attrs class with those of the fields that it takes."""
+    declared = declared_fields(cls)
+    given = {name: value for name, value in fields.items() if name in declared and declared[name].init}
+    return cls(**{getattr(declared[name], "alias", None) or name: value for name, value in given.items()})
+
+
+def require_valid(record: Any, unchecked: Collection[str]) -> None:
+    """Raises ValueMismatch if a record breaks a bound or a validator of its class. Defaults are not validated.
+
+    A field of another type is passed on, as libraries that skip validation expect, unless it is among the `unchecked`
+    ones, which no schema has seen.
+    """
+    cls: Any = type(record)
+    fields = fields_of(record)
+    try:
+        with contextlib.suppress(AttributeError, LookupError, TypeError):  # its code expects what it has converted
+            if is_root_model(cls):
+                cls.__pydantic_validator__.validate_python(record.root)
+            elif is_pydantic_model(cls):
+                given = {name: value for name, value in fields.items() if not _is_unset_default(record, name)}
+                cls.__pydantic_validator__.validate_python(given, by_alias=False, by_name=True)
+            elif has_declared_fields(cls):
+                construct(cls, fields)
+    except ValueError as error:
+        if not callable(list_errors := getattr(error, "errors", None)):
+            raise ValueMismatch(f"not a valid {cls.__qualname__}: {error}") from error
+        for found in list_errors():
+            is_other_type = found["type"].endswith(_TYPE_ERRORS) or found["type"] in _OTHER_TYPE_ERRORS
+            if not is_other_type or any(place in unchecked for place in found["loc"][:1]):
+                reason = ": ".join(filter(None, [".".join(map(str, found["loc"])), found["msg"]]))
+                raise ValueMismatch(f"not a valid {cls.__qualname__}: {reason}") from error
+
+
+def _is_unset_default(model: Any, name: str) -> bool:
+    field = declared_fields(type(model)).get(name)
+    if field is None or field.is_required() or name in model.__pydantic_fields_set__:
+        return False
+    default = field.get_default(call_default_factory=True, validated_data=model.__dict__)
+    return type(default) is type(model.__dict__[name]) and default == model.__dict__[name]

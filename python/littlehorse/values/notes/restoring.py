@@ -1,0 +1,278 @@
+"""Applies type notes to what an annotation has read from the JSON.
+
+Anybody may have written them. They choose only among registered types and loaded records (`classes.py`), and the only
+code of a class that runs is that of a class which the annotation names, apart from hashes and defaults.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from enum import Enum, Flag
+from typing import Any
+
+from littlehorse.values.converter import TypeCodec, ValueMismatch
+from littlehorse.values.converter.codec_builder import ANYTHING
+from littlehorse.values.converter.json_values import is_pydantic_model
+from littlehorse.values.converter.reflection import is_named_tuple
+from littlehorse.values.notes import records
+from littlehorse.values.notes.classes import find_class, name_of_class
+from littlehorse.values.notes.derived import derived_form_named
+from littlehorse.values.notes.format import AS_WRITTEN, CONTAINERS, LONG_INT, NUMBER_KEY, SCALARS, Kind, decode_notes
+from littlehorse.values.notes.parts import MISSING, Failed, Part
+from littlehorse.values.registry import TypeForm, form_named
+
+_EMBEDDED_BYTES_MAX = 64 << 20
+"""Size of all embedded values of one value. A note for each of many items could otherwise multiply its own."""
+
+
+@dataclass(frozen=True)
+class Rules:
+    """How a receiver treats notes."""
+
+    checks_records: bool = False
+    """Whether a record must satisfy its class even if a note has bypassed its validators, as an argument must."""
+    prefers_annotation: bool = False
+    """Whether a note yields to an annotation that names other classes, which the sender may not have known."""
+    makes_unnamed_records: bool = True
+    """Whether a record or an enum under Any gets its class. Otherwise it stays JSON."""
+    is_lenient: bool = False
+    """Whether a part stays as it was read if this program lacks its class."""
+
+
+def restore(notes: bytes, part: Part, rules: Rules) -> Any:
+    """Returns the value of a part with notes. Raises ValueMismatch, and whatever its annotation raises for the JSON."""
+    is_optional = notes[:1] in (Kind.UNSET_FIELDS.value, Kind.OPTIONAL.value)
+    try:
+        for note in decode_notes(notes):
+            is_hint = isinstance(note, dict) and "hints" in note
+            own_rules = Rules(
+                rules.checks_records,
+                rules.prefers_annotation or is_hint,
+                rules.makes_unnamed_records and not is_hint,
+                rules.is_lenient or is_optional or is_hint,
+            )
+            value = _Restorer(own_rules).restore(note["hints"] if is_hint else note, part)  # type: ignore[index]
+            part = part._replace(current=value)
+    except _Unreadable as unreadable:
+        raise unreadable.error from unreadable.error.__cause__
+    except ValueMismatch:
+        raise
+    except Exception as error:  # a registered function may raise anything, and so may notes of any other shape
+        raise ValueMismatch(f"its type notes do not fit it ({type(error).__name__})") from error
+    return part.current
+
+
+class _Unreadable(Exception):
+    """Carries the error with which an annotation has refused the JSON."""
+
+    def __init__(self, error: Exception) -> None:
+        self.error = error
+
+
+def _as_read(part: Part) -> Any:
+    value = part.read().current
+    if isinstance(value, Failed):
+        raise _Unreadable(value.error)
+    return value
+
+
+class _Restorer:
+    def __init__(self, rules: Rules) -> None:
+        self._rules = rules
+        self._embedded_bytes = 0
+
+    def restore(self, note: Any, part: Part) -> Any:
+        """Returns the value of a part."""
+        part = part.read()
+        if note is None or part.data is MISSING:
+            return _as_read(part)
+        note = {"type": note} if isinstance(note, str) else note
+        try:
+            target = self._target(note, part)
+        except LookupError as error:
+            if not self._rules.is_lenient:
+                raise ValueMismatch(error.args[0]) from None
+            target = None
+        if isinstance(target, TypeForm):
+            return self._registered(target, note, part)
+        if isinstance(target, str):
+            return part.data if target == AS_WRITTEN else int(part.data) if target == LONG_INT else float(target)
+        if target is not None and issubclass(target, Enum):
+            return self._member(target, note, part)
+        return self._composite(target, note, part)
+
+    def _target(self, note: dict[str, Any], part: Part) -> Any:
+        """Returns the form, the class or the scalar type that a note names; None if what was read has the right one."""
+        if "class" in note:
+            cls = find_class(note["class"], part.codec.classes())
+            if part.names(cls) or (part.is_any and self._rules.makes_unnamed_records):
+                return cls
+            if part.is_any or self._rules.prefers_annotation:
+                return None
+            self._require_unchecked(part, cls)
+            return cls
+        if (name := note.get("type")) is None:
+            return None
+        codec = part.form_codec(name)
+        target: Any = name if name in SCALARS else CONTAINERS.get(name) or (codec and codec.form)
+        target = target or derived_form_named(name) or form_named(name)
+        if isinstance(target, TypeForm) and not target.is_passed:
+            raise LookupError(f"a {name} cannot be passed")
+        cls = _class_of(target, part.data)
+        if part.is_any or part.names(cls) or isinstance(part.current, cls):
+            return target
+        if self._rules.prefers_annotation:
+            return None
+        if part.current is not part.data:  # otherwise the record around it is checked
+            self._require_unchecked(part, cls)
+        return target
+
+    def _require_unchecked(self, part: Part, cls: type) -> None:
+        """Raises ValueMismatch if an argument would have another class in place of a record, and so skip its checks."""
+        named = [named for named in part.codec.classes() if records.has_declared_fields(named)]
+        if named and self._rules.checks_records:
+            reason = f"it is a {cls.__qualname__}, but must be a {named[0].__qualname__}"
+            raise ValueMismatch(f"{reason}: convert it, or change the annotation")
+
+    def _embedded(self, embedded: list[Any], codec: TypeCodec = ANYTHING) -> Any:
+        text = json.dumps(embedded[0])  # each item gets a copy of its own
+        self._embedded_bytes += len(text)
+        if self._embedded_bytes > _EMBEDDED_BYTES_MAX:
+            raise ValueMismatch("its type notes make it too large")
+        data = json.loads(text)
+        return self.restore(embedded[1] if len(embedded) > 1 else None, Part(data, codec, data))
+
+    def _registered(self, form: TypeForm, note: dict[str, Any], part: Part) -> Any:
+        embedded = note.get("secret" if form.is_secret else "with")
+        details = None if embedded is None else self._embedded(embedded)
+        simpler = part.data if form.data_annotation is str else self.restore(note.get("of"), part.simpler(form))
+        return form.build(simpler, details)
+
+    @staticmethod
+    def _member(cls: Any, note: dict[str, Any], part: Part) -> Any:
+        if note.get("member") in cls.__members__:
+            return cls.__members__[note["member"]]
+        if issubclass(cls, Flag) and type(part.data) is int:
+            return cls(part.data)
+        return _as_read(part)
+
+    def _composite(self, cls: Any, note: dict[str, Any], part: Part) -> Any:
+        if cls is None:
+            is_failed = isinstance(part.current, Failed)
+            cls = type(part.data if is_failed and not note.get("raw") else _as_read(part))
+        if records.is_record_class(cls):
+            return self._record(cls, note, part)
+        if issubclass(cls, dict) and type(part.data) is dict:
+            return self._mapping(cls, note, part)
+        if type(part.data) is list and (cls in CONTAINERS.values() or is_named_tuple(cls)) and cls is not dict:
+            return self._items(cls, note, part)
+        if type(part.data) is list and hasattr(part.current, "maxlen"):  # a list has been converted to a deque
+            return cls(self._items(list, note, part._replace(current=list(part.current))), part.current.maxlen)
+        return _as_read(part)
+
+    def _part(self, note: Any, part: Part, key: object) -> Any:
+        try:
+            return self.restore(note, part)
+        except ValueMismatch as mismatch:
+            raise mismatch.inside(key) from mismatch.__cause__
+
+    def _items(self, cls: Any, note: dict[str, Any], part: Part) -> Any:
+        count = len(part.data)
+        if "each" not in note:
+            notes = [note.get("parts", {}).get(str(index)) for index in range(count)]
+        elif "at" not in note:
+            notes = note["each"][:1] * count
+        else:
+            notes = [note["each"][position] for position in note["at"]]
+        if len(notes) != count:  # the server has removed the duplicates of a set
+            return _as_read(part)
+        parts = zip(notes, part.items(count), strict=True)
+        items = [self._part(inner_note, inner, index) for index, (inner_note, inner) in enumerate(parts)]
+        if not is_named_tuple(cls):
+            return cls(items)
+        defaults = [cls._field_defaults[name] for name in cls._fields[count:]]
+        return tuple.__new__(cls, [*items, *defaults][: len(cls._fields)])
+
+    def _mapping(self, cls: Any, note: dict[str, Any], part: Part) -> Any:
+        key_codec = part.key_codec()
+        restored = {}
+        for text, (key, inner) in part.entries().items():
+            if text in note.get("keys", ()):
+                key = self._embedded(note["keys"][text], key_codec)
+            elif note.get("key") == NUMBER_KEY and not (self._rules.prefers_annotation and not part.is_any):
+                key = json.loads(text)
+            elif "key" in note and note["key"] != NUMBER_KEY:
+                key = self.restore(note["key"], Part(text, key_codec, key))
+            inner_note = note["each"][0] if "each" in note else note.get("parts", {}).get(text)
+            restored[key] = self._part(inner_note, inner, text)
+        if cls is dict:
+            return restored
+        part.current.clear()  # the annotation has converted it to a subclass
+        for key, item in restored.items():
+            part.current[key] = item
+        return part.current
+
+    def _record(self, cls: Any, note: dict[str, Any], part: Part) -> Any:
+        whole = part.as_record(cls)
+        # The fields of another class of the same shape are only hints.
+        is_raw = bool(note.get("raw")) and "class" in note and note["class"] == name_of_class(cls)
+        is_read = records.origin_of(type(whole.current)) is records.origin_of(cls)
+        record = whole.current if is_read else records.blank_record(cls) if is_raw else _as_read(whole)
+        read_fields = None if is_raw else records.fields_of(record)
+        former_names = getattr(whole.codec, "aliases", {})
+        notes = dict(note.get("parts", {}))
+        if "each" in note and type(part.data) is dict:  # it was sent as a dict
+            notes = dict.fromkeys(part.data, note["each"][0])
+        if is_raw:
+            notes = dict.fromkeys(["root"] if records.is_root_model(cls) else _keys_of(part.data)) | notes
+        for written_name, inner_note in notes.items():
+            name: str = (
+                written_name
+                if written_name in records.declared_fields(cls)
+                else former_names.get(written_name) or written_name
+            )
+            inner = whole.field(cls, written_name, read_fields)
+            inner = whole.field(cls, name, read_fields) if inner.data is MISSING or inner.current is MISSING else inner
+            if inner.data is not MISSING:
+                records.set_field(record, name, self._part(inner_note, inner, name))
+        own = note.get("own", {})
+        for name, embedded in own.items():
+            records.set_field(record, name, self._embedded(embedded, whole.field(cls, name, None).codec))
+        self._complete(record, note, is_raw)
+        if (is_raw or own) and self._rules.checks_records and part.names(cls):
+            records.require_valid(record, own.keys())
+        return record
+
+    def _complete(self, record: Any, note: dict[str, Any], is_raw: bool) -> None:
+        """Restores what a record has besides the values of its fields."""
+        cls = type(record)
+        if is_pydantic_model(cls):
+            fields_set = record.__pydantic_fields_set__
+            if "extra" in note:
+                for name in records.extra_fields(record).keys() - set(note["extra"]["names"]):
+                    del record.__pydantic_extra__[name]
+                    fields_set.discard(name)
+            given = [*record.__dict__, *records.extra_fields(record)] if is_raw else note.get("own", ())
+            fields_set.update(records.fields_of(record).keys() & given)
+            fields_set.difference_update(note.get("unset", ()))
+            for name in note.get("private", {}).keys() & cls.__private_attributes__.keys():
+                record.__pydantic_private__[name] = self._embedded(note["private"][name])
+        for name, embedded in note.get("attributes", {}).items():
+            if records.may_be_attribute(cls, name) and hasattr(record, "__dict__"):
+                record.__dict__[name] = self._embedded(embedded)
+        if is_raw:
+            records.add_missing_defaults(record)
+
+
+def _keys_of(data: Any) -> list[str]:
+    return list(data) if type(data) is dict else []
+
+
+def _class_of(target: Any, data: Any) -> type:
+    if isinstance(target, TypeForm):
+        return target.cls
+    if isinstance(target, str):
+        return type(data) if target == AS_WRITTEN else int if target == LONG_INT else float
+    cls: type = target
+    return cls

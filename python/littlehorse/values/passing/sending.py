@@ -1,0 +1,244 @@
+"""Writes any value with its type notes, and reads it with them. This is the general code behind `compiled/`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from enum import Enum, auto
+from inspect import Signature
+from typing import Any
+
+from littlehorse.exceptions import SerdeException
+from littlehorse.lh_struct import is_lh_struct
+from littlehorse.model.common_enums_pb2 import VariableType
+from littlehorse.model.object_id_pb2 import WfRunId
+from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
+from littlehorse.values.converter import TypeCodec
+from littlehorse.values.converter.codec_builder import ANYTHING
+from littlehorse.values.converter.type_hints import has_type, json_value, to_typed_value, value_writer
+from littlehorse.values.converter.unions import WRAPPER, UnionCodec
+from littlehorse.values.notes.annotations import full_codec_for, has_secrets, is_passable
+from littlehorse.values.notes.describing import Describer, is_kept
+from littlehorse.values.notes.format import Kind, encode_notes, notes_of, with_notes
+from littlehorse.values.notes.messages import (
+    ComputedFields,
+    JsonWriter,
+    Unpassable,
+    data_of_message,
+    json_message,
+    passed_form,
+    simpler_value,
+)
+from littlehorse.values.notes.parts import Failed, Part
+from littlehorse.values.notes.restoring import Rules, restore
+from littlehorse.values.passing.arguments import received
+from littlehorse.values.passing.losses import Unstorable
+from littlehorse.values.passing.passage import is_checked
+
+ARGUMENT_RULES = Rules(checks_records=True)
+RESULT_RULES = Rules()
+CLIENT_RULES = Rules(prefers_annotation=True, is_lenient=True)
+"""A client may read a result by another annotation than the workflow's, and may lack its classes."""
+
+_NO_TYPE = TypeDefinition()
+_CONVERSION_ERRORS = (SerdeException, TypeError, ValueError, RecursionError)
+
+
+class Border(Enum):
+    """The places at which a value leaves its program."""
+
+    ARGUMENT = auto()
+    PARAMETER = auto()
+    """The Variable of a parameter, which the workflow may have changed in any way."""
+    TASK_RESULT = auto()
+    RUN_RESULT = auto()
+    """It is JSON, without a declared type."""
+
+
+_COMPUTED_FIELDS = {
+    Border.ARGUMENT: ComputedFields.NONE,
+    Border.PARAMETER: ComputedFields.NONE,
+    Border.TASK_RESULT: ComputedFields.IF_IGNORED,
+    Border.RUN_RESULT: ComputedFields.ALL,
+}
+
+
+def is_wrapped(codec: TypeCodec) -> bool:
+    """Returns whether the contract has the values of an annotation inside `{"value": ...}`."""
+    return isinstance(codec, UnionCodec) and not codec.stands_alone
+
+
+def whole_part(message: VariableValue, codec: TypeCodec, read_plain: Callable[[VariableValue], Any]) -> Part:
+    """Returns a whole value as its receiver has it before it applies any note."""
+    data = data_of_message(message)
+    if is_wrapped(codec) and isinstance(data, dict) and data.keys() == {WRAPPER}:
+        data = data[WRAPPER]
+    try:
+        return Part(data, codec, read_plain(message))
+    except Exception as error:  # a validator may raise anything, and the notes may say how to do without it
+        return Part(data, codec, Failed(error))
+
+
+def read_noted(
+    message: VariableValue, codec: TypeCodec, read_plain: Callable[[VariableValue], Any], rules: Rules
+) -> Any:
+    """Reads a value, and applies its notes. Raises ValueMismatch, and whatever `read_plain` raises."""
+    notes = notes_of(message)
+    return restore(notes, whole_part(message, codec, read_plain), rules) if notes else read_plain(message)
+
+
+class Sender:
+    """Writes the values of an annotation for one border. `what` names them in errors."""
+
+    def __init__(self, annotation: Any, what: str, border: Border) -> None:
+        self._has_annotation = annotation is not Signature.empty
+        self._annotation = annotation if self._has_annotation else Any
+        self._what = what
+        self._border = border
+        self._codec = full_codec_for(self._annotation)
+        self._definition = _NO_TYPE if self._codec is ANYTHING else self._codec.definition
+        self._writer = JsonWriter(_COMPUTED_FIELDS[border])
+        self._rules = ARGUMENT_RULES if border is Border.ARGUMENT else RESULT_RULES
+
+    def send(self, value: Any, declared: TypeDefinition | None = None) -> VariableValue:
+        """Returns a value with its notes. A TaskDef may have `declared` another type. Raises Unstorable."""
+        if value is None:
+            return VariableValue()
+        if not self._has_annotation and self._border is Border.TASK_RESULT:
+            return send_unannotated(value, declared or _NO_TYPE, self._what)
+        try:
+            message = self._message(value, declared)
+            return _with_notes(value, message, self._codec, Describer(), self._rules)
+        except Unpassable as error:
+            raise Unstorable(f"{self._what}{', ' if error.path else ': '}{error}") from None
+        except Unstorable:
+            raise
+        except _CONVERSION_ERRORS as error:
+            raise Unstorable(f"{self._what} cannot be stored: {error}") from error
+
+    def _message(self, value: Any, declared: TypeDefinition | None) -> VariableValue:
+        if is_wrapped(self._codec):
+            return json_message({WRAPPER: self._writer.data(value)})
+        if self._border is Border.RUN_RESULT:
+            is_struct = self._definition.HasField("struct_def_id") and is_lh_struct(type(value))
+            is_native = is_struct or isinstance(value, bytes) or type(value) is float
+            return self._writer.message(value, _NO_TYPE) if is_native else json_message(self._writer.data(value))
+        message = self._writer.message(value, self._definition)
+        if self._definition != _NO_TYPE and any(_misfits(value, message, self._definition)):
+            value = received(value, self._annotation)
+            message = self._writer.message(value, self._definition)
+            for misfit in _misfits(value, message, self._definition):
+                raise Unstorable(f"{self._what} is declared as {_name_of(self._annotation)}, but {misfit}")
+        return message if declared is None else self._writer.message(value, declared)
+
+
+def _with_notes(
+    value: Any, message: VariableValue, codec: TypeCodec, describer: Describer, rules: Rules
+) -> VariableValue:
+    """Adds the notes of a value to its message, after trying them. Raises Unpassable."""
+    note = describer.describe(value, whole_part(message, codec, codec.read))
+    if note is None:
+        return message
+    notes = encode_notes(describer.kind, note)
+    if describer.kind is not Kind.UNSET_FIELDS:
+        try:
+            arrived = restore(notes, whole_part(message, codec, codec.read), rules)
+        except _CONVERSION_ERRORS as error:
+            raise Unpassable(f"its receiver could not read it: {error}") from error
+        if not is_kept(value, arrived, codec):
+            raise Unpassable(
+                f"this {type(value).__qualname__} would not arrive as it is: describe it with register_type()"
+            )
+    return with_notes(message, notes)
+
+
+def _name_of(annotation: Any) -> str:
+    if hasattr(annotation, "__metadata__"):
+        return _name_of(annotation.__origin__)
+    return (
+        annotation.__name__
+        if type(annotation) is not type(list[int]) and isinstance(annotation, type)
+        else str(annotation)
+    )
+
+
+def _misfits(value: Any, written: VariableValue, definition: TypeDefinition, path: str = "") -> Iterator[str]:
+    """Describes the parts of a value that were written as another type of the contract."""
+    case = written.WhichOneof("value")
+    place = f" at {path}" if path else ""
+    while case in ("array", "map") and (form := passed_form(type(value))):
+        value = simpler_value(form, value)
+    if case == "array":
+        for index, (item, written_item) in enumerate(zip(value, written.array.items, strict=True)):
+            yield from _misfits(item, written_item, definition.inline_array_def.array_type, f"{path}[{index}]")
+    elif case == "map":
+        for (key, item), entry in zip(value.items(), written.map.entries, strict=True):
+            yield from _misfits(key, entry.key, definition.inline_map_def.key_type, path)
+            yield from _misfits(item, entry.value, definition.inline_map_def.value_type, f"{path}[{key!r}]")
+    elif case == "str" and type(value) is int and definition.primitive_type == VariableType.INT:
+        yield f"has a number of more than 64 bits{place}: declare it as Decimal or str"
+    elif case and (
+        not has_type(written, definition) or (case, definition.primitive_type) == ("int", VariableType.DOUBLE)
+    ):
+        yield f"has a value of the class {type(value).__qualname__}{place}: convert it, or change the annotation"
+
+
+def send_unannotated(value: Any, declared: TypeDefinition, what: str) -> VariableValue:
+    """Returns the result of a task without an annotation. Raises Unstorable."""
+    try:
+        return _send_as_before(value, declared, gives_hints=False)
+    except _CONVERSION_ERRORS as error:
+        raise Unstorable(f"{what}{', ' if getattr(error, 'path', '') else ': '}{error}") from error
+
+
+def send_content(value: Any, declared: TypeDefinition = _NO_TYPE) -> VariableValue:
+    """Returns a value for a receiver whose annotation is unknown: an event, a reply, or an input that is given by name.
+
+    Raises SerdeException, TypeError or ValueError.
+    """
+    if value is None or type(value) in (str, bool, float, int, VariableValue):
+        return to_typed_value(value, declared)
+    return _send_as_before(value, declared, gives_hints=True)
+
+
+def send_from_workflow(value: Any) -> VariableValue:
+    """Like `send_content`, but structs and the messages of the contract are JSON too."""
+    is_native = isinstance(value, (VariableValue, WfRunId)) or is_lh_struct(type(value))
+    return json_value(value) if is_native else send_content(value)
+
+
+def _send_as_before(value: Any, declared: TypeDefinition, gives_hints: bool) -> VariableValue:
+    """Writes a value that earlier releases have sent unchecked. What they could send goes on to reach every worker."""
+    try:
+        without_notes = to_typed_value(value, declared)
+    except _CONVERSION_ERRORS:
+        without_notes = None
+    describer = Describer(gives_hints)
+    try:
+        message = JsonWriter(ComputedFields.IF_IGNORED).message(value, declared)
+        note = describer.describe(
+            value, whole_part(message, ANYTHING, data_of_message if gives_hints else ANYTHING.read)
+        )
+    except _CONVERSION_ERRORS:
+        if without_notes is None:
+            raise
+        return without_notes  # an object of a library arrives as its attributes
+    if note is None:
+        return message
+    is_optional = without_notes is not None and describer.kind is Kind.REQUIRED
+    kind = Kind.OPTIONAL if is_optional else describer.kind
+    return with_notes(message, encode_notes(kind, {"hints": note} if gives_hints else note))
+
+
+def default_value(value: Any, annotation: Any, declared: TypeDefinition) -> VariableValue:
+    """Returns the default of a parameter for its definition. Raises SerdeException, TypeError or ValueError."""
+    if is_checked(annotation) or not is_passable(annotation):  # in the spelling of all releases
+        return value_writer(annotation, declared)(value)
+    return Sender(annotation, "it", Border.PARAMETER).send(value)
+
+
+def send_to_other_program(value: Any, annotation: Any, declared: TypeDefinition) -> VariableValue:
+    """Returns an argument of an external task: the contract's value alone, with its secrets. Raises ValueError."""
+    writer = JsonWriter(ComputedFields.ALL, shows_secrets=has_secrets(annotation))
+    if value is not None and is_wrapped(full_codec_for(annotation)):
+        return json_message({WRAPPER: writer.data(value)})
+    return writer.message(value, declared)

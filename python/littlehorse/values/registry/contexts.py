@@ -1,0 +1,89 @@
+"""Lets the context of a library survive an `await`: its context variables, and the `with` blocks that set them."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+from contextvars import ContextVar
+from typing import Any, NamedTuple
+
+from littlehorse.values.registry.forms import load_library
+
+_BUILT_IN_PACKAGES = frozenset(("loguru", "opentelemetry", "structlog"))
+"""The packages whose modules in `libraries/` register context variables."""
+
+
+class VariableFamily(NamedTuple):
+    """Context variables that a library creates as it needs them."""
+
+    key_of: Callable[[ContextVar[Any]], str | None]
+    variable_of: Callable[[str], ContextVar[Any]]
+
+
+_families: dict[str, VariableFamily] = {}
+_variables: dict[str, ContextVar[Any]] = {}
+_scopes: dict[tuple[str, str], Callable[..., Any]] = {}
+
+
+def register_context_variable(variable: ContextVar[Any], name: str) -> None:
+    """Makes a context variable of a library part of the state of each run whose workflow uses that library.
+
+    A variable that the workflow's own code names needs no registration. Its values must be storable, if necessary with
+    `register_type`.
+
+    Args:
+        variable: The variable.
+        name: Its name in stored data. It begins with the library's package and a dot, as in "django.language".
+    """
+    if "." not in name or ":" in name:
+        raise ValueError(f"{name!r} must be the name of a package, a dot and a name")
+    _variables[name] = variable
+
+
+def add_variable_family(package: str, family: VariableFamily) -> None:
+    """Does the same for all variables of a library."""
+    _families[package] = family
+
+
+def context_packages() -> frozenset[str]:
+    """Returns the packages that have registered variables. A workflow that uses one of them needs a context."""
+    return _BUILT_IN_PACKAGES | {name.partition(".")[0] for name in _variables}
+
+
+def name_of_variable(variable: ContextVar[Any]) -> str | None:
+    """Returns the name of a registered variable."""
+    for package, family in _families.items():
+        if (key := family.key_of(variable)) is not None:
+            return f"{package}:{key}"
+    return next((name for name, registered in _variables.items() if registered is variable), None)
+
+
+def variable_named(name: str) -> ContextVar[Any]:
+    """Reverses `name_of_variable`. Raises LookupError."""
+    package, has_key, key = name.partition(":")
+    with contextlib.suppress(ImportError):  # the lookup then fails
+        load_library(package.partition(".")[0])
+    if name not in _variables and not (has_key and package in _families):
+        raise LookupError(f"this worker has not registered the context variable {name}")
+    return _families[package].variable_of(key) if has_key else _variables[name]
+
+
+def add_scope(package: str, function: str, make: Callable[..., Any]) -> None:
+    """Replaces a library's `@contextmanager`, whose generator no run can store. `make` gets its arguments."""
+    _scopes[package, function] = make
+
+
+def storable_scope(manager: Any) -> Any:
+    """Returns the context manager to leave in place of one that is about to be entered, which then enters it."""
+    function = (
+        manager.func if isinstance(manager, contextlib._GeneratorContextManager) and "func" in vars(manager) else None
+    )
+    package = str(getattr(function, "__module__", "")).partition(".")[0]
+    if package not in _BUILT_IN_PACKAGES:
+        return manager
+    load_library(package)
+    if (make := _scopes.get((package, getattr(function, "__name__", "")))) is None:
+        return manager
+    scope = make(*manager.args, **manager.kwds)
+    manager.gen = map(type(scope).__enter__, [scope])
+    return scope

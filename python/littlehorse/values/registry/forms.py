@@ -1,0 +1,143 @@
+"""Keeps the form of each registered type: the two functions that turn its values into simpler ones, and back."""
+
+from __future__ import annotations
+
+import functools
+import importlib
+import typing
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+from littlehorse.text.class_names import class_name, is_frozen
+
+T = TypeVar("T")
+
+LIBRARIES = {
+    "dateutil": "dateutil",
+    "loguru": "loguru",
+    "numpy": "numpy",
+    "opentelemetry": "opentelemetry",
+    "pandas": "pandas",
+    "pendulum": "pendulum",
+    "pydantic": "pydantic",
+    "pydantic_core": "pydantic",
+    "pytz": "pytz",
+    "structlog": "structlog",
+}
+"""The module in `libraries/` for each package. Data can have nothing else imported."""
+
+
+@dataclass(frozen=True)
+class TypeForm:
+    """How the values of a class and of its subclasses are passed and stored. Its `name` is in stored data."""
+
+    name: str
+    cls: type
+    to_data: Callable[[Any], Any]
+    """Returns a simpler value, which is what other programs see."""
+    from_data: Callable[..., Any] | None
+    """Gets that value, and the details if there are any. Without it, the simpler value arrives."""
+    data_annotation: Any = Any
+    details_of: Callable[[Any], Any] | None = None
+    """Returns what only Python programs need besides; None if there is nothing."""
+    is_secret: bool = False
+    """Whether clients must not see the details."""
+    is_passed: bool = True
+    """False if the form only serves the state of a run."""
+
+    def details(self, value: Any) -> Any:
+        """Returns the details of a value, or None."""
+        return None if self.details_of is None else self.details_of(value)
+
+    def build(self, data: Any, details: Any = None) -> Any:
+        """Reverses `to_data` and `details`. Raises whatever `from_data` raises."""
+        if self.from_data is None:
+            return data
+        return self.from_data(data) if details is None else self.from_data(data, details)
+
+
+_BY_CLASS: dict[type, TypeForm] = {}
+_BY_NAME: dict[str, TypeForm] = {}
+
+
+def add_form(form: TypeForm) -> None:
+    """Registers a form, in place of an earlier one for its class."""
+    _BY_CLASS[form.cls] = form
+    _BY_NAME[form.name] = form
+    _nearest_form.cache_clear()
+
+
+def add_state_form(name: str, cls: type, to_data: Callable[[Any], Any], from_data: Callable[[Any], Any]) -> None:
+    """Registers a class whose instances a run can hold, but not pass. Its data may be anything that a run can hold."""
+    add_form(TypeForm(name, cls, to_data, from_data, is_passed=False))
+
+
+def register_type(
+    cls: type[T], to_data: Callable[[T], Any], from_data: Callable[[Any], T] | None, *, name: str | None = None
+) -> None:
+    """Lets the instances of a class be arguments, results, attributes of exceptions, and variables of workflows.
+
+        register_type(ObjectId, str, ObjectId)
+
+    Call it when a module is imported, in clients as well as in workers. It also covers subclasses.
+
+    Args:
+        cls: The class.
+        to_data: Returns a value that can be passed, such as a text, or a dict with `Decimal`s. Other programs see its
+            JSON. If the function is a class or has a return annotation, that is the type of the parameters and results
+            with this class; otherwise they are objects `{"value": ...}`.
+        from_data: Returns the instance for that value. It must treat the value as input from another program. With
+            None, the value arrives in place of the instance, as a lazy text should.
+        name: The name in stored data, by default that of the class with its module. Keep it if the class moves.
+    """
+    if not isinstance(cls, type) or cls.__module__ == "builtins":
+        raise TypeError(f"register_type() takes a class that JSON lacks, not {cls!r}")
+    if not callable(to_data) or not (from_data is None or callable(from_data)):
+        raise TypeError(f"register_type() takes two functions after {cls.__name__}")
+    add_form(TypeForm(name or class_name(cls), cls, to_data, from_data, _result_annotation(to_data)))
+
+
+def _result_annotation(function: Callable[..., Any]) -> Any:
+    if isinstance(function, type):
+        return function
+    try:
+        return typing.get_type_hints(function).get("return", Any)
+    except (NameError, TypeError):  # it names a later class, or it is a built-in function
+        return Any
+
+
+def load_library(package: str) -> None:
+    """Registers the types of a package in `LIBRARIES`. Raises ImportError if it is not installed."""
+    if package in LIBRARIES:
+        importlib.import_module(f"littlehorse.values.registry.libraries.{LIBRARIES[package]}")
+
+
+@functools.lru_cache(maxsize=4096)
+def _nearest_form(cls: type) -> TypeForm | None:
+    for base in cls.__mro__:
+        if base not in _BY_CLASS:
+            load_library(str(base.__module__).partition(".")[0])
+        if base in _BY_CLASS:
+            return _BY_CLASS[base]
+        if is_frozen(base):  # the program has registered the original
+            originals = [form for form in _BY_CLASS.values() if class_name(form.cls) == class_name(base)]
+            if originals:
+                return originals[-1]
+    return None
+
+
+form_of: Callable[[type], TypeForm | None] = _nearest_form
+"""Returns the form of a class, or else that of its nearest base class."""
+
+
+def form_named(name: str) -> TypeForm:
+    """Returns the form with a name. Raises LookupError."""
+    if name not in _BY_NAME:
+        try:
+            load_library(name.partition(".")[0])
+        except ImportError as error:
+            raise LookupError(f"this program cannot import {error.name}") from error
+    if name not in _BY_NAME:
+        raise LookupError(f"this program has not registered the type {name[:200]}")
+    return _BY_NAME[name]

@@ -1,0 +1,42 @@
+"""Registers the loggers and the context of loguru. A loaded logger has the worker's sinks."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import loguru
+from loguru._logger import Logger, context
+
+from littlehorse.values.registry.contexts import add_scope, register_context_variable
+from littlehorse.values.registry.forms import add_state_form
+
+_ROOT: Any = loguru.logger
+
+
+class _Contextualized:
+    """`logger.contextualize`."""
+
+    def __init__(self, logger: object, /, **values: Any) -> None:
+        self.values = values
+        self.outer: dict[str, Any] = {}
+
+    def __enter__(self) -> None:
+        self.outer = context.get()
+        context.set(self.outer | self.values)
+
+    def __exit__(self, *error: object) -> None:
+        context.set(self.outer)
+
+
+def _entered(outer: dict[str, Any]) -> _Contextualized:
+    scope = _Contextualized(_ROOT)
+    scope.outer = outer
+    return scope
+
+
+add_state_form(
+    "loguru.Logger", Logger, lambda logger: list(logger._options), lambda options: Logger(_ROOT._core, *options)
+)
+add_state_form("loguru.Contextualized", _Contextualized, lambda scope: scope.outer, _entered)
+register_context_variable(context, "loguru.context")
+add_scope("loguru", "contextualize", _Contextualized)

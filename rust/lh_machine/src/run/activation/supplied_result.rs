@@ -1,0 +1,77 @@
+//! Lets a rescue supply the result of a failed task, so that no worker executes it again (03/E-2230, E-2231).
+//!
+//! The step begins again as for a retry, but its TaskRun has succeeded as soon as it exists. So the history has the
+//! failure and the result, and masks, shortcuts and reruns treat the result like any other.
+
+use prost::Message;
+
+use super::{activations_mut, branch, rescue};
+use crate::{
+    MachineVersion, Rejection, RejectionCode, admin,
+    admin::OperationOutcome,
+    internal::SuppliedResult,
+    pb::{self, node::Node, task_node::TaskToExecute},
+    run::{NodeRunRef, Run},
+    schema::entrances,
+    state::Definitions,
+    value,
+};
+
+/// Returns the outcome and the TaskDef of the task that has failed a run with activations.
+pub fn failed_task(run: &Run) -> Option<(&OperationOutcome, &str)> {
+    let outcome = rescue::first_cause(run).filter(|_| rescue::applies(run))?.outcome.as_ref()?;
+    let node = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, &outcome.node_name)?;
+    match node.node.as_ref()? {
+        Node::Task(pb::TaskNode { task_to_execute: Some(TaskToExecute::TaskDefId(id)), .. }) => {
+            Some((outcome, &id.name))
+        }
+        _ => None,
+    }
+}
+
+/// Checks an encoded `lhadmin.SuppliedResult` like the report of a worker.
+///
+/// # Errors
+/// No task has failed the run, or the value does not fit its TaskDef.
+pub fn accept(
+    run: &Run,
+    encoded: &[u8],
+    definitions: &Definitions,
+    version: MachineVersion,
+) -> Result<SuppliedResult, Rejection> {
+    let refused = |message: String| Rejection::new(RejectionCode::FailedPrecondition, message);
+    let no_task = "A result can be supplied only for a task that has failed a Python workflow.";
+    let (outcome, name) = failed_task(run).ok_or_else(|| refused(no_task.to_owned()))?;
+    let task_def = definitions.task_def(&run.tenant, name);
+    let task_def = task_def.ok_or_else(|| refused(format!("The TaskDef {name} has been deleted.")))?;
+    let request = admin::SuppliedResult::decode(encoded).map_err(|error| Rejection::invalid(error.to_string()))?;
+    let given = request.value.unwrap_or_default();
+    value::check_named("The result", &given).map_err(Rejection::invalid)?;
+    let return_type = task_def.return_type.as_ref();
+    let struct_defs = definitions.of(&run.tenant);
+    let accepted = entrances::task_result(run.spec.schemas(), name, given, (return_type, &struct_defs), version)
+        .and_then(|checked| value::ingress::task_output(return_type, checked, &struct_defs))
+        .map_err(|reason| Rejection::invalid(format!("The result does not fit the task {name}: {reason}")))?;
+    Ok(SuppliedResult {
+        branch: outcome.branch,
+        operation: outcome.operation,
+        task_def: name.to_owned(),
+        value: Some(accepted),
+    })
+}
+
+/// Keeps the result of a rescue until its task begins again, which a migration may delay.
+pub fn keep(run: &mut Run, supplied: Option<SuppliedResult>) {
+    activations_mut(run).supplied_result = supplied;
+}
+
+/// Returns the result for a task that begins. Only the next task of the branch can get it.
+pub fn take(run: &mut Run, node_ref: NodeRunRef, task_def: &str) -> Option<pb::VariableValue> {
+    let waiting_branch = run.history.activations.as_deref()?.supplied_result.as_ref()?.branch;
+    let is_activation = run.nodes.get(&node_ref)?.activation.is_some();
+    if is_activation || branch(run, node_ref.thread)?.id != waiting_branch {
+        return None;
+    }
+    let supplied = activations_mut(run).supplied_result.take()?;
+    supplied.value.filter(|_| supplied.task_def == task_def)
+}

@@ -1,0 +1,111 @@
+//! Carries the *type notes* of a value: what its JSON has lost, such as a time zone (03/E-2200 to E-2206).
+//!
+//! Python writes and reads them (`python/littlehorse/values/notes/`). They are one byte that says how much depends on
+//! them, followed by lines of JSON. Only the outermost value has notes, and they hold for each of its forms.
+
+use std::cell::Cell;
+
+use serde_json::Value as Json;
+
+use crate::{MachineVersion, pb::VariableValue};
+
+/// How much depends on the notes of a value, in ascending order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum NotesKind {
+    /// They only say which fields of models were not set.
+    UnsetFields,
+    /// A worker that ignores them reads what it has always read.
+    Optional,
+    /// A worker that ignores them would misread the value.
+    Required,
+    /// They are required, and contain a secret.
+    Secret,
+}
+
+const UNSET_FIELDS: u8 = b'u';
+const OPTIONAL: u8 = b'o';
+const SECRET: u8 = b's';
+
+/// The key under which notes have a secret.
+const SECRET_KEY: &str = "secret";
+
+thread_local! {
+    /// Whether the batch that this thread applies keeps notes.
+    static ARE_KEPT: Cell<bool> = const { Cell::new(true) };
+}
+
+/// Follows a machine version, like [`super::select_limit`].
+pub fn select_version(machine_version: MachineVersion) {
+    ARE_KEPT.set(machine_version.keeps_type_notes());
+}
+
+/// Returns the kind of the notes of a value; `None` if it has none. Unknown kinds are required.
+pub fn kind_of(value: &VariableValue) -> Option<NotesKind> {
+    let first = value.type_notes.first().filter(|_| ARE_KEPT.get())?;
+    Some(match *first {
+        UNSET_FIELDS => NotesKind::UnsetFields,
+        OPTIONAL => NotesKind::Optional,
+        SECRET => NotesKind::Secret,
+        _ => NotesKind::Required,
+    })
+}
+
+/// Returns whether only a worker that reads notes may get a value.
+pub fn are_required(value: &VariableValue) -> bool {
+    kind_of(value) >= Some(NotesKind::Required)
+}
+
+/// Returns whether the notes of a value have a secret. Unlike [`kind_of`], it also serves reads.
+pub fn have_secret(value: &VariableValue) -> bool {
+    value.type_notes.first() == Some(&SECRET)
+}
+
+/// Gives notes to another form of their value. NULL has none.
+pub fn attach(mut value: VariableValue, notes: Vec<u8>) -> VariableValue {
+    value.type_notes = if value.value.is_some() && ARE_KEPT.get() { notes } else { Vec::new() };
+    value
+}
+
+/// Converts a value to another form, and keeps its notes.
+///
+/// # Errors
+/// That of `convert`.
+pub fn carry<E>(
+    mut value: VariableValue,
+    convert: impl FnOnce(VariableValue) -> Result<VariableValue, E>,
+) -> Result<VariableValue, E> {
+    let notes = std::mem::take(&mut value.type_notes);
+    convert(value).map(|converted| attach(converted, notes))
+}
+
+/// Returns a value as an earlier machine version would have decoded it, if the batch has one.
+pub fn accept(mut value: VariableValue) -> VariableValue {
+    let notes = std::mem::take(&mut value.type_notes);
+    attach(value, notes)
+}
+
+/// Returns notes with a further line, which names the fields whose defaults the server has filled in.
+pub fn with_unset_fields(notes: &[u8], unset_fields: &Json) -> Vec<u8> {
+    let mut extended = if notes.is_empty() { vec![UNSET_FIELDS] } else { [notes, b"\n"].concat() };
+    extended.extend(unset_fields.to_string().bytes());
+    extended
+}
+
+/// Returns the secrets in the notes of a value.
+pub fn secrets_of(value: &VariableValue) -> Vec<Json> {
+    let lines = value.type_notes.get(1..).filter(|_| have_secret(value)).unwrap_or_default();
+    let first_line = lines.split(|byte| *byte == b'\n').next().unwrap_or_default();
+    let mut pending: Vec<Json> = serde_json::from_slice(first_line).into_iter().collect();
+    let mut secrets = Vec::new();
+    while let Some(note) = pending.pop() {
+        match note {
+            Json::Array(items) => pending.extend(items),
+            Json::Object(mut members) => {
+                secrets.extend(members.remove(SECRET_KEY).filter(|secret| !secret.is_object()));
+                pending.extend(members.into_iter().map(|(_, member)| member));
+            }
+            _ => {}
+        }
+    }
+    secrets
+}
