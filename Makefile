@@ -1,7 +1,7 @@
 # All tasks of this repository; `make` alone lists them. Stamp files in .venv/ make repeated calls fast.
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
-.PHONY: help build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python downloads test-rust test-python test-wire test-durable test-sdk test-cli test-web test-server test-rust-slow test-python-slow test-wire-slow test-wheel test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds repair-seeds edit-seeds kill-walk kill-soak limit-soak worker-soak cluster-soak cluster-flood growth-soak nemesis-soak backups docs status clean
+.PHONY: help build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python downloads test-rust test-python test-wire test-durable test-sdk test-cli test-web test-server test-rust-slow test-python-slow test-wire-slow test-wheel test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds repair-seeds edit-seeds kill-walk kill-soak limit-soak worker-soak ledger-soak cluster-soak cluster-flood growth-soak nemesis-soak backups docs status clean
 
 # Python stores its compiled code even if the environment disables that. Otherwise each test server compiles all of it.
 unexport PYTHONDONTWRITEBYTECODE
@@ -169,6 +169,9 @@ limit-soak: build ## kill servers and workers, and count how many limited tasks 
 
 worker-soak: build ## signal, block and pause workers and their server, and look for attempts that overlap or end twice (WORKER_ARGS="--faults 200 --seed 1")
 	$(PY) -m tests.sdk.worker.soak $(WORKER_ARGS)
+
+ledger-soak: build ## reset, kill and restart a cluster and its workers; no run may fail, and no effect repeat (LEDGER_ARGS="--faults 200 --kills-workers")
+	$(PY) -m tests.cluster.workers.soak $(LEDGER_ARGS)
 
 cluster-soak: build $(STAMPS)/checker ## three servers that are killed, restarted and replaced under load (CLUSTER_ARGS="--kills 100 --seed 1")
 	$(PY) -m tests.cluster $(CLUSTER_ARGS)

@@ -73,6 +73,15 @@ def _status_bytes(process_id: int, name: str) -> int:
     return next(int(line.split()[1]) << 10 for line in lines if line.startswith(f"{name}:"))
 
 
+def written_bytes(process_id: int) -> int:
+    """Returns the bytes that a process has written to files and connections. Raises OSError without /proc.
+
+    The kernel's count for disks is no measure: it counts whole pages of up to a megabyte.
+    """
+    lines = Path(f"/proc/{process_id}/io").read_text(encoding="ascii").splitlines()
+    return next(int(line.split()[1]) for line in lines if line.startswith("wchar:"))
+
+
 def disk_bytes(folder: Path) -> int:
     """Returns the disk space of all files below `folder`. Files that a server removes in the meantime count as 0."""
     total = 0

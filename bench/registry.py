@@ -33,7 +33,7 @@ from bench.cases import (
 )
 from bench.compiled import cases as compiled
 from bench.compiled.versions import deploy_check
-from bench.peers import native, production, python
+from bench.peers import native, production, python, sizing
 from bench.server import BenchError
 from bench.setting import Setting
 from bench.summary import Durability, Summary
@@ -164,6 +164,7 @@ CASES: dict[str, Case] = {
     "order_secured": Case(production.secured, AGAINST_PLAIN),
     "order_cluster": Case(production.cluster, AGAINST_PLAIN),
     "order_alone": Case(partial(python.alone, "order"), RUNS, is_quick=False),
+    "sizing": Case(sizing.sizing, (*RUNS[1:], Figure("finished_disk_bytes", "B")), is_quick=False),
     "python_steps": Case(
         python.steps, (Figure("steps_ratio_to_restate", "", True), Figure("steps_per_s", "steps/s", True))
     ),

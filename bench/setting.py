@@ -50,6 +50,7 @@ class Sizes:
     unit_size: int = 1_000
     cluster_servers: int = 16
     open_runs: int = 1_000_000
+    stored_orders: int = 5_000
 
 
 SMALL = Sizes(
@@ -73,6 +74,7 @@ SMALL = Sizes(
     unit_size=100,
     cluster_servers=4,
     open_runs=50,
+    stored_orders=50,
 )
 """Amounts that only show that every case runs."""
 

@@ -72,6 +72,9 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: "littlehorse"
+  annotations:
+    # The value of the chart, by which the next upgrade tells whether it has changed.
+    littlehorse-engine/replicas: "3"
 spec:
   serviceName: littlehorse-servers
   replicas: 3
@@ -106,6 +109,8 @@ spec:
         runAsNonRoot: true
         runAsUser: 10001
         runAsGroup: 10001
+        seccompProfile:
+          type: RuntimeDefault
         fsGroup: 10001
         # By default, each start would open all files of the volumes to the group.
         fsGroupChangePolicy: OnRootMismatch

@@ -44,6 +44,8 @@ spec:
         runAsNonRoot: true
         runAsUser: 10001
         runAsGroup: 10001
+        seccompProfile:
+          type: RuntimeDefault
         fsGroup: 10001
         # By default, each start would open all files of the volumes to the group.
         fsGroupChangePolicy: OnRootMismatch

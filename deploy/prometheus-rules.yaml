@@ -107,3 +107,44 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The certificate {{ $labels.file }} of {{ $labels.instance }} expires within three days, or has expired"
+      # A business exception ends a run in EXCEPTION, which needs no operator.
+      - alert: LittleHorseRunsFail
+        expr: sum by (lh_cluster_id, tenant_id, workflow) (increase(lh_runs_ended_total{status="ERROR"}[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Runs of {{ $labels.workflow }} have failed in the last 15 minutes: the dashboard's page Now has the causes"
+      - alert: LittleHorseNoWorker
+        expr: >-
+          sum by (lh_cluster_id, tenant_id, task_name) (lh_in_memory_task_queue_size) > 0
+          and sum by (lh_cluster_id, tenant_id, task_name) (lh_task_workers) == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} tasks of {{ $labels.task_name }} wait, and it has no worker"
+      - alert: LittleHorseQueueOld
+        expr: >-
+          max by (lh_cluster_id, tenant_id, task_name) (lh_task_queue_age_seconds) > 600
+          and sum by (lh_cluster_id, tenant_id, task_name) (lh_task_workers) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A task of {{ $labels.task_name }} has waited for {{ $value | humanizeDuration }}: its workers do not keep up"
+      # The metrics of the next three come from `lh work --health`.
+      - alert: LittleHorseWorkerNotReady
+        expr: min by (instance) (lh_worker_ready) == 0 unless on (instance) lh_worker_stuck == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The worker {{ $labels.instance }} does not take all its tasks; its /readiness says why"
+      - alert: LittleHorseWorkerStuck
+        expr: max by (instance) (lh_worker_stuck) == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The worker {{ $labels.instance }} needs a restart; its /liveness says why"
+      - alert: LittleHorseConcurrencyLimit
+        expr: min by (task_name) (lh_worker_limited) == 1
+        for: 15m
+        labels: {severity: info}
+        annotations:
+          summary: "Tasks of {{ $labels.task_name }} wait only because of the concurrency of their workers: see --concurrency"

@@ -5,7 +5,7 @@ import shutil
 from pathlib import Path
 
 from bench.contract import Contract
-from bench.process import resident_peak_bytes
+from bench.process import resident_peak_bytes, written_bytes
 from bench.raw_worker import RawWorker
 from bench.server import running_server
 from bench.setting import Setting
@@ -38,7 +38,7 @@ def large_values(setting: Setting) -> Summary:
         contract.put_task_def(NAME)
         contract.put_workflow(Workflow(NAME, read_repeatedly))
         worker = RawWorker(contract.stub, NAME)
-        before, sent = _written_bytes(server.process_id), 0
+        before, sent = written_bytes(server.process_id), 0
         run = RunWfRequest(wf_spec_name=NAME, id=NAME, variables={"document": VariableValue(str=text)})
         contract.call("RunWf", run)
         for _ in range(STEPS):
@@ -52,7 +52,7 @@ def large_values(setting: Setting) -> Summary:
             problems.append("the run has not completed")
         peak_bytes = resident_peak_bytes(server.process_id)
         stored_before = _store_files(folder)
-        written = _written_bytes(server.process_id) - before - sent
+        written = written_bytes(server.process_id) - before - sent
     # The store writes its files at the end, or when the log is long.
     written += sum(size for path, size in _store_files(folder).items() if path not in stored_before)
     shutil.rmtree(folder)
@@ -61,15 +61,6 @@ def large_values(setting: Setting) -> Summary:
         | single_server(setting.shards).as_keys()
         | {"errors": 0, "problems": problems}
     )
-
-
-def _written_bytes(process_id: int) -> int:
-    """Returns the bytes that a process has written to files and connections. Raises OSError without /proc.
-
-    The kernel's count for disks is no measure: it counts whole pages of up to a megabyte.
-    """
-    lines = Path(f"/proc/{process_id}/io").read_text(encoding="ascii").splitlines()
-    return next(int(line.split()[1]) for line in lines if line.startswith("wchar:"))
 
 
 def _store_files(folder: Path) -> dict[Path, int]:

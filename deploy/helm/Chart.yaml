@@ -2,4 +2,4 @@ apiVersion: v2
 name: littlehorse-engine
 description: Three servers of a workflow engine (LittleHorse 1.3), of which one may fail
 type: application
-version: 1.2.0
+version: 1.3.0

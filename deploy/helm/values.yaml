@@ -15,7 +15,7 @@ image: littlehorse-engine
 # For a private registry, e.g. [{name: registry-login}].
 imagePullSecrets: []
 # At least 3, because a new cluster waits for its first three servers. An odd number: a fourth server
-# tolerates no further failure.
+# tolerates no further failure. An upgrade keeps the present number unless you change this one, and never lowers it.
 replicas: 3
 # Secret with tls.crt, tls.key and ca.crt, valid for the service and for each pod.
 tlsSecret: littlehorse-tls

@@ -115,8 +115,10 @@ class Engine:
         """Returns the metrics of this server: names, labels and values. Never waits."""
     def member_metrics(self, /) -> list[tuple[str, list[tuple[str, str]], float]]:
         """Returns only the metrics about its disk space, its clock, its removal and the other servers."""
-    def queue_lengths(self, timeout_ms: int, /) -> list[tuple[str, str, int]]:
-        """Returns the non-empty task queues of all shards: tenant, TaskDef, number of waiting tasks."""
+    def task_loads(self, timeout_ms: int, /) -> list[tuple[tuple[str, str], int, int, int, int]]:
+        """Returns for the shards that it leads: tenant and TaskDef, waiting tasks, ms of the wait, running, workers."""
+    def ended_runs(self, /) -> list[tuple[tuple[str, str], str, int]]:
+        """Returns the runs that have ended while it led their shards: tenant and workflow, status, number."""
     def group_statuses(
         self, /
     ) -> list[tuple[int, int, int, list[int], list[int], bool, int, int, list[tuple[int, int, bool, bool]], bool]]:
@@ -129,6 +131,8 @@ class Engine:
         """
     def known_metadata(self, prefix: bytes, /) -> list[bytes]:
         """Returns values of metadata that this server has applied, by prefix of their keys. Works without a leader."""
+    def known_metadata_keys(self, prefix: bytes, /) -> list[bytes]:
+        """Returns the keys of these values."""
     def change_members(self, shard: int, changes: list[tuple[str, int]], /) -> None:
         """Proposes that servers become "voter", "learner" or "removed", all in one step; see `group_statuses`.
 

@@ -21,6 +21,7 @@ const ADDED_FIELDS: [(&str, &str, i32, Type); 25] = [
     ("RescueThreadRunRequest", "is_forced", 1240, Type::Bool), // `lhadmin.RescueOptions`
     ("RescueThreadRunRequest", "uses_latest", 1241, Type::Bool),
     ("ScheduledTask", "scheduled", 1163, Type::Bytes),
+    ("ScheduledTask", "apart_claim", 1230, Type::Bytes), // 04/E-2311
     ("PollTaskRequest", "fit", 1095, Type::Bytes),
     ("PollTaskRequest", "workflow", 1000, Type::String),
     ("RegisterTaskWorkerRequest", "workflow", 1000, Type::String),

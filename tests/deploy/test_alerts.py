@@ -15,6 +15,14 @@ SERVER = f'{POD},lh_cluster_id="shop"'
 SHARD, OTHER = f'{SERVER},shard="0"', 'job="kubernetes-pods",instance="b",lh_cluster_id="shop"'
 STALLED = {f"lh_shard_stalled_seconds{{{SHARD}}}": "0+60x20", f"lh_shard_applied_index{{{SHARD}}}": "70x20"}
 OLD_BACKUP = {f"lh_backup_age_seconds{{{SERVER}}}": "100000+60x20"}
+ORDERS = f'{SERVER},tenant_id="default",workflow="order"'
+CHARGE, OTHER_CHARGE = (f'{server},tenant_id="default",task_name="charge"' for server in (SERVER, OTHER))
+WAITING = {
+    f"lh_in_memory_task_queue_size{{{CHARGE}}}": "5x20",
+    f"lh_task_queue_age_seconds{{{CHARGE}}}": "0+60x20",
+    f"lh_task_workers{{{CHARGE}}}": "0x20",
+}
+WORKER = 'instance="w",process="1"'
 # Series with one sample per minute, and the alerts that fire after 20 minutes.
 CASES: list[tuple[dict[str, str], set[str]]] = [
     ({f"up{{{POD}}}": "1x20", f"lh_ready{{{SERVER}}}": "1x20", f"lh_shard_leader{{{SERVER}}}": "1x20"}, set()),
@@ -51,6 +59,17 @@ CASES: list[tuple[dict[str, str], set[str]]] = [
     ({f"lh_archive_lag_seconds{{{SERVER}}}": "7+60x20"}, {"ArchiveLag"}),
     ({f'lh_certificate_valid_seconds{{{SERVER},file="a.pem"}}': "90000-60x20"}, {"CertificateExpiry"}),
     ({f'lh_certificate_valid_seconds{{{SERVER},file="a.pem"}}': "900000-60x20"}, set()),
+    ({f'lh_runs_ended_total{{{ORDERS},status="ERROR"}}': "0x10 1x9"}, {"RunsFail"}),
+    ({f'lh_runs_ended_total{{{ORDERS},status="ERROR"}}': "7x10 0x9"}, set()),  # a restart
+    ({f'lh_runs_ended_total{{{ORDERS},status="EXCEPTION"}}': "0+5x20"}, set()),
+    (WAITING, {"NoWorker"}),
+    (WAITING | {f"lh_in_memory_task_queue_size{{{CHARGE}}}": "0x20"}, set()),
+    # Another server leads the shard that has the workers.
+    (WAITING | {f"lh_task_workers{{{OTHER_CHARGE}}}": "2x20"}, {"QueueOld"}),
+    (WAITING | {f"lh_task_workers{{{CHARGE}}}": "2x20", f"lh_task_queue_age_seconds{{{CHARGE}}}": "9x20"}, set()),
+    ({f"lh_worker_ready{{{WORKER}}}": "0x20", f"lh_worker_stuck{{{WORKER}}}": "0x20"}, {"WorkerNotReady"}),
+    ({f"lh_worker_ready{{{WORKER}}}": "0x20", f"lh_worker_stuck{{{WORKER}}}": "1x20"}, {"WorkerStuck"}),
+    ({f'lh_worker_limited{{{WORKER},task_name="charge"}}': "1x20"}, {"ConcurrencyLimit"}),
 ]
 READY = {f"lh_ready{{{SERVER}}}": "1x1800"}
 # The same after 1,800 minutes (03/E-1859). In the second case, the server that made the backups is lost.
@@ -91,3 +110,23 @@ def test_each_alert_fires_for_its_cause_only(repository: Path, tmp_path: Path) -
         file.write_text(yaml.safe_dump(content))
         done = subprocess.run(["promtool", "test", "rules", file], capture_output=True, text=True)
         assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_the_autoscaler_counts_the_tasks_of_all_servers(repository: Path, tmp_path: Path) -> None:
+    """08/E-2340: the query of KEDA gives the waiting and the running tasks of the busiest function."""
+    if shutil.which("promtool") is None:
+        pytest.skip("promtool is not here: the Debian package is prometheus")
+    scaler = yaml.safe_load((repository / "deploy/kubernetes-workers-keda.yaml").read_text())
+    query = scaler["spec"]["triggers"][0]["metadata"]["query"]
+    counts = {CHARGE: (1, 4), OTHER_CHARGE: (0, 8), CHARGE.replace("charge", "ship"): (2, 3)}
+    series = []
+    for labels, (waiting, running) in counts.items():
+        series.append({"series": f"lh_in_memory_task_queue_size{{{labels}}}", "values": str(waiting)})
+        series.append({"series": f"lh_tasks_running{{{labels}}}", "values": str(running)})
+    check = {"expr": query, "exp_samples": [{"labels": "{}", "value": 13}]}
+    file = tmp_path / "tests.yaml"
+    file.write_text(
+        yaml.safe_dump({"tests": [{"interval": "1m", "input_series": series, "promql_expr_test": [check]}]})
+    )
+    done = subprocess.run(["promtool", "test", "rules", file], capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr

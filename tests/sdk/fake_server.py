@@ -30,6 +30,7 @@ from littlehorse.model import (
     ScheduledTask,
     TaskDef,
     TaskDefId,
+    TaskRun,
     TaskRunId,
     VariableValue,
     VarNameAndVal,
@@ -105,6 +106,10 @@ class FakeServer(LittleHorseServicer):
             stream.outgoing.put_nowait(code)
 
     # ---- RPCs
+
+    async def GetTaskRun(self, request: Any, context: Any) -> TaskRun:
+        """Returns a TaskRun with retries."""
+        return TaskRun(id=request, total_attempts=5)
 
     async def GetTaskDef(self, request: TaskDefId, context: Any) -> TaskDef:
         if self.missing_task_defs > 0:

@@ -42,7 +42,7 @@ ADMIN_RPCS: dict[str, tuple[str, str] | None] = {
 # Those without a path for a Struct, most of which Rust handles.
 WATCH_RPCS: dict[str, tuple[str, str] | None] = {
     **dict.fromkeys(("FollowWfRun", "GetPermitWait", "GetWfRunHistory", "GetWfRunMoment"), ("ACL_WORKFLOW", "READ")),
-    **dict.fromkeys(("AwaitWfRun", "ListKeyWaiters"), ("ACL_WORKFLOW", "READ")),
+    **dict.fromkeys(("AwaitWfRun", "ListFailedHandlers", "ListKeyWaiters"), ("ACL_WORKFLOW", "READ")),
     "CompleteTaskInputs": ("ACL_TASK", "RUN"),
     "GetSchedule": ("ACL_WORKFLOW", "READ"),
     "ChangeSchedule": ("ACL_WORKFLOW", "RUN"),
@@ -58,7 +58,7 @@ WATCH_RPCS: dict[str, tuple[str, str] | None] = {
     "PutWorkerTrust": ("ACL_TASK", "RUN"),
     "RunAndAwaitWf": ("ACL_WORKFLOW", "RUN"),
     **dict.fromkeys(("CancelWfRun", "RerunWfRun", "SetVariable", "StartWfRun"), ("ACL_WORKFLOW", "RUN")),
-    **dict.fromkeys(("ReportProgress", "WatchTaskAttempt", "WorkerSession"), ("ACL_TASK", "RUN")),
+    **dict.fromkeys(("ReportProgress", "SettleClaims", "WatchTaskAttempt", "WorkerSession"), ("ACL_TASK", "RUN")),
 }
 GLOBAL_RESOURCES = ("ACL_PRINCIPAL", "ACL_TENANT", "ACL_QUOTA")
 SINGLE_PERMISSIONS = [

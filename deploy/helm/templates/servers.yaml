@@ -4,10 +4,22 @@ certificate may lack other DNS names. Earlier charts called every release `littl
 */ -}}
 {{- $name := .Values.name | default .Release.Name -}}
 {{- $installed := dict -}}
+{{- $replicas := int .Values.replicas -}}
 {{- range list $name (.Values.name | default "littlehorse") -}}
   {{- $found := lookup "apps/v1" "StatefulSet" $.Release.Namespace . -}}
   {{- if and (not $installed) (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $found) $.Release.Name) -}}
     {{- $name = . -}}
+    {{- /*
+    `kubectl scale` may have changed the size. An upgrade keeps it unless the value `replicas` is new. The default may
+    only mean that the earlier values were not repeated.
+    */ -}}
+    {{- $present := int $found.spec.replicas -}}
+    {{- $earlier := int (dig "metadata" "annotations" "littlehorse-engine/replicas" "3" $found) -}}
+    {{- if has $replicas (list $earlier 3) -}}
+      {{- $replicas = $present -}}
+    {{- else if lt $replicas $present -}}
+      {{- fail (printf "%s has %d servers, so replicas=%d would stop some that still vote. Take each out with `lh cluster remove` and `kubectl scale` first, or set replicas=%d" . $present $replicas $present) -}}
+    {{- end -}}
     {{- range (first $found.spec.template.spec.containers).env -}}
       {{- $_ := set $installed .name .value -}}
     {{- end -}}
@@ -99,9 +111,12 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ quote $name }}
+  annotations:
+    # The value of the chart, by which the next upgrade tells whether it has changed.
+    littlehorse-engine/replicas: {{ quote .Values.replicas }}
 spec:
   serviceName: {{ $name }}-servers
-  replicas: {{ .Values.replicas }}
+  replicas: {{ $replicas }}
   # After all servers have stopped, none becomes ready without another one. Updates still restart one pod at a time, and
   # wait until it is ready.
   podManagementPolicy: Parallel
@@ -133,6 +148,8 @@ spec:
         runAsNonRoot: true
         runAsUser: 10001
         runAsGroup: 10001
+        seccompProfile:
+          type: RuntimeDefault
         fsGroup: 10001
         # By default, each start would open all files of the volumes to the group.
         fsGroupChangePolicy: OnRootMismatch

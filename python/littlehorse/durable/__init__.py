@@ -10,7 +10,7 @@
 
 | File | Contents |
 |---|---|
-| `definitions.py`, `options.py` | the decorators, and the objects that they return |
+| `definitions.py`, `options.py`, `task_defaults.py` | the decorators, and the objects that they return |
 | `primitives.py` | what workflows use besides asyncio: events, requests, conditions, forms |
 | `discovery.py`, `declarations.py` | find the tasks and workflows of a program |
 | `replacements.py`, `debugging.py` | execute a mock as the task that it replaces; show every line to debuggers |
@@ -54,6 +54,7 @@ from littlehorse.durable.primitives import (
     send_event,
     until,
 )
+from littlehorse.durable.task_defaults import set_task_defaults
 from littlehorse.exceptions import RetryAfter
 from littlehorse.values.registry import register_context_variable, register_type
 
@@ -87,6 +88,7 @@ __all__ = [
     "register_context_variable",
     "register_type",
     "send_event",
+    "set_task_defaults",
     "task",
     "until",
     "workflow",

@@ -47,7 +47,6 @@ from littlehorse.durable.options import (
     RESULT,
     Backoff,
     Duration,
-    NoRetry,
     TaskOptions,
     WorkflowOptions,
     final_error_test,
@@ -59,6 +58,7 @@ from littlehorse.durable.options import (
     workflow_overrides,
 )
 from littlehorse.durable.signatures import as_passed, inner_parameters, parameter_names, with_mask
+from littlehorse.durable.task_defaults import TaskDefaults, defaults_for
 from littlehorse.model.common_wfspec_pb2 import TaskNode, VariableAssignment
 from littlehorse.model.object_id_pb2 import TaskDefId
 from littlehorse.text.keys import Key
@@ -350,6 +350,8 @@ class _BoundTask(TaskDefinition[P, R]):
 def _define_task(function: Any, options: _TaskArguments, is_external: bool) -> TaskDefinition[..., Any]:
     owner = function.__qualname__.rpartition(".")[0] if inspect.isfunction(function) else ""
     is_method = owner and not owner.endswith("<locals>") and parameter_names(function)[:1] == ["self"]
+    if not is_external:
+        options = {**defaults_for(function_name(function)), **options}
     return (TaskMethod if is_method else TaskDefinition)(function, options, is_external)
 
 
@@ -453,12 +455,8 @@ def _require_known(options: Mapping[str, Any], known: Iterable[str], kind: str) 
         raise TypeError(f"@{kind} has no option {', '.join(unknown)}; it has {', '.join(known)}")
 
 
-class _TaskArguments(TypedDict, total=False):
+class _TaskArguments(TaskDefaults, total=False):
     name: str
-    retries: int
-    backoff: Backoff
-    no_retry: NoRetry
-    timeout: Duration | None
     heartbeat_timeout: Duration | None
     masked: str | Iterable[str]
     limits: Limit | Iterable[Limit]
@@ -518,8 +516,8 @@ def task(function: Any = None, /, **options: Unpack[_TaskArguments]) -> Any:
         @task(retries=5, timeout=30, masked="card")
         async def charge(card: str, amount: Decimal) -> Receipt: ...
 
-    A last parameter `context: WorkerContext = CONTEXT` gets the context of the attempt. Raises TypeError or ValueError
-    for an invalid option.
+    A last parameter `context: WorkerContext = CONTEXT` gets the context of the attempt. `set_task_defaults` changes the
+    defaults for all tasks. Raises TypeError or ValueError for an invalid option.
 
     Args:
         name: Name of the TaskDef; by default that of the function, with hyphens for underscores.

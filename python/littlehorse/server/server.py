@@ -54,6 +54,7 @@ from littlehorse.server.monitoring.metric_samples import MetricSamples
 from littlehorse.server.monitoring.metrics import Exposition
 from littlehorse.server.monitoring.problem_log import ProblemLog
 from littlehorse.server.monitoring.server_status import ServerLifecycle, State
+from littlehorse.server.monitoring.work_metrics import WorkMetrics
 from littlehorse.server.notifications.notifier import Notifier
 from littlehorse.server.ports import IdentityProvider
 from littlehorse.server.rpc.identity import store_first_objects
@@ -78,8 +79,6 @@ logger = logging.getLogger(__name__)
 # Errors that will recur on the next start: damage, settings that do not match, permissions. An address or directory in
 # use is none of them: the program that uses it may be stopping, and the address of a machine may appear later.
 PERMANENT_ERRORS = (errno.EINVAL, errno.EACCES, errno.EPERM, errno.EROFS)
-# Prometheus gives up after ten seconds by default.
-QUEUES_TIMEOUT_MS = 5_000
 # How often the waiting threads check whether the server is stopping; a failure itself is reported at once.
 MONITOR_INTERVAL_MS = 200
 # How long a server with a new directory may be a member of another cluster that has lost its disk. The other members
@@ -212,7 +211,7 @@ class Server:
     def _monitor_parts(self) -> None:
         """Lets probes, metrics and the log report the state of the engine and of everything that it needs."""
         self.lifecycle.samples = lambda: MetricSamples([*self._engine.metrics(), *self._spans.samples()])
-        self.lifecycle.queue_lengths = lambda: self._engine.queue_lengths(QUEUES_TIMEOUT_MS)
+        self.lifecycle.work_samples = WorkMetrics(self._engine, engine.keys).samples
         self.lifecycle.sources.append(self.damage.problems)
         certificates = [listener.certificate for listener in self._listeners if listener.certificate]
         certificates += self._peers.files[:1] if self._peers.files else []
@@ -532,7 +531,7 @@ def _configured_listeners(config: ServerConfig) -> Sequence[Listener]:
 def health_handlers(config: ServerConfig, lifecycle: ServerLifecycle) -> Health:
     """Returns the handlers for probes and Prometheus."""
     metrics = Exposition(
-        lifecycle.status, lambda: lifecycle.queue_lengths(), config.data_dir, config.cluster_id, lifecycle.gauges
+        lifecycle.status, lambda: lifecycle.work_samples(), config.data_dir, config.cluster_id, lifecycle.gauges
     )
     return Health(lifecycle.status, metrics, config.data_dir, lambda: lifecycle.archive())
 

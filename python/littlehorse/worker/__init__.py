@@ -61,6 +61,18 @@ BLOCKED_LOOP_SECONDS: float = 1
 STUCK_FUNCTION_SECONDS: float = 10
 """How long a function may continue after the end of its attempt, to clean up, before its worker is unhealthy."""
 
+ACTIVATION_SECONDS: float = 55
+"""How long the code of a workflow may run without waiting before it is interrupted. It times out after 60 s."""
+
+INTERRUPTION_MARGIN_SECONDS: float = 2
+"""How long before the timeout of its attempt that code is interrupted at the latest, so that its report is in time."""
+
+ABANDONED_ACTIVATION_SECONDS: float = 2
+"""How long that code may continue after its attempt was cancelled."""
+
+LOAD_CHECK_SECONDS: float = 5
+"""Interval at which `Workers` checks whether the concurrency of a function holds its tasks back."""
+
 TASK_DEF_WAIT_SECONDS: float = 5
 """How long a starting worker waits until its TaskDef is registered."""
 

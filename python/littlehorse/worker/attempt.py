@@ -6,6 +6,7 @@ import asyncio
 import enum
 import math
 import time
+from collections import Counter
 from collections.abc import Mapping
 from contextvars import ContextVar
 from types import MappingProxyType
@@ -27,6 +28,9 @@ _log = Log("worker.connection", former="LHConnection")
 
 current_attempt: ContextVar[RunningAttempt | None] = ContextVar("current_attempt", default=None)
 """The attempt whose function, hook or subtask is running."""
+
+failure_counts: Counter[str] = Counter()
+"""Number of the attempts of this process that have failed, by TaskDef."""
 
 
 class Cancellation(enum.Enum):
@@ -72,11 +76,14 @@ class RunningAttempt:
     """The same for lack of confirmed heartbeats; infinite if the attempt needs none."""
     is_extra = False
     """Whether it has arrived in excess of the concurrency of its function."""
+    is_apart = False
+    """Whether it has the one turn of the attempts that are tried apart."""
     turn_began: float | None = None
     ended = math.inf
     """Time at which its function returned, or at which it was cancelled as ENDED."""
 
     # ---- its function
+    is_activation = False
     has_begun = False
     is_in_thread = False
     work: asyncio.Task[Any] | None = None
@@ -198,6 +205,7 @@ class RunningAttempt:
         """Logs the first failure for error trackers. A function may still raise after its timeout."""
         if not self._has_failed:
             self._has_failed = True
+            failure_counts[self.delivered.task_def_id.name] += 1
             log_failure(error, fields_of(self.task), self.arguments)
 
     def on_timeout(self) -> None:

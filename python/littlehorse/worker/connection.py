@@ -96,12 +96,18 @@ class LHConnection:
                 self._task, self._config, self._servers, session, self._slots, self._misfits, self._heartbeat_timeout
             )
             transport = self._transport = Transport(
-                session, self._request, self._slots, dispatcher.on_deliveries, self._heartbeat_timeout
+                session,
+                dispatcher.claims,
+                self._request,
+                self._slots,
+                dispatcher.on_deliveries,
+                self._heartbeat_timeout,
             )
             cleanup.callback(transport.close)
             cleanup.callback(dispatcher.close)
             await self._poll_until_stopped(transport, dispatcher)
             self._polling_ended.set()
+            await dispatcher.claims.wait_until_settled()
             await dispatcher.wait_for_reports()
 
     async def _poll_until_stopped(self, transport: Transport, dispatcher: Dispatcher) -> None:
@@ -156,18 +162,23 @@ class LHConnection:
         """Returns the attempt whose function runs in this asyncio task; None if it is not one of this connection."""
         return None if self._dispatcher is None else self._dispatcher.running_task(work)
 
-    async def hand_back(self) -> None:
+    async def hand_back(self, waits: bool = True) -> None:
         """Cancels the functions that are still running, and returns their tasks to the server for another worker.
 
         Must be called after `stop()`. A function that continues is not handed back, because it would run twice. It is
-        awaited until its attempt times out, and its result counts.
+        awaited until its attempt times out, and its result counts. So is a task without retries; unless the worker
+        `waits`, such a task is cancelled and fails.
         """
         # The server may have delivered a task before it received the end of the polls.
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(2 * settings.HALF_CLOSE_GRACE_SECONDS):
                 await self._polling_ended.wait()
         if self._dispatcher is not None:
-            await self._dispatcher.hand_back()
+            await self._dispatcher.hand_back(waits)
+
+    def running_attempts(self) -> int:
+        """Returns the number of the attempts whose code runs or waits for its turn."""
+        return 0 if self._dispatcher is None else len(self._dispatcher.running)
 
     def stuck_functions(self) -> int:
         """Returns the number of functions that continue long after their attempts. May be called from any thread."""

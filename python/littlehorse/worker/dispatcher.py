@@ -15,6 +15,8 @@ from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
+import grpc
+
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.worker_views_pb2 import TaskDelivery
@@ -32,10 +34,12 @@ from littlehorse.worker.calling.activations import (
 )
 from littlehorse.worker.calling.misfits import Misfits
 from littlehorse.worker.execution import await_activation, await_preview, run_task
-from littlehorse.worker.hand_back import report_of_cancelled
+from littlehorse.worker.hand_back import has_retries, report_of_cancelled
 from littlehorse.worker.progress import ProgressSender
 from littlehorse.worker.reporting import ReportSender
 from littlehorse.worker.reports import encode_report
+from littlehorse.worker.session.apart import begin_apart, end_apart
+from littlehorse.worker.session.claims import Claims
 from littlehorse.worker.session.heartbeats import Heartbeats
 from littlehorse.worker.session.worker_session import WorkerSession
 from littlehorse.worker.slots import PollStream, Slots
@@ -55,6 +59,7 @@ class Dispatcher:
 
     Attributes:
         running: The attempts that wait for their turns or whose code runs, by their asyncio tasks.
+        claims: Knows the attempts that have arrived and are not reported.
     """
 
     def __init__(
@@ -83,7 +88,7 @@ class Dispatcher:
         self._client = self._client_of(self._server)
         self._call_admin = partial(call_admin, config, servers)
         self._batch = ReportBatch.of_running_loop()
-        self._reports = ReportSender(session, self._clients, self._spawn, self._on_reported)
+        self._reports = ReportSender(session, self._clients, self._spawn, self._on_reported, self._give_up)
         self._progress = ProgressSender(self._server, config, servers)
         self._watch = AttemptWatch(self._server, config, f"watch {task.task_name}", self.running, servers)
         self._watch.session = self._progress.session = session
@@ -97,6 +102,7 @@ class Dispatcher:
             self._hosts[task.task_name] = self._host
         if slots.prefetch is not None:
             slots.prefetch.timeouts.append(self._shortest_timeout)
+        self.claims = Claims.acquire(config, servers, self._unreported)
 
     def _shortest_timeout(self) -> float:
         return self._watch.shortest_timeout
@@ -130,10 +136,25 @@ class Dispatcher:
                 self._heartbeats.begin(attempt)
             if self._is_handing_back:
                 attempt.cancel(Cancellation.SHUTDOWN)
-            if self._host is not None and len(attempt.delivered.variables) > self._input_count:
+            if attempt.delivered.apart_claim:
+                self._spawn(self._start_apart(attempt))
+            elif self._host is not None and len(attempt.delivered.variables) > self._input_count:
                 self._start_activation(attempt, self._host)
             else:
                 self._start_task(attempt)
+
+    async def _start_apart(self, attempt: RunningAttempt) -> None:
+        if not await begin_apart(attempt, self.claims):
+            self.slots.release()
+            self._on_reported(attempt)
+            return
+        if self._is_handing_back:
+            attempt.cancel(Cancellation.SHUTDOWN)
+        if self._host is not None and len(attempt.delivered.variables) > self._input_count:
+            self._start_activation(attempt, self._host)
+        else:
+            self._start_task(attempt)
+        self._watch.on_continued()
 
     def _start_task(self, attempt: RunningAttempt) -> None:
         attempt.is_extra = self.slots.unfinished >= self.slots.limit
@@ -147,6 +168,7 @@ class Dispatcher:
 
     def _start_activation(self, attempt: RunningAttempt, host: ActivationHost) -> None:
         call = ActivationCall(host, attempt.delivered)
+        attempt.is_activation = True
         if self._watch.needs_confirmation(attempt) or attempt.cancellation is not None or attempt.is_overdue():
             self.running[self._loop.create_task(self._work_on(attempt, None, call))] = attempt
             return
@@ -179,7 +201,7 @@ class Dispatcher:
         except BaseException:  # after a cancellation, functions may raise anything
             if self._is_closed or not attempt.is_interrupted:
                 self.slots.release()
-                self._on_reported(attempt)
+                self._give_up(attempt)
                 raise
             self._spawn(self._hand_back(attempt))
             return
@@ -233,7 +255,7 @@ class Dispatcher:
         if attempt.sent_progress is not None:
             await attempt.sent_progress.flush()
         if report is None:
-            self._on_reported(attempt)
+            self._give_up(attempt)
         else:
             self._reports.hand_back(attempt, report)
 
@@ -244,8 +266,15 @@ class Dispatcher:
 
     def _on_reported(self, attempt: RunningAttempt) -> None:
         self._unreported.discard(attempt)
+        if attempt.is_apart:
+            end_apart(attempt)
         if self._watch.is_draining:
             self._has_reported.set()
+
+    def _give_up(self, attempt: RunningAttempt) -> None:
+        """Ends an attempt that a server may still consider running."""
+        self.claims.keep(attempt)
+        self._on_reported(attempt)
 
     def _spawn(self, coroutine: Coroutine[object, object, None]) -> None:
         """Runs a coroutine until the dispatcher is closed."""
@@ -270,20 +299,38 @@ class Dispatcher:
             self._has_reported.clear()
             await self._has_reported.wait()
 
-    async def hand_back(self) -> None:
+    async def hand_back(self, waits: bool) -> None:
         """See `LHConnection.hand_back`."""
         self._is_handing_back = True
-        for attempt in self.running.values():
-            attempt.cancel(Cancellation.SHUTDOWN)
-        if self.running:
+        cancelled = await asyncio.gather(*(self._interrupt(attempt, waits) for attempt in self.running.values()))
+        if any(cancelled) and self.running:
             await asyncio.wait(self.running, timeout=settings.HAND_BACK_SECONDS / 2)
         for attempt in self._awaited_attempts():
-            _log.about(attempt.task).warning("it did not stop; the worker waits until it ends or times out")
+            reason = "it has no retries" if attempt.cancellation is None else "it did not stop"
+            _log.about(attempt.task).warning("%s; the worker waits until it ends or times out", reason)
         while self._awaited_attempts():
             await asyncio.wait(self.running, timeout=settings.WATCH_INTERVAL_SECONDS)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(settings.HAND_BACK_SECONDS):
                 await self.wait_for_reports(ignores_running=True)
+
+    async def _interrupt(self, attempt: RunningAttempt, waits: bool) -> bool:
+        """Cancels an attempt, unless its task would fail by that and the worker `waits`. Returns whether it has."""
+        if waits and attempt.has_begun and not attempt.is_activation and await self._must_finish(attempt):
+            return False
+        if attempt in self.running.values():
+            attempt.cancel(Cancellation.SHUTDOWN)
+        return True
+
+    async def _must_finish(self, attempt: RunningAttempt) -> bool:
+        """Returns whether a task may lack retries. Without a lease, there would be no end to the wait for it."""
+        try:
+            async with asyncio.timeout(settings.HAND_BACK_SECONDS):
+                if has_retries(await self._reports.read_task_run(attempt)):
+                    return False
+        except (grpc.RpcError, TimeoutError) as error:
+            _log.about(attempt.task).info("its retries cannot be read: %s", error)
+        return self._watch.is_supported
 
     def _awaited_attempts(self) -> list[RunningAttempt]:
         """Returns the running attempts whose results the server would still accept."""
@@ -306,6 +353,10 @@ class Dispatcher:
             work.cancel()
         for spawned in self._spawned:
             spawned.cancel()
+        self.claims.release(self._servers)
+        for attempt in self._unreported:
+            if attempt.is_apart:
+                end_apart(attempt)
         if self._heartbeats is not None:
             self._heartbeats.close()
         if self.slots.prefetch is not None:

@@ -95,7 +95,7 @@ async def await_activation(attempt: RunningAttempt, call: ActivationCall) -> Non
     """
     current_task.set(attempt)
     attempt.activation = None
-    await call.wait()
+    await call.wait(attempt)
     try:
         if call.error is not None:
             raise call.error

@@ -19,7 +19,8 @@ _log = Log("worker.connection", former="LHConnection")
 
 _PREFIX = "The worker handed the task back, because "
 _AFTER_STOP = _PREFIX + Cancellation.STOPPED.value
-_AFTER_OUTAGE = _PREFIX + Cancellation.LOST.value
+_NEED_RETRIES = (_PREFIX + Cancellation.LOST.value, _PREFIX + Cancellation.SHUTDOWN.value)
+"""The reasons for which a function that has begun is repeated only if its task has retries."""
 
 
 def report_of_cancelled(attempt: RunningAttempt) -> ReportTaskRun | None:
@@ -41,28 +42,39 @@ def report_of_cancelled(attempt: RunningAttempt) -> ReportTaskRun | None:
     return report
 
 
+def _hand_back_reasons(task_run: TaskRun) -> list[str]:
+    return [attempt.error.message for attempt in task_run.attempts if attempt.error.type == LHErrorType.INTERNAL_ERROR]
+
+
+def has_retries(task_run: TaskRun) -> bool:
+    """Returns whether the author of a task has allowed it to run twice. Each hand-back has added an attempt."""
+    return task_run.total_attempts - len(_hand_back_reasons(task_run)) > 1
+
+
 async def limit_hand_backs(
     attempt: RunningAttempt, report: ReportTaskRun, read: Callable[[], Awaitable[TaskRun]]
 ) -> ReportTaskRun:
     """Returns the report of `report_of_cancelled`, or a failure if the task must not begin again without a retry.
 
-    That is so if it was handed back too often (04/TW-55c), or if an outage has interrupted a function that has no
-    retries (04/E-1844). `read` returns the TaskRun. Raises its error if no server is available.
+    That is so if it was handed back too often (04/TW-55c), or if an outage or a shutdown has interrupted a function
+    that has no retries (04/E-1844). `read` returns the TaskRun. Raises its error if no server is available.
     """
-    count, has_retries = report.attempt_number, False
-    is_cut_off = attempt.has_begun and report.error.message == _AFTER_OUTAGE
+    count = report.attempt_number
+    may_repeat = attempt.is_activation
+    is_cut_off = attempt.has_begun and not may_repeat and report.error.message in _NEED_RETRIES
     if not is_cut_off and (count < settings.HAND_BACKS_MAX or report.error.message == _AFTER_STOP):
         return report
     try:
         task_run = await read()
-        returns = [each.error.message for each in task_run.attempts if each.error.type == LHErrorType.INTERNAL_ERROR]
-        count, has_retries = len(returns) - returns.count(_AFTER_STOP), task_run.total_attempts - len(returns) > 1
+        returns = _hand_back_reasons(task_run)
+        count = len(returns) - returns.count(_AFTER_STOP)
+        may_repeat = has_retries(task_run)
     except grpc.RpcError as error:  # without the right to read runs, all earlier attempts count, and no retries
         if error.code() in UNREACHABLE_CODES:
             raise
     cause = report.error.message.removeprefix(_PREFIX)
-    if is_cut_off and not has_retries:
-        text = f"The function was cancelled, because {cause}. It may have had an effect"
+    if is_cut_off and not may_repeat:
+        text = f"The function was cancelled, because {cause}. It may have had an effect, and it has no retries"
     elif count >= settings.HAND_BACKS_MAX:
         text = f"The task was handed back too often, this time because {cause}"
     else:

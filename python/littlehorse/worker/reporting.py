@@ -37,7 +37,8 @@ class ReportSender:
     """Sends the reports of one connection.
 
     Parameters: `clients` returns a client for each server, the connection's own one first; `spawn` runs a coroutine for
-    as long as the connection lasts; `on_reported` is called for each attempt whose report is delivered or given up.
+    as long as the connection lasts; `on_reported` is called for each attempt whose report is delivered, and
+    `on_given_up` for all others.
     """
 
     def __init__(
@@ -46,11 +47,13 @@ class ReportSender:
         clients: Callable[[], list[LittleHorseAsyncStub]],
         spawn: Callable[[Coroutine[object, object, None]], object],
         on_reported: Callable[[RunningAttempt], None],
+        on_given_up: Callable[[RunningAttempt], None],
     ) -> None:
         self._session = session
         self._clients = clients
         self._spawn = spawn
         self.on_reported = on_reported
+        self._on_given_up = on_given_up
 
     def send(self, attempt: RunningAttempt, report: bytes) -> None:
         """Sends a serialized report."""
@@ -71,23 +74,28 @@ class ReportSender:
     def hand_back(self, attempt: RunningAttempt, report: ReportTaskRun) -> None:
         """Sends the report of an attempt whose function did not finish."""
 
-        async def read() -> TaskRun:
-            timeout = settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS
-            reads = [partial(client.GetTaskRun, report.task_run_id, timeout=timeout) for client in self._clients()]
-            return await first_response(reads, settings.FAILOVER_SECONDS)
-
         async def send(message: ReportTaskRun) -> object:
-            return await self._try(await limit_hand_backs(attempt, message, read))
+            return await self._try(await limit_hand_backs(attempt, message, partial(self.read_task_run, attempt)))
 
         self._spawn(self._deliver(attempt, report, send))
+
+    async def read_task_run(self, attempt: RunningAttempt) -> TaskRun:
+        """Returns the TaskRun of an attempt, from any server. Raises grpc.RpcError."""
+        timeout = settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS
+        reads = [partial(client.GetTaskRun, attempt.task.task_run_id, timeout=timeout) for client in self._clients()]
+        return await first_response(reads, settings.FAILOVER_SECONDS)
 
     async def _deliver(
         self, attempt: RunningAttempt, report: ReportTaskRun, send: Callable[[ReportTaskRun], Awaitable[object]]
     ) -> None:
+        is_delivered = False
         try:
-            await send_with_retries(attempt, report, send)
+            is_delivered = await send_with_retries(attempt, report, send)
         finally:
-            self.on_reported(attempt)
+            if is_delivered:
+                self.on_reported(attempt)
+            else:
+                self._on_given_up(attempt)
 
     async def _try(self, report: ReportTaskRun, pending: asyncio.Future[bytes] | None = None) -> object:
         """Makes one attempt to send a report; uses another server if this one is unavailable (04/TW-36, TW-39).
@@ -122,17 +130,18 @@ async def _call_report_task(client: LittleHorseAsyncStub, report: ReportTaskRun)
 
 async def send_with_retries(
     attempt: RunningAttempt, report: ReportTaskRun, send: Callable[[ReportTaskRun], Awaitable[object]]
-) -> None:
+) -> bool:
     """Sends a report with `send` and retries after errors, at most REPORT_TASK_FAIL_RETRIES times (PY-36).
 
     A report that is too large for the server is sent without its result. During an outage, a report is repeated for as
     long as a server that returns would accept it (03/E-1334). A refusal is final if the attempt has ended.
+    Returns whether a server has accepted the report.
     """
     attempts_left = settings.REPORT_TASK_FAIL_RETRIES
     while True:
         try:
             await send(report)
-            return
+            return True
         except Exception as error:  # an error of the network or the server, or a report that cannot be encoded
             log = _log.about(attempt.task)
             if is_refused_for_its_size(report.ByteSize(), error):
@@ -145,6 +154,6 @@ async def send_with_retries(
                 attempts_left -= 1
             if attempts_left <= 0 or (attempt.cancellation is Cancellation.ENDED and not is_outage):
                 log.error("the server did not accept the report: %s", error)
-                return
+                return False
             log.warning("sending the report failed, trying again: %s", error)
         await asyncio.sleep(settings.REPORT_TASK_RETRIES_INTERVAL_SECONDS)

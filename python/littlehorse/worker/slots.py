@@ -61,6 +61,7 @@ class Slots:
 
     Attributes:
         unfinished: Number of the attempts that have arrived, and have not ended their turns.
+        released: Number of the attempts whose slots have been released.
     """
 
     def __init__(self, concurrency: int, may_prefetch: bool = False) -> None:
@@ -73,6 +74,7 @@ class Slots:
         self.limit = concurrency
         """The number of turns."""
         self.unfinished = 0
+        self.released = 0
         self.prefetch = Prefetch(self._on_prefetch_changed) if may_prefetch and settings.PREFETCH_TASKS else None
 
     @classmethod
@@ -106,6 +108,7 @@ class Slots:
     def release(self, count: int = 1) -> None:
         """Releases the slots of attempts, and sends a poll for each free slot."""
         self._taken -= count
+        self.released += count
         free = self.limit + (self.prefetch.extra_polls if self.prefetch else 0) - self._taken
         if free <= 0:
             return

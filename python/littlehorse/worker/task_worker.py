@@ -19,6 +19,7 @@ from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.worker.blocked_loop import detect_blocking
 from littlehorse.worker.calling.event_loop import contain_exits, require_real_threads
 from littlehorse.worker.calling.forks import isolate_forks
+from littlehorse.worker.calling.overruns import stuck_activations
 from littlehorse.worker.calling.task_threads import stuck_calls
 from littlehorse.worker.connection import LHConnection, describe
 from littlehorse.worker.failover import first_response
@@ -27,8 +28,7 @@ from littlehorse.worker.slots import Slots
 from littlehorse.worker.step_workers import for_workflow
 from littlehorse.worker.task import LHTask
 from littlehorse.worker.task_registration import register_task_def
-
-HEARTBEAT_CHANNEL = "heartbeat"
+from littlehorse.worker.transport import HEARTBEAT_CHANNEL
 
 
 class LHTaskWorker:
@@ -67,18 +67,24 @@ class LHTaskWorker:
 
         A worker is also unhealthy if it could not start, or while a function is stuck after the end of its attempt.
         """
-        if self._stuck_functions():
+        if self.stuck_functions():
             return LHTaskWorkerHealth(False, TaskWorkerHealthReason.UNHEALTHY)
         return self._liveness.health()
 
-    def _stuck_functions(self) -> int:
+    def stuck_functions(self) -> int:
+        """Returns the number of its attempts whose code continues long after their end."""
         running = sum(connection.stuck_functions() for connection in list(self._connection_tasks.values()))
-        return max(running, stuck_calls(self._task_def_name))  # both count a function in a thread
+        in_threads = stuck_calls(self._task_def_name) + stuck_activations(self._task_def_name)
+        return max(running, in_threads)  # both count a function in a thread
+
+    def running_attempts(self) -> int:
+        """Returns the number of the attempts whose code runs or waits for its turn."""
+        return sum(connection.running_attempts() for connection in self._connection_tasks.values())
 
     @property
     def problem(self) -> str:
         """Explains why `health()` is not healthy."""
-        if stuck := self._stuck_functions():
+        if stuck := self.stuck_functions():
             return f"its function still runs for {stuck} attempt{'s' * (stuck > 1)} that the server has ended"
         return self._problem
 
@@ -101,10 +107,10 @@ class LHTaskWorker:
     async def start(self) -> None:
         """Works until `stop()`, then finishes the running tasks, for at most DRAIN_TIMEOUT_SECONDS.
 
-        Unfinished tasks are then cancelled and returned to the server, so that another worker starts them again. A
-        function that continues in spite of that is awaited until its attempt times out. Raises grpc.RpcError if the
-        TaskDef cannot be fetched, the exceptions of LHTask if the function does not match it, and RuntimeError under
-        gevent.
+        Unfinished tasks with retries are then cancelled and returned to the server, so that another worker starts them
+        again. A task without retries, and a function that continues in spite of the cancellation, is awaited until its
+        attempt times out. Raises grpc.RpcError if the TaskDef cannot be fetched, the exceptions of LHTask if the
+        function does not match it, and RuntimeError under gevent.
         """
         self._loop = asyncio.get_running_loop()
         self._log.info("starting")
@@ -130,9 +136,10 @@ class LHTaskWorker:
     async def _drain(self) -> None:
         """Waits for the running tasks, then cancels and reports the remaining ones."""
         if self._connection_tasks:
-            _, unfinished = await asyncio.wait(self._connection_tasks, timeout=self._drain_seconds())
+            seconds = self._drain_seconds()
+            _, unfinished = await asyncio.wait(self._connection_tasks, timeout=seconds)
             if unfinished:
-                await asyncio.gather(*(self._connection_tasks[each].hand_back() for each in unfinished))
+                await asyncio.gather(*(self._connection_tasks[each].hand_back(seconds > 0) for each in unfinished))
 
     def _report_problem(self, problem: str, error: BaseException | None = None) -> None:
         """Logs a problem that prevents this worker from working, and marks the worker as unhealthy."""
@@ -229,7 +236,7 @@ class LHTaskWorker:
         return dict.fromkeys(configured if len(configured) > 1 else ())
 
     @cached_property
-    def _slots(self) -> Slots:
+    def slots(self) -> Slots:
         """The slots that the connections to all servers share."""
         return Slots.of(self._config, self._concurrency)
 
@@ -255,7 +262,7 @@ class LHTaskWorker:
                     on_lost=self._wake_up.set,
                     others=self._servers,
                     heartbeat_timeout=self._heartbeat_timeout,
-                    slots=self._slots,
+                    slots=self.slots,
                 )
                 self._connections[host] = connection
                 connection_task = asyncio.create_task(connection.start())

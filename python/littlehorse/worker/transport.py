@@ -17,6 +17,9 @@ _log = Log("worker.connection", former="LHConnection")
 
 _CODES = {code.value[0]: code for code in grpc.StatusCode}
 
+HEARTBEAT_CHANNEL = "heartbeat"
+"""Name of the channel for the calls that concern no single task."""
+
 TLS_PAUSE_SECONDS = 60.0
 """Time for which gRPC makes the calls after the extension has refused a certificate. The server may get another one."""
 

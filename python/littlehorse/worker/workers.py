@@ -11,6 +11,7 @@ from typing import Any, Protocol, Self
 from littlehorse.config import LHConfig
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.logs import Log
+from littlehorse.worker.attempt import failure_counts
 from littlehorse.worker.calling.event_loop import require_real_threads
 from littlehorse.worker.calling.heartbeat_timeout import checked_heartbeat_timeout, heartbeat_timeout_of
 from littlehorse.worker.calling.hooks import Hook, check_hooks, check_manager_function
@@ -18,6 +19,7 @@ from littlehorse.worker.calling.processes import ProcessPool
 from littlehorse.worker.calling.traits import traits_of
 from littlehorse.worker.health import LHTaskWorkerHealth, TaskWorkerHealthReason
 from littlehorse.worker.serving.former_children import FormerChildren
+from littlehorse.worker.serving.load import ConcurrencyWatch, FunctionLoad
 from littlehorse.worker.serving.retrying_workers import (
     ActivationWorker,
     EarlierStepsWorker,
@@ -105,9 +107,10 @@ class Workers:
             ...
 
     The block starts immediately, even if the server is not available yet. At its end, the workers accept no more tasks
-    and finish the running ones. Tasks that are not finished in time are cancelled and returned to the server. Another
-    worker starts them again immediately, and they keep all their retries. A function in a thread that ignores
-    `context.cancelled` is not returned: the block waits for it until its attempt times out.
+    and finish the running ones. Tasks with retries that are not finished in time are cancelled and returned to the
+    server. Another worker starts them again immediately, and they keep all their retries. A task without retries must
+    not begin twice, so the block waits for it until its attempt times out; with `drain_seconds=0`, it is cancelled and
+    fails. The block also waits for a function in a thread that ignores `context.cancelled`.
 
     Parameters: `functions` lists decorated tasks and workflows, or maps names of TaskDefs to their functions. A
     workflow stands for all tasks that it and its children use; a later task replaces one with the same name. Coroutine
@@ -182,6 +185,9 @@ class Workers:
         self._all = list(self._workers.values())
         self._all += [create(EarlierStepsWorker, COMPUTING_TASK, step, name) for name, step in steps.items()]
         self._running: list[asyncio.Task[None]] = []
+        # The processor time of other processes is unknown here.
+        watched = {name: worker.slots for name, worker in self._workers.items() if name not in in_processes}
+        self._concurrency_watch = ConcurrencyWatch(effective_config, watched, limits)
         self._former_children = FormerChildren(steps, effective_config)
         # The function of any workflow can execute the stored code of another one.
         activating = next((name for name in owners if traits_of(functions.get(name)).activations), None)
@@ -210,18 +216,20 @@ class Workers:
                 self._resources = self._exits.enter_context(manager)
         self._entering = None
         self._running = [asyncio.create_task(worker.start()) for worker in self._all]
-        self._serving_children = asyncio.create_task(self._former_children.serve(self._start_for_child))
+        coroutines = self._former_children.serve(self._start_for_child), self._concurrency_watch.run()
+        self._background = [asyncio.create_task(coroutine) for coroutine in coroutines]
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        self._serving_children.cancel()
+        for background in self._background:
+            background.cancel()
         for worker in self._all:
             worker.stop()
         try:
             # Each worker has logged its errors.
-            await asyncio.gather(*self._running, self._serving_children, return_exceptions=True)
+            await asyncio.gather(*self._running, *self._background, return_exceptions=True)
         finally:
             try:
                 self._processes.end()
@@ -259,3 +267,20 @@ class Workers:
         """Returns the problem of each unhealthy worker, by the name of its TaskDef."""
         healths = [(name, it.problem, it.health()) for name, it in self._workers.items() if it.is_needed]
         return {name: problem or health.reason.value for name, problem, health in healths if not health.healthy}
+
+    def is_stuck(self) -> bool:
+        """Returns whether code continues long after its attempt has ended, which only a restart of the process ends."""
+        return any(worker.stuck_functions() for worker in self._all)
+
+    def load(self) -> dict[str, FunctionLoad]:
+        """Returns the work of each function, by the name of its TaskDef. Must be called in the event loop."""
+        return {
+            name: FunctionLoad(
+                running=worker.running_attempts(),
+                concurrency=worker.slots.limit,
+                ended=worker.slots.released,
+                failed=failure_counts[name],
+                is_limited=name in self._concurrency_watch.limited,
+            )
+            for name, worker in self._workers.items()
+        }

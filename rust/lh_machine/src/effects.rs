@@ -26,6 +26,8 @@ pub struct Effects {
     pub stopped_runs: Vec<Vec<u8>>,
     /// Keys of runs that the command has ended or deleted, or changed after their end, for the calls that wait for them.
     pub ended_runs: Vec<Vec<u8>>,
+    /// Runs that the command has ended, for the server's metrics.
+    pub run_ends: Vec<RunEnd>,
     /// Running attempts of the command's tenant whose heartbeats the leader must count, unless it does already.
     pub heartbeat_attempts: Vec<HeartbeatAttempt>,
     /// Not executed: WfSpecs, by tenant and name, of which a run was stopped because it looped (03/E-307).
@@ -72,6 +74,17 @@ pub struct HeartbeatAttempt {
     pub claimed_ms: i64,
     /// Time without a heartbeat after which it times out.
     pub timeout_ms: u32,
+}
+
+/// The end of a run.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RunEnd {
+    /// Tenant of the run.
+    pub tenant: String,
+    /// Name of its WfSpec.
+    pub workflow: String,
+    /// Its final status.
+    pub status: pb::LhStatus,
 }
 
 /// A thrown WorkflowEvent.

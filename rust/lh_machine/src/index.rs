@@ -5,12 +5,13 @@ use std::{borrow::Cow, collections::BTreeMap};
 use prost::Message;
 
 use crate::{
-    internal,
+    admin, claims, internal,
     key::{self, IndexKind},
     limits::run_start,
     pb::{self, variable_value::Value},
     run::{
         Run, TreeRecord,
+        activation::failed_handlers,
         encoding::{archived_parts, record},
         events::names,
         history::title,
@@ -113,7 +114,7 @@ pub fn normalized_value<'a>(key: &[u8], value: &'a [u8]) -> &'a [u8] {
     if is_whole { EMPTY_VALUE } else { value }
 }
 
-/// Returns all index entries of a run and of the NodeRuns in its record, without those of archived parts.
+/// Returns all index entries and claims of a run and of the NodeRuns in its record, without those of archived parts.
 pub fn of_run(run: &Run) -> BTreeMap<Vec<u8>, Vec<u8>> {
     let mut entries = BTreeMap::new();
     let id = run.id();
@@ -147,6 +148,8 @@ pub fn of_run(run: &Run) -> BTreeMap<Vec<u8>, Vec<u8>> {
     for record in run.nodes.values() {
         add_node(run, &id_text, record, &mut |key, value| drop(entries.insert(key, value)));
     }
+    entries.extend(of_failed_handlers(run, &id_text));
+    entries.extend(claims::table::keys_of(run).map(|key| (key, vec![key::FORMAT])));
     let archived = &run.stored.archived;
     let is_archived = |variable: &pb::Variable| {
         !archived.is_empty() && variable.id.as_ref().is_some_and(|id| archived.has_thread(id.thread_run_number))
@@ -155,6 +158,19 @@ pub fn of_run(run: &Run) -> BTreeMap<Vec<u8>, Vec<u8>> {
         of_variable(run, variable, &mut entries);
     }
     entries
+}
+
+/// Returns the entries of the failed handlers of a run. Each has its whole `FailedHandler` in place of an id.
+fn of_failed_handlers(run: &Run, id_text: &str) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
+    failed_handlers::public(&run.history, run.wf_run.status()).map(move |handler| {
+        let components = [if handler.is_held { "true" } else { "false" }];
+        // A migration may change the WfSpec, and a value is only written together with a new key.
+        let wf_spec = run.spec.id.name.clone();
+        let text = format!("{id_text}/{}/{wf_spec}", handler.event);
+        let key = key::index(&run.tenant, IndexKind::FailedHandler, &components, handler.failed_ms, &text);
+        let handler = admin::FailedHandler { wf_run_id: Some(run.id()), wf_spec, ..handler };
+        (key, entry(&handler, handler.failed_ms, None))
+    })
 }
 
 /// Returns the index entries of an archived part of a run, which never change.

@@ -9,6 +9,7 @@
 //! | `I` | tenant, [`IndexKind`] byte, text components, time u64, id | `IndexEntry` |
 //! | `Q` | tenant, TaskDef, sequence u64 | `QueueEntry` |
 //! | `P` | tenant, permit pool, sequence u64 | `PermitRecord` |
+//! | `R` | tenant, worker u64, a serialized `TaskClaim` | the format alone |
 //! | `W` | due u64, tenant, ids root to leaf | empty |
 //! | `D` | meta key; for a hidden WfSpec `0xFF`, uid u64 | definition as run shards store it |
 //! | `M` | meta key | `MetaEntry` (metadata group only) |
@@ -34,6 +35,8 @@ pub const TABLE_INDEX: u8 = b'I';
 pub const TABLE_QUEUE: u8 = b'Q';
 /// Permits of limits, and attempts that wait for one.
 pub const TABLE_PERMIT: u8 = b'P';
+/// Claims of running attempts.
+pub const TABLE_CLAIM: u8 = b'R';
 /// Armed timers.
 pub const TABLE_TIMER: u8 = b'W';
 /// Definitions as run shards store them.
@@ -59,9 +62,9 @@ pub const TABLE_CHANGE_RETENTION: u8 = b'F';
 
 /// Tables whose entries are all kept in memory: [`crate::State::load`] reads them when the shard opens.
 #[rustfmt::skip]
-pub const RESIDENT_TABLES: [u8; 11] = [
+pub const RESIDENT_TABLES: [u8; 12] = [
     TABLE_APPLIED, TABLE_DEFINITION, TABLE_META, TABLE_OUTBOX, TABLE_QUEUE, TABLE_TIMER, TABLE_WORKER_GROUP, TABLE_COUNT,
-    TABLE_OPEN_METRICS, TABLE_CHANGE_RETENTION, TABLE_PERMIT,
+    TABLE_OPEN_METRICS, TABLE_CHANGE_RETENTION, TABLE_PERMIT, TABLE_CLAIM,
 ];
 
 /// Minutes for which a metric window is retained: 14 days. After that, the window of
@@ -504,6 +507,8 @@ pub enum IndexKind {
     ScheduledWfRun = 60,
     /// WfRuns: one value of the title, with ASCII letters in lower case; time = start.
     Title = 70,
+    /// Failed handlers of events: `true` or `false` for whether the failure is held; time = failed.
+    FailedHandler = 71,
 }
 
 /// Returns the prefix of the index entries with these text components.
@@ -527,15 +532,16 @@ fn index_before(tenant: &str, kind: IndexKind, components: &[&str], rest: usize)
 impl IndexKind {
     /// All kinds.
     #[rustfmt::skip]
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::WfRun, Self::TaskRun, Self::Variable, Self::Child, Self::ExternalEventNode, Self::ExternalEvent,
         Self::WorkflowEvent, Self::CorrelatedEvent, Self::UserTaskRun, Self::ScheduledWfRun, Self::Title,
+        Self::FailedHandler,
     ];
 
     /// Returns the number of text components before the time in its keys.
     fn components(self) -> usize {
         match self {
-            Self::Child | Self::WorkflowEvent | Self::ScheduledWfRun | Self::Title => 1,
+            Self::Child | Self::WorkflowEvent | Self::ScheduledWfRun | Self::Title | Self::FailedHandler => 1,
             Self::WfRun | Self::TaskRun | Self::ExternalEventNode | Self::ExternalEvent | Self::CorrelatedEvent => 2,
             Self::Variable | Self::UserTaskRun => 3,
         }

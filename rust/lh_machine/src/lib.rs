@@ -16,6 +16,7 @@
 pub mod apply;
 pub mod change_feed;
 pub mod check;
+mod claims;
 pub mod command;
 pub mod cron;
 pub mod effects;
@@ -48,7 +49,7 @@ pub mod version;
 pub use apply::apply;
 pub use command::{AdmissionClass, advanced_wf_spec, continues_computation, properties};
 pub use effects::{
-    Effects, HeartbeatAttempt, OutboxMessage, RefusedStart, Reply, TaskDispatch, ThrownEvent, TimerUpdate,
+    Effects, HeartbeatAttempt, OutboxMessage, RefusedStart, Reply, RunEnd, TaskDispatch, ThrownEvent, TimerUpdate,
 };
 pub use missing_records::{load_records, missing_records};
 pub use read::{Read, ReadOutcome, read};

@@ -42,6 +42,10 @@ pub enum Mutant {
     TimeoutForgotten,
     /// A heartbeat is confirmed, but does not postpone the timeout of its attempt.
     HeartbeatIgnored,
+    /// The claims in the store are lost at a restart, so that their workers cannot settle them.
+    ClaimsLostAtRestart,
+    /// A late settlement applies to the next claim of its attempt.
+    LaterClaimSettled,
     /// A retry does not wait for its backoff.
     BackoffSkipped,
     /// Runs are evicted although the store lacks their last change.
@@ -171,7 +175,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All mutants that the simulator finds.
-    pub const ALL: [Self; 60] = [
+    pub const ALL: [Self; 62] = [
         Self::AckBeforeSync,
         Self::FailedSyncIgnored,
         Self::TornTailAccepted,
@@ -191,6 +195,8 @@ impl Mutant {
         Self::ReportTwice,
         Self::TimeoutForgotten,
         Self::HeartbeatIgnored,
+        Self::ClaimsLostAtRestart,
+        Self::LaterClaimSettled,
         Self::BackoffSkipped,
         Self::DirtyRunEvicted,
         Self::StartTwice,

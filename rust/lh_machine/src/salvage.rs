@@ -40,7 +40,7 @@ impl<'a> Salvage<'a> {
             Some(&key::TABLE_INDEX) => self.toggle(fingerprint(key, index::normalized_value(key, value))),
             // The saved runs are counted again when the new store is opened.
             Some(&key::TABLE_TIMER) if key::permit_pool_of_timer(key).is_some() => keep(key.to_vec(), value.to_vec()),
-            Some(&key::TABLE_QUEUE | &key::TABLE_TIMER | &key::TABLE_COUNT) => {}
+            Some(&key::TABLE_QUEUE | &key::TABLE_TIMER | &key::TABLE_COUNT | &key::TABLE_CLAIM) => {}
             Some(&key::TABLE_APPLIED) => {
                 let applied = AppliedRecord { counts_runs: false, ..self.state.applied().clone() };
                 keep(key.to_vec(), record::with_format(&applied));

@@ -113,6 +113,7 @@ impl<'a> StoreVerifier<'a> {
                 self.counts.queued += 1;
                 self.found(key, value);
             }
+            Some(&key::TABLE_CLAIM) => self.found(key, value),
             // That of a permit pool, which belongs to no run.
             Some(&key::TABLE_TIMER) if key::permit_pool_of_timer(key).is_some() => self.counts.timers += 1,
             Some(&key::TABLE_TIMER) => {
@@ -369,6 +370,7 @@ pub fn describe_key(key: &[u8]) -> String {
         Some(&key::TABLE_TREE) => "checkpoint",
         Some(&key::TABLE_INDEX) => "index entry",
         Some(&key::TABLE_QUEUE) => "queue entry",
+        Some(&key::TABLE_CLAIM) => "claim",
         Some(&key::TABLE_TIMER) => "wake-up",
         _ => "entry",
     };

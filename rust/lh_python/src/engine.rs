@@ -29,7 +29,7 @@ use lh_core::{
         hot::get_server_version,
         routes as table,
     },
-    ports::{QueueLength, Store},
+    ports::Store,
 };
 
 use crate::{
@@ -41,6 +41,9 @@ use crate::{
     log_copy::{DirectoryLock, LogPin},
     store::PythonStore,
 };
+
+/// Tenant and name of a TaskDef, and the fields of its `TaskLoad`.
+type TaskLoadRow = ((String, String), usize, i64, usize, usize);
 
 /// A metadata entry as Python sees it: key, version, value.
 type MetaRow<'py> = (Bound<'py, PyBytes>, u64, Bound<'py, PyBytes>);
@@ -369,8 +372,18 @@ impl Engine {
     }
 
     #[pyo3(signature = (timeout_ms, /))]
-    fn queue_lengths(&self, py: Python<'_>, timeout_ms: u64) -> PyResult<Vec<QueueLength>> {
-        self.request(py, |engine| engine.queue_lengths(Duration::from_millis(timeout_ms)))
+    fn task_loads(&self, py: Python<'_>, timeout_ms: u64) -> PyResult<Vec<TaskLoadRow>> {
+        let loads = self.request(py, |engine| engine.task_loads(Duration::from_millis(timeout_ms)))?;
+        Ok(loads
+            .into_iter()
+            .map(|(names, load)| (names, load.waiting, load.waited_ms, load.running, load.workers))
+            .collect())
+    }
+
+    #[pyo3(signature = (/))]
+    fn ended_runs(&self) -> Vec<((String, String), &'static str, u64)> {
+        let counts = self.engine.ended_runs().into_iter();
+        counts.map(|(end, count)| ((end.tenant, end.workflow), end.status.as_str_name(), count)).collect()
     }
 
     #[pyo3(signature = (timeout_ms, /))]
@@ -390,6 +403,13 @@ impl Engine {
         let snapshot = self.request(py, engine::Engine::known_metadata)?;
         let entries = snapshot.range(prefix.to_vec()..).take_while(|(key, _)| key.starts_with(prefix));
         Ok(entries.map(|(_, entry)| PyBytes::new(py, &entry.value)).collect())
+    }
+
+    #[pyo3(signature = (prefix, /))]
+    fn known_metadata_keys<'py>(&self, py: Python<'py>, prefix: &[u8]) -> PyResult<Vec<Bound<'py, PyBytes>>> {
+        let snapshot = self.request(py, engine::Engine::known_metadata)?;
+        let entries = snapshot.range(prefix.to_vec()..).take_while(|(key, _)| key.starts_with(prefix));
+        Ok(entries.map(|(key, _)| PyBytes::new(py, key)).collect())
     }
 
     #[pyo3(signature = (shard, changes, /))]

@@ -67,6 +67,12 @@ pub enum FaultKind {
     RowsRead,
     /// A worker sent a part of its rows before its report.
     RowsStaged,
+    /// A task was sent on a broken connection.
+    DeliveryLost,
+    /// The same after its worker had reconnected.
+    DeliveryLate,
+    /// A worker had an attempt offered again.
+    ClaimSettled,
 }
 
 impl FaultKind {
@@ -83,7 +89,7 @@ impl FaultKind {
 }
 
 /// All kinds, with their names and the least number of servers with which they can occur.
-const ALL: [(FaultKind, &str, u64); 28] = [
+const ALL: [(FaultKind, &str, u64); 31] = [
     (FaultKind::Killed, "killed", 1),
     (FaultKind::PowerLost, "without power", 1),
     (FaultKind::EndedDuringOperation, "ended during an operation", 1),
@@ -112,6 +118,9 @@ const ALL: [(FaultKind, &str, u64); 28] = [
     (FaultKind::SlotsMoved, "moved slots", 1),
     (FaultKind::RowsRead, "read rows", 1),
     (FaultKind::RowsStaged, "staged rows", 1),
+    (FaultKind::DeliveryLost, "lost delivery", 1),
+    (FaultKind::DeliveryLate, "delivery after the reconnection", 1),
+    (FaultKind::ClaimSettled, "redelivery", 1),
 ];
 
 /// Counters of a running simulation.

@@ -93,6 +93,16 @@ pub enum HistoryEvent {
         /// Id of the worker.
         worker: String,
     },
+    /// A worker cannot settle the claim of a running attempt: no shard lists it, it has survived its settlement, or it was
+    /// lost on a stream that has ended without an error.
+    Unsettled {
+        /// Id of the worker.
+        worker: String,
+        /// The TaskRun, as in `Delivered`.
+        task: String,
+        /// Number of the attempt.
+        attempt: usize,
+    },
     /// A confirmed heartbeat still permits a worker to continue an attempt.
     Holding {
         /// The TaskRun, as in `Delivered`.

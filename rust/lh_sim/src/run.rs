@@ -277,6 +277,9 @@ fn spawn_clients(
     if simulation.plan.servers > 1 {
         clients.spawn(network.clone().cut_links(simulation.clone(), random.fork()));
     }
+    for number in 1..=simulation.plan.workers.div_ceil(3) {
+        clients.spawn(crate::load::settling_workers::work(simulation.clone(), number, random.fork()));
+    }
     (clients, awaiters)
 }
 

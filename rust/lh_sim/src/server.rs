@@ -298,7 +298,11 @@ impl ServerProcess {
 
     /// Sends a read about this run to its shard.
     pub fn read(&self, run: &str, read: Read) -> oneshot::Receiver<Result<Vec<u8>, ShardError>> {
-        let shard = self.shard_of(run);
+        self.read_shard(self.shard_of(run), read)
+    }
+
+    /// Sends a read to a shard.
+    pub fn read_shard(&self, shard: u32, read: Read) -> oneshot::Receiver<Result<Vec<u8>, ShardError>> {
         let (reply, receiver) = oneshot::channel();
         self.runner.shards.send(shard, ShardMessage::Read { tenant: TENANT.to_owned(), read, reply });
         receiver

@@ -12,9 +12,15 @@ const SEEDS: u64 = 12;
 fn planted_bugs_are_found() {
     use Mutant::*;
     // A seed takes a second or more.
-    for mutant in
-        [AckBeforeSync, IndexEntryKept, EventPostedAheadLost, HeartbeatIgnored, CommitWithoutQuorum, ParkedMessageLost]
-    {
+    for mutant in [
+        AckBeforeSync,
+        IndexEntryKept,
+        EventPostedAheadLost,
+        HeartbeatIgnored,
+        CommitWithoutQuorum,
+        ParkedMessageLost,
+        LaterClaimSettled,
+    ] {
         let found = (1..=SEEDS).find(|seed| !run::run_mutant(*seed, mutant).violations.is_empty());
         assert!(found.is_some(), "{mutant:?} is not found in {SEEDS} seeds");
         assert!(!mutants::is_on(mutant), "the next run is without the planted bug");

@@ -152,14 +152,14 @@ def test_a_task_that_is_handed_back_again_and_again_fails(monkeypatch: pytest.Mo
         async with AsyncClient() as client:
             async with Workers({"job": job}, drain_seconds=0) as workers:
                 await workers.ready()
-                run = await start(client)
+                run = await start(client, retries=1)
                 for times in (1, 2, 3):
                     await has_begun(times)
                     await run.stop()
                     await until(lambda times=times: len(attempts(run)) > times, "it was handed back")  # type: ignore[misc]
                     await run.resume()
                 await has_begun(4)
-            for times in (5, 6):
+            for times in (5, 6, 7):  # the last one is its retry
                 async with Workers({"job": job}, drain_seconds=0):
                     await has_begun(times)
             assert await run.wait(SECONDS) == "ERROR"

@@ -117,7 +117,7 @@ def test_a_second_signal_ends_a_worker_that_waits(tmp_path: Path) -> None:
         client.run_task("hold", str(tmp_path / "held"))
         eventually(lambda: process_ids(tmp_path / "held"), "the function runs")
         work.process.send_signal(signal.SIGINT)
-        work.wait_for("it did not stop")
+        work.wait_for("the worker waits until it ends")
         work.process.send_signal(signal.SIGINT)
         assert work.process.wait(SECONDS) == -signal.SIGINT
 

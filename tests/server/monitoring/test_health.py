@@ -36,6 +36,9 @@ def fetch(url: str, path: str, method: str = "GET") -> tuple[int, str, str]:
     return response.status, response.getheader("Content-Type", ""), response.read().decode()
 
 
+QUEUE = ("lh_in_memory_task_queue_size", [("tenant_id", "default"), ("task_name", "greet")], 5.0)
+
+
 @pytest.fixture
 def lifecycle() -> ServerLifecycle:
     """The state of a starting server."""
@@ -45,7 +48,7 @@ def lifecycle() -> ServerLifecycle:
 @pytest.fixture
 def url(lifecycle: ServerLifecycle, tmp_path: Path) -> Iterator[str]:
     """URL of its probes."""
-    metrics = Exposition(lifecycle.status, lambda: [("default", "greet", 2), ("default", "greet", 3)], tmp_path, "shop")
+    metrics = Exposition(lifecycle.status, lambda: [QUEUE], tmp_path, "shop")
     with health_port.serving("127.0.0.1:0", Health(lifecycle.status, metrics, tmp_path)) as opening:
         http = opening.result()
         assert http is not None
@@ -256,8 +259,8 @@ def test_a_whole_server(start: Start) -> None:
     missing = {metric for metric in METRICS if not any(name.startswith(metric) for name in names)}
     alone = {"lh_clock_ahead_seconds", "lh_other_disk_space", "lh_other_responds", "lh_shard_missing_replicas"}
     alone.add("lh_other_write_pending_seconds")
-    unused = {"lh_in_memory_task_queue_size", "lh_backup_age_seconds", "lh_archive_lag_seconds"}
-    assert missing == {*unused, "lh_certificate_valid_seconds", *alone}, "no task waits, and there is no other server"
+    unused = {"lh_runs_ended", "lh_backup_age_seconds", "lh_archive_lag_seconds"}
+    assert missing == {*unused, "lh_certificate_valid_seconds", *alone}, "there is no workflow, and no other server"
 
 
 def test_the_documentation_has_every_metric(repository: Path) -> None:

@@ -19,6 +19,7 @@ from littlehorse.cli.parser import add_command, whole_number
 from littlehorse.client.errors import Conflict
 from littlehorse.client.repairs import execute_rescue, pending_cleanup, skipped_cleanup, staying_runs, supply_result
 from littlehorse.connection.admin.admin_pb2 import CancelWfRunRequest, RescuePlan
+from littlehorse.connection.reads import UNIMPLEMENTED, ignoring
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -227,6 +228,8 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         origin = planned_request(plan, arguments.skip)
         if not arguments.skip:
             request = origin
+        elif not plan.node_name and _has_failed_handlers(connection, wf_run_id):
+            note = f"Its failed handlers of events were dismissed\n{note}"
         elif origin == request:
             note = f"The skipped step has no result; in those of `gather` and `each`, it is None\n{note}"
         else:
@@ -255,6 +258,12 @@ def _supply_result(connection: Connection, wf_run_id: WfRunId, arguments: argpar
         supply_result(connection.call, plan, write, force=arguments.force, migrate=arguments.migrate)
     except Conflict as error:
         raise CliError(error.message) from error
+
+
+def _has_failed_handlers(connection: Connection, wf_run_id: WfRunId) -> bool:
+    with ignoring(UNIMPLEMENTED):  # an older server
+        return bool(connection.call("GetWfRunHistory", wf_run_id).failed_handlers)
+    return False
 
 
 def _is_handler(connection: Connection, request: RescueThreadRunRequest) -> bool:

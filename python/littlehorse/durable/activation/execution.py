@@ -24,6 +24,7 @@ from littlehorse.definitions.spec_extensions import RAISE, RETURN_NODE
 from littlehorse.durable.activation import failures
 from littlehorse.durable.activation.borders import raise_conversion_fault, validate_inputs
 from littlehorse.durable.activation.call_trace import call_trace
+from littlehorse.durable.activation.failed_handlers import NO_HOLDS, Holds
 from littlehorse.durable.activation.host import RunHost
 from littlehorse.durable.activation.live import MissingVariable
 from littlehorse.durable.activation.log import WorkflowLogger
@@ -63,15 +64,16 @@ def activate(
     request: ActivationRequest,
     validated: Sequence[Parameter] = (),
     logger: WorkflowLogger | None = None,
+    holds: Holds = NO_HOLDS,
 ) -> ActivationResult:
     """Executes an activation in the current thread. Unless the result has a change, the state must be discarded.
 
     `validated` has the parameters whose validators the inputs must pass first. Without a `logger`, the result has
-    no log.
+    no log. Raises MustHold.
     """
     scope.reset()
     set_recording(len(state.heap) > COMPARED_ROWS_MAX)
-    activation = _Activation(state, request)
+    activation = _Activation(state, request, holds)
     thread_log.taker = logger
     try:
         result = contextvars.copy_context().run(activation.run, validated)
@@ -93,7 +95,7 @@ def catch_up(state: RunState, request: ActivationRequest) -> None:
 
 
 class _Activation:
-    def __init__(self, state: RunState, request: ActivationRequest) -> None:
+    def __init__(self, state: RunState, request: ActivationRequest, holds: Holds = NO_HOLDS) -> None:
         self._state = state
         self._request = request
         self._program = state.program
@@ -102,7 +104,7 @@ class _Activation:
         self.host = RunHost(state.program, request, self._masks)
         self._variables = Variables(state, self._masks)
         self._shortcuts = Shortcuts(state, request, self._variables, self._masks)
-        self._delivery = Delivery(state, request, self._masks)
+        self._delivery = Delivery(state, request, self._masks, holds)
         self.own_error: BaseException | None = None
         """The exception of the workflow's own code that ends the run in ERROR."""
 

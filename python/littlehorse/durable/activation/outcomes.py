@@ -10,6 +10,7 @@ from littlehorse.connection.admin.workflow_activation_pb2 import ActivationReque
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.durable.activation import failures
 from littlehorse.durable.activation.borders import raise_reading_fault, read_value
+from littlehorse.durable.activation.failed_handlers import Holds, handler_failures
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.new_members import leave_to_newer_worker
 from littlehorse.durable.activation.repairs import REPAIR_NOTES, Repairs
@@ -38,12 +39,13 @@ _HANDLER = "Handler of "
 class Delivery:
     """Delivers the outcomes of one activation."""
 
-    def __init__(self, state: RunState, request: ActivationRequest, masks: Masks) -> None:
+    def __init__(self, state: RunState, request: ActivationRequest, masks: Masks, holds: Holds) -> None:
         self._state = state
         self._request = request
         self._loop = state.loop
         self._program = state.program
         self._masks = masks
+        self._holds = holds
         self._timers: list[Operation] | None = None
         self._begun_events: list[str] = []
         self._postponed: list[tuple[Operation, OperationOutcome]] = []
@@ -64,7 +66,7 @@ class Delivery:
     def needed_repairs(self) -> Repairs:
         """Returns `repairs`, after creating them if necessary."""
         if self.repairs is None:
-            self.repairs = Repairs(self._state, self._request)
+            self.repairs = Repairs(self._state, self._request, [*self._request.held_operations, *self._holds])
         return self.repairs
 
     @property
@@ -110,11 +112,17 @@ class Delivery:
                     self._resume()
 
     def report_events(self, result: ActivationResult) -> None:
-        """Adds to a result which events the workflow has not finished with (03/E-1671)."""
+        """Adds to a result which events the workflow has not finished with (03/E-1671). Raises MustHold."""
         finished = set()
+        errors = {}
         for task in scope.moved.values():
             if isinstance(task, Task) and task.name and task.name.startswith(_HANDLER) and task.state == FINISHED:
-                finished.add(task.name.removeprefix(_HANDLER))
+                finished.add(event := task.name.removeprefix(_HANDLER))
+                if task.error is not None:
+                    errors[event] = task.error
+        if errors or self._holds:
+            ended = handler_failures(errors, self._state, self._request, self._masks, self._holds)
+            result.handler_failures.extend([*self._holds.values(), *ended])
         if finished or self._begun_events or self._loop.unread:
             result.begun_events.extend(event for event in self._begun_events if event not in finished)
             result.finished_events.extend(sorted(finished.difference(self._begun_events)))

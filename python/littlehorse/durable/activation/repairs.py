@@ -115,10 +115,11 @@ def _request(operation: Operation, place: int | None = None) -> None:
 class Repairs:
     """Prepares one activation for a rescue, or continues after one.
 
-    If the request has a failure or follows a rescue, it must be created before any outcome is delivered.
+    If the request has a failure or follows a rescue, it must be created before any outcome is delivered. `held` has
+    the operations whose failures are held for their handlers (03/E-2320).
     """
 
-    def __init__(self, state: RunState, request: ActivationRequest) -> None:
+    def __init__(self, state: RunState, request: ActivationRequest, held: Collection[int]) -> None:
         self._loop = state.loop
         self._program = state.program
         self._notes = state.notes
@@ -129,7 +130,10 @@ class Repairs:
         self._postponed: list[int] = self._notes.pop("postponed", [])
         if self._notes.pop("postponed_in", None) != request.run_id or request.is_rescued:
             self._postponed = []  # a repair may have retried them, and the server returns the others (03/E-1912)
+        self._held = held
+        self._postponed += [number for number in held if number not in self._postponed]
         scope.postponed = self._postponed
+        scope.held_handlers = len({operation.branch for operation in map(self._loop.operations.get, held) if operation})
         self._unhandled: dict[int, tuple[Any, set[Future]]] = {}
         """The operations that have failed with an error for which their branch has no `try`, each with the classes of
         that error and with what may catch it above the branch."""
@@ -181,11 +185,15 @@ class Repairs:
         """Returns whether the workflow gets a failure only later, because other calls of its `each` have not ended.
 
         These may start further operations, which a rescue could not undo (03/E-1151). Later failures wait for the
-        first one, because `each` raises the one that it gets first (03/E-1910).
+        first one, because `each` raises the one that it gets first (03/E-1910). A held failure waits for a rescue.
         """
         frames, main = self._frames(operation), self._loop.main
+        if operation.is_stopping or main is None or main.done():
+            return False
+        if operation.number in self._held:
+            return True
         cell = frames[0].cells().get("_pool_") if frames else None
-        if cell is None or operation.is_stopping or main is None or main.done():
+        if cell is None:
             return False
         busy, failed = touch(cell.cell_contents)
         stopped = {*self._unhandled, *self._postponed}

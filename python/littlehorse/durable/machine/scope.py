@@ -103,6 +103,8 @@ class Scope(threading.local):
     """Operations that the server must stop."""
     postponed: Sequence[int] = ()
     """Numbers of the operations that have failed, although the workflow does not know it yet (03/E-1151)."""
+    held_handlers = 0
+    """Number of the handlers that wait for a rescue (03/E-2320)."""
     is_deadline = False
     """Whether a timeout causes the current cancellation."""
     new_handlers: dict[int, int] | None = None

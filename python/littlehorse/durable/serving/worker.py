@@ -11,11 +11,13 @@ from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult
 from littlehorse.durable import compat
 from littlehorse.durable.activation.execution import activate
+from littlehorse.durable.activation.failed_handlers import NO_HOLDS, Holds, MustHold
 from littlehorse.durable.activation.log import WorkflowLogger
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.migration.rows import migrate, refusal
 from littlehorse.durable.serving.early import EarlyActivation, Previews
+from littlehorse.durable.serving.interruption import interrupt
 from littlehorse.durable.serving.states import keep, state_for
 from littlehorse.durable.serving.transfer import report_of
 from littlehorse.durable.serving.trust_report import report_trust
@@ -54,13 +56,27 @@ class Activations:
         assert state is not None
         if request.HasField("migration"):
             return report_of(call, self._migrate(call, state, request))
-        result = self.activate(call, version, state, request)
+        holds = NO_HOLDS
+        while True:
+            try:
+                result = self.activate(call, version, state, request, holds)
+                break
+            except MustHold as must:
+                holds = must.holds
+            # The activation is repeated from its earlier state, without the failures that would end handlers.
+            request = ActivationRequest.FromString(inputs[-1].value.bytes)
+            state = state_for(call, version, request)
+            assert state is not None
         self._previews.on_activated(request, state.id)
         return report_of(call, result)
 
     async def on_start(self, config: LHConfig) -> None:
         """See `ActivationFunction`."""
         await report_trust(config, self.versions.workflow)
+
+    def interrupt(self, thread: int, seconds: float) -> str | None:
+        """See `ActivationFunction`."""
+        return interrupt(thread, seconds)
 
     def preview(
         self, host: ActivationHost, delivered: DeliveredTask, attempt: RunningAttempt
@@ -72,13 +88,18 @@ class Activations:
         return EarlyActivation(host, delivered, inputs[-1].value.bytes, attempt, self, self._previews)
 
     def activate(
-        self, call: ActivationCall, version: Version, state: RunState, request: ActivationRequest
+        self,
+        call: ActivationCall,
+        version: Version,
+        state: RunState,
+        request: ActivationRequest,
+        holds: Holds = NO_HOLDS,
     ) -> ActivationResult:
-        """Executes an activation, and keeps the state that it leaves."""
+        """Executes an activation, and keeps the state that it leaves. Raises MustHold."""
         validated = self._validated if version.has_own_code and not state.id else ()
         level = call.host.log_level
         logger = None if level is None else self._logger_for(level)
-        result = call.in_hooks(activate, state, request, validated, logger)
+        result = call.in_hooks(activate, state, request, validated, logger, holds)
         if state.is_program_changed:
             self.versions.forget(version)
         elif result.HasField("change"):

@@ -11,10 +11,10 @@ from http import HTTPStatus
 from pathlib import Path
 
 from littlehorse.connection.admin.admin_pb2 import ArchiveStatus
+from littlehorse.connection.http_server import TEXT_TYPE
 from littlehorse.server.monitoring.metrics import Exposition
 from littlehorse.server.monitoring.server_status import Status
 
-TEXT_TYPE = "text/plain; charset=utf-8"
 _JSON = "application/json"
 
 HttpResponse = tuple[HTTPStatus, str, bytes]

@@ -15,7 +15,7 @@ from littlehorse.server.monitoring.health import Health
 from littlehorse.server.settings.setting import OFF
 
 if TYPE_CHECKING:
-    from littlehorse.server.monitoring.http_server import HttpServer
+    from littlehorse.connection.http_server import HttpServer
 
 logger = logging.getLogger(__name__)
 

@@ -28,7 +28,11 @@ METRICS = {
         "Commands that the server has executed, for run shards (core) and for definitions (metadata)",
     ),
     "lh_subcommands_processed": ("counter", "The same commands by kind"),
+    "lh_runs_ended": ("counter", "Runs that have ended, by workflow and status"),
     "lh_in_memory_task_queue_size": ("gauge", "Tasks that wait for a worker"),
+    "lh_task_queue_age_seconds": ("gauge", "Time for which the oldest of these tasks has waited"),
+    "lh_tasks_running": ("gauge", "Tasks that workers are executing"),
+    "lh_task_workers": ("gauge", "Workers of the task that have registered in the last 90 seconds"),
     "lh_cache_size": ("gauge", "Entries held in memory: definitions, tenants and principals"),
     "lh_connections": ("gauge", "Open connections of clients"),
     "lh_disk_space": (
@@ -86,15 +90,15 @@ class Exposition:
     def __init__(
         self,
         status: Callable[[], Status],
-        queues: Callable[[], list[tuple[str, str, int]]],
+        work: Callable[[], Iterable[Sample]],
         data_dir: Path,
         cluster_id: str,
         gauges: Sequence[Callable[[], Iterable[Sample]]] = (),
     ) -> None:
-        """`queues` returns tenant, TaskDef and length of non-empty task queues; `cluster_id` is a label of all
-        metrics; `gauges` return further ones."""
+        """`work` returns the metrics that only a ready server has, and `gauges` return further ones; `cluster_id` is
+        a label of all metrics."""
         self._status = status
-        self._queues = queues
+        self._work = work
         self._gauges = gauges
         self._data_dir = data_dir
         self._cluster = {"lh_cluster_id": cluster_id}
@@ -129,17 +133,11 @@ class Exposition:
         yield "lh_ready", [], float(status.is_ready)
         yield "lh_problems", [], float(len(status.problems))
         yield from status.samples
-        for gauge in self._gauges:
+        for gauge in [*self._gauges, self._work] if status.is_ready else self._gauges:
             try:
                 yield from gauge()
             except (RpcError, RuntimeError, OSError, ValueError) as error:  # a sick server needs the others most
                 logger.warning("some metrics are missing: %s", error)
-        if status.is_ready:
-            lengths: dict[tuple[str, str], int] = {}
-            for tenant, task_def, length in self._queues():
-                lengths[tenant, task_def] = lengths.get((tenant, task_def), 0) + length
-            for (tenant, task_def), length in lengths.items():
-                yield "lh_in_memory_task_queue_size", [("tenant_id", tenant), ("task_name", task_def)], float(length)
         disk = shutil.disk_usage(self._data_dir)
         yield "disk_free_bytes", [], float(disk.free)
         yield "disk_total_bytes", [], float(disk.total)

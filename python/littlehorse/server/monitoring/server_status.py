@@ -121,8 +121,8 @@ class ServerLifecycle:
     def __init__(self, samples: Callable[[], MetricSamples]) -> None:
         self.samples = samples
         """Returns the metrics of the engine; none before it exists."""
-        self.queue_lengths: Callable[[], list[tuple[str, str, int]]] = list
-        """Returns tenant, TaskDef and length of non-empty task queues."""
+        self.work_samples: Callable[[], Iterable[Sample]] = list
+        """Returns the metrics of workflows and tasks."""
         self.obstacle: Callable[[], str | None] = lambda: None
         """Returns why the server is not ready although it runs."""
         self.archive: Callable[[], ArchiveStatus] = ArchiveStatus

@@ -28,10 +28,12 @@ from littlehorse.model import (
 )
 from littlehorse.runs.fallback.names import node_title, queue_title
 from littlehorse.runs.story import RunData, describe_run, wait_reasons
+from littlehorse.runs.story.failed_handlers import incidents_of
 from littlehorse.server.cluster.cluster_status import cluster_status
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind
 from littlehorse.server.search.acknowledgements import acknowledged, acknowledgement_of
+from littlehorse.server.search.failed_handlers import find_failed_handlers
 from littlehorse.server.search.metric_windows import task_sums
 from littlehorse.server.search.run_counts import counts_of
 from littlehorse.server.search.schedules import stored_schedules
@@ -115,7 +117,27 @@ def _failures(services: Services, tenant: str) -> Iterator[Problem]:
             count.first_ms,
             count.last.ended_ms,
         )
-    if totals.left_out or missing:
+    if missing:
+        raise IncompleteSearch
+    yield from _failed_handlers(services, tenant, first_day * DAY_MS)
+    if totals.left_out:
+        raise IncompleteSearch
+
+
+def _failed_handlers(services: Services, tenant: str, earliest_ms: int) -> Iterator[Problem]:
+    """Yields the events whose handlers fail. Their runs go on, so no other problem shows them."""
+    found = find_failed_handlers(services, tenant, earliest_ms, is_exact=False)
+    for incident in incidents_of(found.handlers):
+        yield Problem(
+            Topic.FAILURES,
+            f"{incident.workflow}\nhandler of {incident.event}\n{'held' if incident.is_held else 'ended'}",
+            incident.title,
+            f"{incident.message[:_TEXT_LENGTH_MAX]}\n{incident.advice}",
+            _page("run", {"id": incident.runs[0]}),
+            incident.first_ms,
+            incident.last_ms,
+        )
+    if found.has_more:
         raise IncompleteSearch
 
 

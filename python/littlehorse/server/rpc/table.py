@@ -170,6 +170,7 @@ ADMIN_TABLE = {
     "Join": RpcEntry(admin.JoinRequest, cluster.join),
     "ListBackups": RpcEntry(admin.ListBackupsRequest, backup.list_all),
     "ListChildWorkflows": RpcEntry(admin.ListChildWorkflowsRequest, wf_spec.list_children),
+    "ListFailedHandlers": RpcEntry(admin.ListFailedHandlersRequest, wf_run.failed_handlers),
     "ListLimits": RpcEntry(admin.ListLimitsRequest, limit.list_all),
     "ListNotificationChannels": RpcEntry(admin.ListNotificationChannelsRequest, notification_channel.list_all),
     "ListOldestTasks": RpcEntry(model.SearchTaskRunRequest, search_task_run.rows),

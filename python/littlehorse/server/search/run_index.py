@@ -58,6 +58,7 @@ class Index(IntEnum):
     CORRELATED_EVENT = 50
     SCHEDULED_WF_RUN = 60
     TITLE = 70
+    FAILED_HANDLER = 71
 
 
 @dataclass(frozen=True, slots=True)

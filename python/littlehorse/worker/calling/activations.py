@@ -10,6 +10,9 @@ import asyncio
 import contextlib
 import contextvars
 import functools
+import math
+import threading
+import time
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
@@ -21,8 +24,9 @@ import littlehorse.worker as settings  # read at use, so that tests can patch th
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
 from littlehorse.connection.trace_context import continue_trace, task_headers
-from littlehorse.logs import current_task
+from littlehorse.logs import Log, current_task
 from littlehorse.model.service_pb2 import ScheduledTask
+from littlehorse.worker.calling import overruns
 from littlehorse.worker.calling.hooks import Hook, call_with_hooks, task_info
 from littlehorse.worker.failover import first_response
 
@@ -30,6 +34,8 @@ if TYPE_CHECKING:
     from littlehorse.worker.attempt import RunningAttempt
 
 T = TypeVar("T")
+
+_log = Log("worker", former="LHTaskWorker")
 
 
 class CannotExecute(Exception):
@@ -94,6 +100,10 @@ class ActivationCall:
     error: BaseException | None = None
     is_done = False
     _waiter: asyncio.Future[None] | None = None
+    _thread = 0
+    _own_attempt: RunningAttempt | None = None
+    _slow_since = _limit = math.inf
+    _is_interrupted = False
 
     def __init__(self, host: ActivationHost, delivered: DeliveredTask) -> None:
         self.host = host
@@ -109,7 +119,8 @@ class ActivationCall:
         return self.host.function.execute(self)
 
     def run(self) -> None:
-        """Executes the activation in the current thread. If its attempt is cancelled, it continues in vain."""
+        """Executes the activation in the current thread. If its attempt is cancelled, it continues for a while."""
+        self._thread = threading.get_ident()
         try:
             self.output = self.host.variables.copy().run(self.execute)
         except BaseException as error:  # the event loop reports it
@@ -124,11 +135,41 @@ class ActivationCall:
         self.error = error
         self.is_done = True
 
-    async def wait(self) -> None:
-        """Returns when it is done."""
+    async def wait(self, attempt: RunningAttempt | None = None) -> None:
+        """Returns when it is done. Its code is interrupted shortly before the `attempt` that it makes up times out."""
         self._waiter = self.host.loop.create_future()
-        if not self.is_done:  # tested last, so that the thread either has set it or will see the waiter
+        if self.is_done:  # tested last, so that the thread either has set it or will see the waiter
+            return
+        self._own_attempt = attempt
+        self._slow_since = time.monotonic()
+        self._limit = self._slow_since + settings.ACTIVATION_SECONDS
+        overruns.watch(self)
+        try:
             await self._waiter
+        finally:
+            self._own_attempt = None  # it refers to this call
+            if attempt is not None:  # if the code still runs, its result is of no use
+                self._limit = min(self._limit, time.monotonic() + settings.ABANDONED_ACTIVATION_SECONDS)
+
+    @property
+    def task_def_name(self) -> str:
+        """See `SlowActivation`."""
+        return self.host.task_def_name
+
+    def deadline(self) -> float:
+        """See `SlowActivation`."""
+        attempt = self._own_attempt
+        if attempt is None or not attempt.has_lease:
+            return self._limit
+        return min(self._limit, attempt.lease_end - settings.INTERRUPTION_MARGIN_SECONDS)
+
+    def interrupt(self) -> bool:
+        """See `SlowActivation`."""
+        text = self.host.function.interrupt(self._thread, time.monotonic() - self._slow_since)
+        if text is not None and not self._is_interrupted:
+            self._is_interrupted = True
+            _log.about(self.task).error("%s", text)
+        return text is not None
 
     def _wake_waiter(self) -> None:
         if self._waiter is not None and not self._waiter.done():
@@ -185,3 +226,6 @@ class ActivationFunction(Protocol):
 
     async def on_start(self, config: LHConfig) -> None:
         """Is called once the worker has found its TaskDef."""
+
+    def interrupt(self, thread: int, seconds: float) -> str | None:
+        """Fails the run whose code a thread has executed for so long, and returns why; None if it executes none."""

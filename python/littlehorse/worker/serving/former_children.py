@@ -22,7 +22,8 @@ from littlehorse.definitions.spec_extensions import step_queue
 from littlehorse.logs import Log
 from littlehorse.model.object_id_pb2 import TaskDefId
 from littlehorse.worker.connection import describe
-from littlehorse.worker.task_worker import HEARTBEAT_CHANNEL, LHTaskWorker
+from littlehorse.worker.task_worker import LHTaskWorker
+from littlehorse.worker.transport import HEARTBEAT_CHANNEL
 
 _log = Log("worker", former="LHTaskWorker")
 

@@ -23,7 +23,8 @@ from littlehorse.worker.serving.former_children import STAND_IN
 from littlehorse.worker.task import LHTask
 from littlehorse.worker.task_definition import put_task_def_request, request_with_defaults, require_name
 from littlehorse.worker.task_registration import differences
-from littlehorse.worker.task_worker import HEARTBEAT_CHANNEL, LHTaskWorker
+from littlehorse.worker.task_worker import LHTaskWorker
+from littlehorse.worker.transport import HEARTBEAT_CHANNEL
 
 _ABSENT_CODES = (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.PERMISSION_DENIED)
 """Codes of a TaskDef that does not exist for this worker."""

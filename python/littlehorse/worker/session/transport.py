@@ -12,6 +12,7 @@ from google.protobuf.empty_pb2 import Empty
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import PollTaskRequest
+from littlehorse.worker.session.claims import Claims
 from littlehorse.worker.session.contract_stream import ContractStream, OnDeliveries
 from littlehorse.worker.session.worker_session import WorkerSession
 from littlehorse.worker.slots import PollStream, Slots
@@ -34,6 +35,7 @@ class SessionStream(PollStream):
     def __init__(
         self,
         session: WorkerSession,
+        claims: Claims,
         poll: PollTaskRequest,
         heartbeat_timeout: float,
         on_deliveries: OnDeliveries,
@@ -41,7 +43,17 @@ class SessionStream(PollStream):
     ) -> None:
         super().__init__()
         self._session = session
-        self.number, self.ended = session.open_stream(poll, heartbeat_timeout, partial(on_deliveries, self), number)
+        self._claims = claims
+        self._origin = claims.on_stream_opened()
+        deliver = partial(on_deliveries, self)
+        self.number, self.ended = session.open_stream(poll, heartbeat_timeout, deliver, number, self._origin)
+        self.ended.add_done_callback(self._on_ended)
+
+    def _on_ended(self, ended: asyncio.Future[None]) -> None:
+        self._claims.on_stream_ended(self._origin)
+        # A server that ends a stream by itself has taken this worker for dead.
+        if ended.cancelled() or ended.exception() is not None or not self.is_withdrawn:
+            self._claims.settle_soon()
 
     def send_polls(self, count: int) -> None:
         """See `PollStream`."""
@@ -68,12 +80,14 @@ class Transport:
     def __init__(
         self,
         session: WorkerSession | None,
+        claims: Claims,
         poll: PollTaskRequest,
         slots: Slots,
         on_deliveries: OnDeliveries,
         heartbeat_timeout: float,
     ) -> None:
         self._session = session
+        self._claims = claims
         self._poll = poll
         self._slots = slots
         self._on_deliveries = on_deliveries
@@ -127,9 +141,13 @@ class Transport:
 
     async def _serve_in_session(self, session: WorkerSession) -> None:
         """Opens a new stream whenever the polls were withdrawn: on request, or while this process was paused."""
+        if self._session_stream_number:  # a server that was frozen may have claimed tasks for the last stream just now
+            self._claims.settle_soon()
         number = 0
         while session.is_open and not self._is_stopping:
-            stream = SessionStream(session, self._poll, self._heartbeat_timeout, self._on_deliveries, number)
+            stream = SessionStream(
+                session, self._claims, self._poll, self._heartbeat_timeout, self._on_deliveries, number
+            )
             number = self._session_stream_number = stream.number
             self._use(stream)
             await asyncio.wait([stream.ended])

@@ -25,6 +25,7 @@ from littlehorse.connection.admin.admin_pb2 import (
     SessionStatus,
     WorkerSessionRequest,
 )
+from littlehorse.connection.admin.task_claims_pb2 import PollOrigin
 from littlehorse.connection.admin.worker_views_pb2 import SessionNews, TaskDelivery
 from littlehorse.model.service_pb2 import PollTaskRequest
 from littlehorse.worker.attempt import RunningAttempt
@@ -147,6 +148,7 @@ class WorkerSession:
         heartbeat_timeout: float,
         on_deliveries: Callable[[Sequence[TaskDelivery]], None],
         number: int = 0,
+        origin: PollOrigin | None = None,
     ) -> tuple[int, asyncio.Future[None]]:
         """Opens a poll stream. Returns its number, and a future for its end, which raises grpc.RpcError.
 
@@ -154,7 +156,8 @@ class WorkerSession:
         """
         number, ended = number or next(self._numbers), self._loop.create_future()
         self._streams[number] = _PollStream(on_deliveries, ended)
-        self._request().streams.add(number=number, poll=poll, heartbeat_timeout_ms=round(heartbeat_timeout * 1000))
+        timeout_ms = round(heartbeat_timeout * 1000)
+        self._request().streams.add(number=number, poll=poll, heartbeat_timeout_ms=timeout_ms, origin=origin)
         return number, ended
 
     def poll(self, stream: int, count: int) -> None:

@@ -30,6 +30,7 @@ use std::{
 
 use lh_machine::{
     Command, TaskDispatch,
+    admin::PollOrigin,
     extensions::COMPUTING_TASK,
     internal::{UnclaimTask, command},
     pb,
@@ -111,6 +112,7 @@ struct WaitingPoll {
     /// Its serialized `WorkerFit`.
     fit: Vec<u8>,
     heartbeat_timeout_ms: u32,
+    origin: Option<PollOrigin>,
     takes_preview: bool,
     /// Bytes that the poll uses.
     bytes: usize,
@@ -141,6 +143,7 @@ struct PollStream {
     /// Size of the latest task, which is the estimate for the tasks of claims in progress.
     task_bytes: usize,
     heartbeat_timeout_ms: u32,
+    origin: Option<PollOrigin>,
     half_closed: bool,
 }
 
@@ -257,13 +260,17 @@ impl Dispatcher {
         let streams: BTreeSet<u64> =
             state.reserved.values().filter(|reserved| overdue(reserved)).map(|reserved| reserved.poll.stream).collect();
         for number in streams {
-            let withdrawn = state.withdraw(number);
-            self.waiting.fetch_sub(withdrawn, Ordering::Relaxed);
-            if let Some(stream) = state.streams.get(&number) {
-                let error = ShardError::Unavailable("Task claim could not be processed in time".to_owned());
-                // The stream exists as long as its receiver does, so the send cannot fail.
-                let _ = stream.deliveries.send(Delivery::Closed(error));
-            }
+            self.close_with_error(&mut state, number, "Task claim could not be processed in time");
+        }
+    }
+
+    /// Withdraws the polls of a stream, and ends it with `UNAVAILABLE`.
+    fn close_with_error(&self, state: &mut DispatcherState, number: u64, message: &str) {
+        let withdrawn = state.withdraw(number);
+        self.waiting.fetch_sub(withdrawn, Ordering::Relaxed);
+        if let Some(stream) = state.streams.get(&number) {
+            // The stream exists as long as its receiver does, so the send cannot fail.
+            let _ = stream.deliveries.send(Delivery::Closed(ShardError::Unavailable(message.to_owned())));
         }
     }
 
@@ -313,7 +320,7 @@ impl Dispatcher {
     fn undo_claim(&self, shard: u32, tenant: &str, task: pb::ScheduledTask) {
         let unclaim = UnclaimTask { task_run_id: task.task_run_id, attempt_number: task.attempt_number };
         let command = Command { tenant: tenant.to_owned(), kind: Some(command::Kind::UnclaimTask(unclaim)) };
-        // If the shard has stopped, the attempt stays claimed and times out (TW-23), because delivery is at most once.
+        // If the command is lost, the attempt stays claimed until its worker settles it or it times out (TW-23).
         self.shards.send(shard, ShardMessage::Propose { command: Box::new(command), reply: None });
     }
 }
@@ -386,6 +393,7 @@ impl PollStream {
             unread_bytes: 0,
             task_bytes: 0,
             heartbeat_timeout_ms: 0,
+            origin: None,
             half_closed: false,
         }
     }
@@ -435,6 +443,12 @@ impl PollService for Dispatcher {
         }
     }
 
+    fn set_origin(&self, stream: u64, origin: PollOrigin) {
+        if let Some(stream) = self.lock().streams.get_mut(&stream) {
+            stream.origin = Some(origin);
+        }
+    }
+
     fn enqueue(&self, stream: u64, request: pb::PollTaskRequest) -> Result<(), ShardError> {
         let name = request.task_def_id.unwrap_or_default().name;
         let workflow = if name == COMPUTING_TASK { request.workflow } else { String::new() };
@@ -449,7 +463,7 @@ impl PollService for Dispatcher {
         if owner.waiting.len() + owner.reserved >= limits::MAX_WAITING_POLLS_PER_STREAM {
             return Err(ShardError::Exhausted("too many polls are waiting on this stream".to_owned()));
         }
-        let (tenant, heartbeat_timeout_ms) = (owner.tenant.clone(), owner.heartbeat_timeout_ms);
+        let (tenant, heartbeat_timeout_ms, origin) = (owner.tenant.clone(), owner.heartbeat_timeout_ms, owner.origin);
         let texts = name.len() + request.client_id.len() + request.task_worker_version.as_ref().map_or(0, String::len);
         let bytes = limits::POLL_BYTES + texts + workflow.len() + request.fit.len();
         if state.poll_bytes + bytes > self.poll_bytes_max {
@@ -469,6 +483,7 @@ impl PollService for Dispatcher {
             workflow,
             fit: request.fit,
             heartbeat_timeout_ms,
+            origin,
             takes_preview: request.takes_preview,
             bytes,
             forwarded_from: None,

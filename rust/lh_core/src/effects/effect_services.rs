@@ -108,6 +108,10 @@ impl EffectExecutor for EffectServices {
         self.dispatcher.requeue(polls);
     }
 
+    fn give_up_polls(&self, polls: Vec<u64>) {
+        self.dispatcher.give_up(polls);
+    }
+
     fn send_messages(&self, shard: u32, mut messages: Vec<OutboxMessage>) {
         if let Some(tracer) = &self.tracer {
             messages.iter_mut().for_each(|message| tracer.sample_scheduled(&mut message.command));

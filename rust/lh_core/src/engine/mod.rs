@@ -64,8 +64,8 @@ use crate::{
     frontend::{call_metrics::CallMetrics, caller::audit::AuditQueue, cold_handler::ColdHandler},
     peers::Peers,
     ports::{
-        GroupRequest, MemberChange, MetaSnapshot, QueueLength, ServerCallHandler, ServerMetrics, ShardError,
-        ShardMessage, Store,
+        GroupRequest, MemberChange, MetaSnapshot, ServerCallHandler, ServerMetrics, ShardError, ShardMessage, Store,
+        TaskDefLoad,
     },
     shard::log::{SegmentPin, SegmentPins, SyncedExtent},
 };
@@ -272,11 +272,16 @@ impl Engine {
         samples
     }
 
-    /// Returns the non-empty task queues of all shards.
-    pub fn queue_lengths(&self, timeout: Duration) -> Result<Vec<QueueLength>, EngineError> {
+    /// Returns the number of runs that have ended while this server led their shards.
+    pub fn ended_runs(&self) -> std::collections::BTreeMap<lh_machine::RunEnd, u64> {
+        self.metrics.ended_runs.snapshot()
+    }
+
+    /// Returns the tasks and workers of the TaskDefs in each shard that this server leads.
+    pub fn task_loads(&self, timeout: Duration) -> Result<Vec<TaskDefLoad>, EngineError> {
         let mut queues = Vec::new();
         for shard in 0..self.run_shards()? {
-            queues.extend(self.send_to_shard_within(timeout, shard, |reply| ShardMessage::QueueLengths { reply })?);
+            queues.extend(self.send_to_shard_within(timeout, shard, |reply| ShardMessage::TaskLoads { reply })?);
         }
         Ok(queues)
     }

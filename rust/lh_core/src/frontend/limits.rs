@@ -212,3 +212,13 @@ pub const HEALTH_UPDATE_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval at which a call waits for an event of a run that only other servers store. Such calls are few, and people or
 /// other services wait for them.
 pub const REMOTE_EVENT_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Number of claims that one request settles, each with a command.
+pub const MAX_CLAIM_SETTLEMENTS: usize = 1_000;
+
+/// Time in which a shard must list the claims of a worker. One without a leader must not delay those of the others.
+pub const CLAIM_LIST_DEADLINE: Duration = Duration::from_millis(1_500);
+
+/// Time between the end of a session and the marking of its worker's claims. Most attempts of a worker that is alive
+/// have ended by then.
+pub const DISCONNECTION_DELAY: Duration = Duration::from_millis(500);

@@ -69,6 +69,7 @@ pub enum HotRpc {
     SaveUserTaskRunProgress,
     ScheduleWf,
     SetVariable,
+    SettleClaims,
     StageRows,
     StartWfRun,
     StopWfRun,
@@ -139,7 +140,10 @@ impl Route {
     /// Returns whether the RPC reports about a task that a worker has received. Such calls are accepted during shutdown
     /// and above a quota: otherwise finished work would be executed again.
     pub fn is_task_report(&self) -> bool {
-        matches!(self.handler, Hot(HotRpc::ReportTask | HotRpc::PutCheckpoint | HotRpc::StageRows | CompleteTaskInputs))
+        matches!(
+            self.handler,
+            Hot(HotRpc::ReportTask | HotRpc::PutCheckpoint | HotRpc::StageRows | CompleteTaskInputs | SettleClaims)
+        )
     }
 
     /// Returns whether requests contain the id of a TaskRun instead of the name of its TaskDef.
@@ -316,7 +320,7 @@ pub const ROUTES: [Route; 108] = [
 
 /// The RPCs at [`ADMIN_PATH`]. Long-running ones access files of the server, or decide which servers get them, so they
 /// need all rights.
-pub const ADMIN_ROUTES: [Route; 75] = [
+pub const ADMIN_ROUTES: [Route; 77] = [
     row("AcknowledgeCause", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("AwaitWfRun", READ, Hot(AwaitWfRun), grant(AclWorkflow, Read)),
     row("Backup", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
@@ -353,6 +357,7 @@ pub const ADMIN_ROUTES: [Route; 75] = [
     row("Join", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("ListBackups", READ, Cold, grant(AclAllResources, AclAction::AllActions)),
     row("ListChildWorkflows", READ, Cold, grant(AclTask, Run)),
+    row("ListFailedHandlers", READ, Cold, grant(AclWorkflow, Read)),
     row("ListKeyWaiters", READ, Hot(ListKeyWaiters), grant(AclWorkflow, Read)),
     row("ListLimitUse", READ, Hot(ListLimitUse), grant(AclTask, Read)),
     row("ListLimits", READ, Cold, grant(AclTask, Read)),
@@ -385,6 +390,7 @@ pub const ADMIN_ROUTES: [Route; 75] = [
     row("SetArchive", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("SetCopies", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("SetVariable", ADMIN_WRITE, Hot(SetVariable), grant(AclWorkflow, Run)),
+    row("SettleClaims", DATA_WRITE, Hot(SettleClaims), grant(AclTask, Run)),
     row("SignWfSpecCode", ADMIN_WRITE, Cold, grant(AclWorkflow, WriteMetadata)),
     row("SplitShard", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("StageRows", DATA_WRITE, Hot(StageRows), grant(AclTask, Run)),
@@ -404,6 +410,7 @@ const TYPED_ONLY: &[&str] = &[
     "GetWfSpecCode",
     "GetWfSpecSource",
     "ListChildWorkflows",
+    "ListFailedHandlers",
     "ListWfSpecCode",
     "PutTaskDefWithSchema",
     "PutWfSpecSource",

@@ -40,6 +40,7 @@ pub fn encode_request(message: &ShardMessage) -> Option<Vec<u8>> {
                 WfRun InactiveThreadRun NodeRun TaskRun Variable NodeRuns TaskRuns Variables ExternalEvent CorrelatedEvent
                 ScheduledWfRun RefusedStart WorkflowEvent ExternalEvents WorkflowEvents AwaitedEvent CountTaskRun Checkpoint
                 UserTaskRun UserTaskRuns TaskWorkerGroup TaskAttempt Rows Limits History Moment KeyWaiters Schedule
+                Claims
             } Read::HistoryWithoutPlan(id) => Stored::History(id));
             Kind::Read(internal::RunRead { tenant: tenant.clone(), read: Some(read), omits_rescue })
         }
@@ -53,6 +54,7 @@ pub fn encode_request(message: &ShardMessage) -> Option<Vec<u8>> {
             tenant: tenant.clone(),
             poll: Some(poll.clone()),
             heartbeat_timeout_ms: forwarded_poll.heartbeat_timeout_ms,
+            origin: forwarded_poll.origin,
         }),
         ShardMessage::Watch { request, .. } => Kind::Watch((**request).clone()),
         _ => return None,
@@ -89,6 +91,7 @@ pub fn decode_request(request: &[u8]) -> Option<(ShardMessage, PendingResponse)>
                 WfRun InactiveThreadRun NodeRun TaskRun Variable NodeRuns TaskRuns Variables ExternalEvent CorrelatedEvent
                 ScheduledWfRun RefusedStart WorkflowEvent ExternalEvents WorkflowEvents AwaitedEvent CountTaskRun Checkpoint
                 UserTaskRun UserTaskRuns TaskWorkerGroup TaskAttempt Rows Limits History Moment KeyWaiters Schedule
+                Claims
             });
             let read = match read {
                 Read::History(id) if omits_rescue => Read::HistoryWithoutPlan(id),
@@ -111,11 +114,12 @@ pub fn decode_request(request: &[u8]) -> Option<(ShardMessage, PendingResponse)>
             };
             Some((ShardMessage::RemoteBacklog(queues.into_iter().map(backlog).collect()), PendingResponse::None))
         }
-        Kind::ForwardPoll(internal::ForwardPoll { tenant, poll, heartbeat_timeout_ms }) => {
+        Kind::ForwardPoll(internal::ForwardPoll { tenant, poll, heartbeat_timeout_ms, origin }) => {
             let (result_sender, results) = unbounded_channel();
             // The server that forwards the poll knows its shard and number.
             let mut forwarded_poll = ForwardedPoll::new(0, 0, result_sender);
             forwarded_poll.heartbeat_timeout_ms = heartbeat_timeout_ms;
+            forwarded_poll.origin = origin;
             Some((
                 ShardMessage::ForwardPoll { tenant, poll: poll?, forwarded_poll },
                 PendingResponse::ForwardedPoll(results),
@@ -171,10 +175,13 @@ impl PendingResponse {
                 Ok(reply) => reply.unwrap_or_else(|_| Err(no_response())).map(Outcome::Read),
                 Err(_) => Ok(Outcome::Read(Vec::new())),
             },
-            Self::ForwardedPoll(mut results) => Ok(match results.recv().await.and_then(|result| result.task) {
-                Some((shard, task)) => Outcome::Task(internal::ForwardedPollTask { shard, task: Some(*task) }),
-                None => Outcome::Done(true),
-            }),
+            Self::ForwardedPoll(mut results) => match results.recv().await {
+                Some(ForwardedPollResult { task: Some((shard, task)), .. }) => {
+                    Ok(Outcome::Task(internal::ForwardedPollTask { shard, task: Some(*task) }))
+                }
+                Some(ForwardedPollResult { is_uncertain: true, .. }) => Err(no_response()),
+                _ => Ok(Outcome::Done(true)),
+            },
             Self::None => Ok(Outcome::Done(true)),
         };
         let outcome = outcome.unwrap_or_else(|error| {
@@ -214,13 +221,15 @@ pub fn deliver_response(message: ShardMessage, response: &[u8]) -> Option<ShardM
                 .and_then(|outcome| if let Outcome::Read(bytes) = outcome { Ok(bytes) } else { Err(not_understood()) });
             let _ = reply.send(bytes);
         }
-        // Without a task, dropping the forwarded poll returns it.
-        ShardMessage::ForwardPoll { forwarded_poll, .. } => {
-            if let Ok(Outcome::Task(internal::ForwardedPollTask { shard, task: Some(task) })) = outcome {
-                // This fails only while this server stops: then the attempt times out.
+        ShardMessage::ForwardPoll { forwarded_poll, .. } => match outcome {
+            Ok(Outcome::Task(internal::ForwardedPollTask { shard, task: Some(task) })) => {
+                // This fails only while this server stops, which ends the stream of the poll.
                 let _ = forwarded_poll.complete(shard, Box::new(task));
             }
-        }
+            // Dropping the forwarded poll returns it.
+            Ok(_) => {}
+            Err(_) => forwarded_poll.give_up(),
+        },
         _ => {}
     }
     None
@@ -229,10 +238,11 @@ pub fn deliver_response(message: ShardMessage, response: &[u8]) -> Option<ShardM
 /// Handles a request that will get no response. A read is returned, because it can be repeated; the caller of a command
 /// is informed that the outcome is unknown.
 pub fn fail_request(message: ShardMessage) -> Option<ShardMessage> {
-    if matches!(message, ShardMessage::Read { .. }) {
-        return Some(message);
+    match message {
+        ShardMessage::Read { .. } => return Some(message),
+        ShardMessage::ForwardPoll { forwarded_poll, .. } => forwarded_poll.give_up(),
+        other => other.reject(ShardError::Unavailable(OUTCOME_UNKNOWN.to_owned())),
     }
-    message.reject(ShardError::Unavailable(OUTCOME_UNKNOWN.to_owned()));
     None
 }
 
@@ -383,7 +393,7 @@ mod tests {
                 None => fail_request(message),
             };
             assert!(not_executed.is_none());
-            let ForwardedPollResult { forwarded_to, number, task } = results.try_recv().unwrap();
+            let ForwardedPollResult { forwarded_to, number, task, .. } = results.try_recv().unwrap();
             assert_eq!((forwarded_to, number), (3, 7));
             task.map(|(shard, task)| (shard, task.attempt_number))
         };

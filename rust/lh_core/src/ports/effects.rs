@@ -16,6 +16,10 @@ pub trait EffectExecutor: Send + Sync {
     fn dispatch_tasks(&self, shard: u32, tasks: Vec<TaskDispatch>);
     /// Puts polls back at their previous position in the queue, because their claims found no task.
     fn requeue_polls(&self, polls: Vec<u64>);
+    /// Does the same for polls whose claims have an unknown outcome. Workers that settle claims are told to do so.
+    fn give_up_polls(&self, polls: Vec<u64>) {
+        self.requeue_polls(polls);
+    }
     /// Delivers messages to other shards, in order per target, until they are acknowledged.
     fn send_messages(&self, shard: u32, messages: Vec<OutboxMessage>);
     /// Rechecks all timers of this shard. Its last stamp was taken while the clock was far ahead, and the clock has

@@ -9,7 +9,7 @@ use std::{
     },
 };
 
-use lh_machine::{Command, properties};
+use lh_machine::{Command, RunEnd, properties};
 
 use super::{Clock, RunMemoryLimit, SharedDiskSpace};
 
@@ -37,6 +37,8 @@ pub struct ServerMetrics {
     pub memory: RunMemoryLimit,
     /// When any shard has closed its latest batch, in ns of the monotonic clock.
     pub latest_batch_ns: Arc<AtomicU64>,
+    /// The runs that have ended while this server led their shards.
+    pub ended_runs: Arc<EndedRunCounts>,
     shards: Mutex<Vec<Arc<ShardMetrics>>>,
     /// Erasures of the replicas that were closed. It changes only while `shards` is locked.
     former_erasures: AtomicU64,
@@ -50,6 +52,7 @@ impl ServerMetrics {
             disk_space: SharedDiskSpace::default(),
             memory: RunMemoryLimit::default(),
             latest_batch_ns: Arc::default(),
+            ended_runs: Arc::default(),
             shards: Mutex::default(),
             former_erasures: AtomicU64::new(0),
         }
@@ -57,7 +60,7 @@ impl ServerMetrics {
 
     /// Adds the metrics of a shard whose replica is being opened.
     pub fn register_shard(&self, shard: ShardMetrics) -> Arc<ShardMetrics> {
-        let shard = Arc::new(shard);
+        let shard = Arc::new(ShardMetrics { ended_runs: self.ended_runs.clone(), ..shard });
         let mut shards = self.shards.lock().unwrap_or_else(PoisonError::into_inner);
         let position = shards.partition_point(|other| other.shard < shard.shard);
         shards.insert(position, shard.clone());
@@ -116,6 +119,34 @@ pub struct ShardMetrics {
     pub busy_ns: AtomicU64,
     /// Recent commands by hash slot, while this server has led the shard.
     pub slot_load: SlotLoad,
+    /// The counts of the whole server, which must not fall when a replica is closed.
+    pub ended_runs: Arc<EndedRunCounts>,
+}
+
+/// Number of ended runs by tenant, workflow and status.
+#[derive(Debug, Default)]
+pub struct EndedRunCounts(Mutex<BTreeMap<RunEnd, u64>>);
+
+impl EndedRunCounts {
+    /// Number of counts after which further ones lose their names. Programs may create and delete workflows for ever.
+    const NAMED_MAX: usize = 30_000;
+
+    /// Counts runs.
+    pub fn add(&self, ends: Vec<RunEnd>) {
+        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        for mut end in ends {
+            if counts.len() >= Self::NAMED_MAX && !counts.contains_key(&end) {
+                end.tenant.clear();
+                end.workflow.clear();
+            }
+            *counts.entry(end).or_default() += 1;
+        }
+    }
+
+    /// Returns the current counts.
+    pub fn snapshot(&self) -> BTreeMap<RunEnd, u64> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
 }
 
 /// Estimates from samples how the recent commands of a shard are distributed over the hash slots.

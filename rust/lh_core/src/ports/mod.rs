@@ -35,8 +35,8 @@ pub use peers::{
 pub use polls::{ClaimSource, Delivery, ForwardedPoll, ForwardedPollResult, PollDemand, PollService, TaskBacklog};
 pub use run_shards::RunShards;
 pub use shard::{
-    CommitReplica, GroupRequest, MetaSnapshot, NewRunGate, QueueLength, ReplySender, ShardActivity, ShardError,
-    ShardHandle, ShardMessage, StoredReplica, shard_name,
+    CommitReplica, GroupRequest, MetaSnapshot, NewRunGate, ReplySender, ShardActivity, ShardError, ShardHandle,
+    ShardMessage, StoredReplica, TaskDefLoad, shard_name,
 };
 pub use slots::SharedSlotTable;
 pub use watches::{RunChange, RunChangeKind, WatchReply, WatchedCommands};

@@ -1,6 +1,6 @@
 //! Defines how polls of workers wait for tasks: the frontend adds polls, and shards claim tasks for them.
 
-use lh_machine::{internal, pb};
+use lh_machine::{admin::PollOrigin, internal, pb};
 use tokio::sync::mpsc;
 
 use super::ShardError;
@@ -28,6 +28,9 @@ pub trait PollService: Send + Sync {
 
     /// Gives the attempts that are claimed for later polls of a stream a heartbeat timeout (04/TW-54c).
     fn set_heartbeat_timeout(&self, stream: u64, timeout_ms: u32);
+
+    /// Has the claims for later polls of a stream record their origin, so that its worker can settle them (04/E-2300).
+    fn set_origin(&self, stream: u64, origin: PollOrigin);
 
     /// Adds a poll behind all others of its TaskDef. Errors: `Exhausted` if the stream has too many.
     fn enqueue(&self, stream: u64, request: pb::PollTaskRequest) -> Result<(), ShardError>;
@@ -88,8 +91,11 @@ pub struct TaskBacklog {
 pub struct ForwardedPoll {
     /// Heartbeat timeout of the attempt that is claimed for it; 0 = none.
     pub heartbeat_timeout_ms: u32,
+    /// The stream of the poll, if its worker settles claims.
+    pub origin: Option<PollOrigin>,
     shard: u32,
     number: u64,
+    is_uncertain: bool,
     result_sender: Option<mpsc::UnboundedSender<ForwardedPollResult>>,
 }
 
@@ -102,12 +108,21 @@ pub struct ForwardedPollResult {
     pub number: u64,
     /// The task that was claimed for the poll, with the claiming shard; `None` if the poll waits again.
     pub task: Option<(u32, Box<pb::ScheduledTask>)>,
+    /// Whether a task may have been claimed for the poll although there is none here.
+    pub is_uncertain: bool,
 }
 
 impl ForwardedPoll {
     /// Forwards the poll with this number to a shard. `result_sender` gets its result.
     pub fn new(shard: u32, number: u64, result_sender: mpsc::UnboundedSender<ForwardedPollResult>) -> Self {
-        Self { heartbeat_timeout_ms: 0, shard, number, result_sender: Some(result_sender) }
+        Self {
+            heartbeat_timeout_ms: 0,
+            origin: None,
+            shard,
+            number,
+            is_uncertain: false,
+            result_sender: Some(result_sender),
+        }
     }
 
     /// Returns a task for the poll to the server that forwarded it.
@@ -116,8 +131,17 @@ impl ForwardedPoll {
     /// That server does not wait for the poll any more. The task is returned; no other worker has it.
     pub fn complete(mut self, shard: u32, task: Box<pb::ScheduledTask>) -> Result<(), Box<pb::ScheduledTask>> {
         let Some(result_sender) = self.result_sender.take() else { return Err(task) };
-        let result = ForwardedPollResult { forwarded_to: self.shard, number: self.number, task: Some((shard, task)) };
+        let result = self.result(Some((shard, task)));
         result_sender.send(result).map_err(|unsent| unsent.0.task.map(|(_, task)| task).unwrap_or_default())
+    }
+
+    /// Returns the poll without knowing whether a task was claimed for it.
+    pub fn give_up(mut self) {
+        self.is_uncertain = true;
+    }
+
+    fn result(&self, task: Option<(u32, Box<pb::ScheduledTask>)>) -> ForwardedPollResult {
+        ForwardedPollResult { forwarded_to: self.shard, number: self.number, task, is_uncertain: self.is_uncertain }
     }
 
     /// Returns whether the forwarding server no longer waits for the poll.
@@ -130,8 +154,7 @@ impl Drop for ForwardedPoll {
     fn drop(&mut self) {
         if let Some(result_sender) = self.result_sender.take() {
             // The forwarding server may have dropped the receiver.
-            let _ =
-                result_sender.send(ForwardedPollResult { forwarded_to: self.shard, number: self.number, task: None });
+            let _ = result_sender.send(self.result(None));
         }
     }
 }

@@ -141,10 +141,10 @@ pub enum ShardMessage {
         /// Sent when they have.
         reply: oneshot::Sender<Result<Reply, ShardError>>,
     },
-    /// Returns the lengths of all task queues.
-    QueueLengths {
-        /// The non-empty queues.
-        reply: oneshot::Sender<Result<Vec<QueueLength>, ShardError>>,
+    /// Returns the tasks and workers of each TaskDef.
+    TaskLoads {
+        /// The TaskDefs that have any.
+        reply: oneshot::Sender<Result<Vec<TaskDefLoad>, ShardError>>,
     },
     /// Returns what the shard is doing.
     Activity {
@@ -237,7 +237,7 @@ impl ShardMessage {
             Self::Flush { reply } => drop(reply.send(Err(error))),
             Self::Metadata { reply } => drop(reply.send(Err(error))),
             Self::AwaitDelivery { reply } => drop(reply.send(Err(error))),
-            Self::QueueLengths { reply } => drop(reply.send(Err(error))),
+            Self::TaskLoads { reply } => drop(reply.send(Err(error))),
             Self::Activity { reply } => drop(reply.send(Err(error))),
             Self::Group(request) => request.reject(error),
             Self::Stop { reply } => drop(reply.send(())),
@@ -282,7 +282,7 @@ impl ShardMessage {
             Self::Flush { reply } => reply.is_closed(),
             Self::Metadata { reply } => reply.is_closed(),
             Self::AwaitDelivery { reply } => reply.is_closed(),
-            Self::QueueLengths { reply } => reply.is_closed(),
+            Self::TaskLoads { reply } => reply.is_closed(),
             Self::Activity { reply } => reply.is_closed(),
             Self::ForwardPoll { forwarded_poll, .. } => forwarded_poll.is_abandoned(),
             Self::PollWaiting { .. } | Self::RemoteBacklog(_) | Self::Group(_) | Self::Stop { .. } => false,
@@ -319,8 +319,8 @@ pub struct ShardActivity {
 /// Metadata entries at one moment: meta key -> version and value.
 pub type MetaSnapshot = lh_machine::state::MetaEntries;
 
-/// Length of a task queue: tenant, TaskDef, number of waiting tasks.
-pub type QueueLength = (String, String, usize);
+/// Tenant and name of a TaskDef, with its tasks and workers in one shard.
+pub type TaskDefLoad = ((String, String), lh_machine::state::task_load::TaskLoad);
 
 /// Returns the name of a shard in messages, metrics and `lh cluster status`.
 pub fn shard_name(shard: u32) -> String {

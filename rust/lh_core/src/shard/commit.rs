@@ -236,6 +236,9 @@ impl Leader {
             if watched != WatchedCommands::None {
                 changed_runs.extend(changes(std::mem::take(&mut effects.ended_runs), RunChangeKind::End));
             }
+            if !effects.run_ends.is_empty() {
+                core.parts.metrics.ended_runs.add(std::mem::take(&mut effects.run_ends));
+            }
             effects.refused_starts.iter().for_each(log_refused_start);
             if !effects.looping_specs.is_empty() {
                 let now_ns = core.parts.clock.monotonic_ns();

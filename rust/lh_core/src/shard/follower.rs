@@ -190,7 +190,7 @@ impl Follower {
     /// Fails the callers of the batch that this replica had proposed, because its outcome stays unknown.
     pub fn abandon_uncertain_batch<C>(&mut self, core: &mut ReplicaCore<C>) {
         let Some((_, proposed)) = self.uncertain_batch.take() else { return };
-        core.parts.effector.requeue_polls(proposed.claimed_polls());
+        core.parts.effector.give_up_polls(proposed.claimed_polls());
         core.unpin(&proposed.pins);
         for reply in proposed.replies.into_iter().flatten() {
             // The receiver may have been dropped.
@@ -214,7 +214,7 @@ impl Follower {
             // Only the leader requests polls of other servers.
             ShardMessage::PollWaiting { .. } | ShardMessage::RemoteBacklog(_) => {}
             // The receiver may have been dropped. Only the leader reports queues, so that they are counted once.
-            ShardMessage::QueueLengths { reply } => drop(reply.send(Ok(Vec::new()))),
+            ShardMessage::TaskLoads { reply } => drop(reply.send(Ok(Vec::new()))),
             ShardMessage::Activity { reply } => {
                 let (applied_index, is_busy) = (applied_entry(&core.parts.state).index, !self.has_applied_all());
                 drop(reply.send(Ok(ShardActivity { applied_index, is_busy, queues: Vec::new() })));

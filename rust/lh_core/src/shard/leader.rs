@@ -191,7 +191,7 @@ impl Leader {
                 }
             }
             // Numbers for the operator and for tests need no read index: they are outdated at once anyway.
-            ShardMessage::QueueLengths { .. } | ShardMessage::Activity { .. } => self.serve(core, message),
+            ShardMessage::TaskLoads { .. } | ShardMessage::Activity { .. } => self.serve(core, message),
             ShardMessage::Stop { .. } | ShardMessage::Group(_) => {
                 unreachable!("the event loop of the shard handles it")
             }
@@ -240,10 +240,9 @@ impl Leader {
             ShardMessage::AwaitDelivery { reply } => {
                 core.pending_replies.wait_for_outbox(&core.parts.state, reply.into())
             }
-            ShardMessage::QueueLengths { reply } => {
-                let owned =
-                    |((tenant, name), length): ((&str, &str), usize)| (tenant.to_owned(), name.to_owned(), length);
-                drop(reply.send(Ok(core.parts.state.task_def_queues().into_iter().map(owned).collect())));
+            ShardMessage::TaskLoads { reply } => {
+                let loads = core.parts.state.task_loads(core.parts.clock.wall_ms());
+                drop(reply.send(Ok(loads.into_iter().collect())));
             }
             ShardMessage::Activity { reply } => drop(reply.send(Ok(self.activity(&core.parts.state)))),
             other => unreachable!("{other:?} is not a read"),

@@ -131,7 +131,7 @@ impl RequestForwarder {
             ShardMessage::PollWaiting { .. } | ShardMessage::RemoteBacklog(_) => {}
             // A search reads the store of another server, which is flushed there.
             ShardMessage::Flush { reply } => drop(reply.send(Ok(()))),
-            ShardMessage::QueueLengths { reply } => drop(reply.send(Ok(Vec::new()))),
+            ShardMessage::TaskLoads { reply } => drop(reply.send(Ok(Vec::new()))),
             ShardMessage::Activity { reply } => drop(reply.send(Ok(ShardActivity::default()))),
             ShardMessage::Group(GroupRequest::Status { reply }) => {
                 let leader = self.leader.get().unwrap_or_default();

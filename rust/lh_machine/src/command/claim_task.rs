@@ -4,6 +4,7 @@
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State, TaskDispatch,
     admin::WorkerFit,
+    claims::{self, lost_attempts},
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     extensions::COMPUTING_TASK,
     internal::{self, deadline},
@@ -61,11 +62,12 @@ impl CommandBehavior for internal::ClaimTask {
                 && !move_aside(&mut run, (sequence, &entry), &fit, (state, stamp, effects))
                 && may_start(state, stamp, &mut run, task_def, (sequence, &entry), effects)
             {
-                claimed = claim(&mut run, &entry, sequence, stamp.now_ms, self);
+                claimed = claim(&mut run, &entry, sequence, stamp, self);
             }
             if let Some(task) = &mut claimed {
                 let would_misread = !fit.reads_type_notes && run::activation::request::requires_type_notes(&run);
-                if self.takes_preview && entry.reminder.is_none() && !would_misread {
+                // The workflow's code must not count as part of a task that is tried apart.
+                if self.takes_preview && entry.reminder.is_none() && !would_misread && task.apart_claim.is_empty() {
                     let at = task_run_ref(&entry).node_run;
                     let preview =
                         run::activation::early::preview(&run, at, &self.client_id, stamp.now_ms, &state.definitions);
@@ -212,11 +214,13 @@ fn claim(
     run: &mut Run,
     entry: &internal::QueueEntry,
     sequence: u64,
-    now_ms: i64,
+    stamp: &Stamp,
     command: &internal::ClaimTask,
 ) -> Option<pb::ScheduledTask> {
-    let node_ref = NodeRunRef::new(entry.thread_run_number, entry.position);
-    let (task_run, state) = run.task_mut(TaskRunRef { node_run: node_ref, reminder: entry.reminder })?;
+    let now_ms = stamp.now_ms;
+    let at = task_run_ref(entry);
+    let node_ref = at.node_run;
+    let (task_run, state) = run.task_mut(at)?;
     let is_last = task_run.attempts.len() as i64 - 1 == i64::from(entry.attempt_number);
     let attempt = task_run.attempts.last_mut()?;
     let is_queued = attempt.status() == TaskStatus::TaskScheduled && state.queue_sequence == sequence;
@@ -234,14 +238,21 @@ fn claim(
     crate::node::task_rescue::add_replaced(&mut task, state);
     let due_ms = now_ms.saturating_add(i64::from(task_run.timeout_seconds) * 1000);
     let checkpoints = task_run.total_checkpoints;
-    let kind = deadline::TaskTimeout { attempt_number: entry.attempt_number, checkpoints, reminder: entry.reminder };
+    let claim = deadline::ClaimState { origin: command.origin, ..Default::default() };
+    let claim = MachineVersion::from_stamp(stamp).settles_claims().then_some(claim);
+    if let Some(claim) = claim.filter(|claim| lost_attempts::is_tried_apart(state, *claim)) {
+        task.apart_claim =
+            claims::describe(run, at, claim).as_ref().map(prost::Message::encode_to_vec).unwrap_or_default();
+    }
+    let kind =
+        deadline::TaskTimeout { attempt_number: entry.attempt_number, checkpoints, reminder: at.reminder, claim };
     if !mutants::is_on(Mutant::TimeoutForgotten) {
         run_deadline::add(run, node_ref, due_ms, deadline::Kind::TaskTimeout(kind));
     }
     task.scheduled = run.history.scheduled.as_deref().map(prost::Message::encode_to_vec).unwrap_or_default();
     if entry.reminder.is_none() {
         trace::add_context(run, node_ref, &mut task);
-        run::activation::request::add_to(&mut task, run, node_ref, now_ms);
+        run::activation::request::add_to(&mut task, run, node_ref, stamp);
     }
     Some(task)
 }

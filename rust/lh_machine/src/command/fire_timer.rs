@@ -3,6 +3,7 @@
 use super::{auxiliary_record, correlated_event, delete_wf_run, run_wf::key_runs, scheduled_wf_run};
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
+    claims::lost_attempts,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     internal::{self, deadline::Kind},
     key,
@@ -168,6 +169,10 @@ fn handle(run: &mut Run, due: &internal::Deadline, was_missed: bool, context: &m
             if last_attempt_is(run, at, timeout.attempt_number, TaskStatus::TaskRunning)
                 && run.task(at).is_some_and(|task_run| task_run.total_checkpoints == timeout.checkpoints)
             {
+                match timeout.claim.filter(|claim| claim.is_disconnected) {
+                    Some(claim) => lost_attempts::record_loss(run, at, claim, "The worker has left without a report"),
+                    None => lost_attempts::record_survival(run, at),
+                }
                 time_out(run, at, due.due_ms, context);
             }
         }

@@ -68,6 +68,7 @@ pub fn behavior(kind: &Kind) -> &dyn CommandBehavior {
         Kind::UnclaimTask(command) => command,
         Kind::DeclineTask(command) => command,
         Kind::ExpireAttempt(command) => command,
+        Kind::SettleClaim(command) => command,
         Kind::FireTimer(command) => command,
         Kind::MetaWrite(command) => command,
         Kind::ApplyDefinitions(command) => command,

@@ -128,10 +128,11 @@ fn next_number(node: &NodeRecord, at: TaskRunRef, id: &pb::TaskRunId, attempt: i
 }
 
 fn move_timeout(run: &mut Run, at: TaskRunRef, attempt_number: i32, now_ms: i64) {
+    let claim = crate::claims::state_of(run, at);
     let Some((task_run, _)) = run.task_mut(at) else { return };
     task_run.total_checkpoints += 1;
     let due_ms = now_ms.saturating_add(i64::from(task_run.timeout_seconds) * 1000);
-    let timeout = TaskTimeout { attempt_number, checkpoints: task_run.total_checkpoints, reminder: at.reminder };
+    let timeout = TaskTimeout { attempt_number, checkpoints: task_run.total_checkpoints, reminder: at.reminder, claim };
     let check = run.deadlines.iter().find(|it| task_run_ref::heartbeat_check(it, at).is_some()).cloned();
     task_run_ref::clear_deadlines(run, at);
     run.deadlines.extend(check);

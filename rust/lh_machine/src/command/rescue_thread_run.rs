@@ -42,6 +42,10 @@ impl CommandBehavior for pb::RescueThreadRunRequest {
     }
 
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
+        let found = self.wf_run_id.as_ref().and_then(|id| state.run(&key::run(tenant, id)));
+        if found.is_some_and(activation::failed_handlers::are_rescued) {
+            return rescue_handlers(self, state, stamp, tenant, effects);
+        }
         let is_forced = self.is_forced && MachineVersion::from_stamp(stamp).has_repair_choices();
         let forced_run = self.wf_run_id.as_ref().filter(|_| is_forced);
         let reopened = forced_run.map(|id| forced::reopen_tree(state, tenant, id)).transpose()?;
@@ -81,6 +85,29 @@ fn rescue_all(
     }
     let shown = state.run(&key::run(tenant, &id)).map(|run| public_wf_run(run, version));
     Ok(Reply::WfRun(Box::new(shown.unwrap_or_default())))
+}
+
+/// Retries the held calls of the failed handlers of a run, or dismisses these handlers (03/E-2321, E-2322).
+fn rescue_handlers(
+    request: &pb::RescueThreadRunRequest,
+    state: &mut State,
+    stamp: &Stamp,
+    tenant: &str,
+    effects: &mut Effects,
+) -> Result<Reply, Rejection> {
+    let mut run = stop_wf_run::take(state, tenant, request.wf_run_id.as_ref(), request.thread_run_number)?;
+    if request.skip_current_node {
+        activation::failed_handlers::dismiss(&mut run);
+    } else if let Err(rejection) = activation::failed_handlers::retry(&mut run) {
+        state.return_run(run);
+        return Err(rejection);
+    }
+    let mut context = state.context_with_ancestors(tenant, &run.id(), stamp, effects);
+    let run = advance::advance(run, &mut context);
+    let shown = public_wf_run(&run, context.machine_version);
+    let related_runs = context.related_runs;
+    state.put_back(run, related_runs);
+    Ok(Reply::WfRun(Box::new(shown)))
 }
 
 /// Checks the rescue of a thread in the order of 03/E-730, then changes a copy of its run, so that a failed rescue has

@@ -33,7 +33,7 @@ impl CommandBehavior for internal::UnclaimTask {
     /// Returns the attempt to the front of its queue, with the same number, or withdraws it if its thread was stopped
     /// meanwhile. An attempt that has progressed since does not change.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
-        revert(self, None, state, stamp, tenant, effects);
+        revert(self, QueuePlace::Front, state, stamp, tenant, effects);
         Ok(Reply::Done)
     }
 }
@@ -68,15 +68,27 @@ impl CommandBehavior for internal::DeclineTask {
         let holder = task_run.and_then(|task_run| task_run.attempts.last()).map(|attempt| &attempt.task_worker_id);
         let is_foreign = !self.worker.is_empty() && holder != Some(&self.worker);
         if !(is_foreign && MachineVersion::from_stamp(stamp).declines_own_claims_only()) {
-            revert(claim, Some(misfit), state, stamp, tenant, effects);
+            revert(claim, QueuePlace::Aside(misfit), state, stamp, tenant, effects);
         }
         Ok(Reply::Done)
     }
 }
 
-fn revert(
+/// Where an attempt waits after its claim is reverted.
+#[derive(Clone, Copy)]
+pub(crate) enum QueuePlace<'a> {
+    /// The front of its queue.
+    Front,
+    /// The end of its queue.
+    End,
+    /// The end of a side queue.
+    Aside(&'a Misfit),
+}
+
+/// Reverts the claim of an attempt, if it is running.
+pub(crate) fn revert(
     claim: &internal::UnclaimTask,
-    misfit: Option<&Misfit>,
+    place: QueuePlace<'_>,
     state: &mut State,
     stamp: &Stamp,
     tenant: &str,
@@ -99,16 +111,16 @@ fn revert(
         attempt.task_worker_id.clear();
         attempt.task_worker_version = None;
         task_run.set_status(TaskStatus::TaskScheduled);
-        if let Some(misfit) = misfit {
+        if let QueuePlace::Aside(misfit) = place {
             misfits::set_aside(task_run, task_state, misfit);
         }
         is_corrected = task_state.corrected.is_some();
         let name = task_run.task_def_id.as_ref().map(|id| id.name.clone()).unwrap_or_default();
         let requester = Requester::Attempt { at, task_def: &name };
         if task_state.limits.is_none() || permits::on_unclaimed(&mut run, requester, &mut context) {
-            match misfit {
-                Some(_) => attempt::enqueue(&mut run, at, &mut context),
-                None => return_to_front(&mut run, at, &mut context),
+            match place {
+                QueuePlace::End | QueuePlace::Aside(_) => attempt::enqueue(&mut run, at, &mut context),
+                QueuePlace::Front => return_to_front(&mut run, at, &mut context),
             }
         }
         is_undone = true;

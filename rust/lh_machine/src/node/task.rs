@@ -330,6 +330,9 @@ fn retry(run: &mut Run, at: TaskRunRef, advice: RetryAdvice, context: &mut Conte
             return true;
         }
     }
+    if task_run.status() != TaskStatus::TaskTimeout {
+        state.losses_in_a_row = 0;
+    }
     let retriable = matches!(task_run.status(), TaskStatus::TaskFailed | TaskStatus::TaskTimeout);
     let ended = task_run.attempts.len();
     if !retriable || ended as i64 >= i64::from(task_run.total_attempts) {

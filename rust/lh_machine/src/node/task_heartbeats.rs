@@ -5,6 +5,7 @@
 
 use crate::{
     Effects, HeartbeatAttempt, MachineVersion, Rejection, Reply, Stamp, State,
+    claims::{self, lost_attempts},
     command::{self, AdmissionClass, CommandBehavior, CommandProperties, fire_timer},
     internal::{
         self, Deadline,
@@ -48,8 +49,11 @@ impl CommandBehavior for internal::ExpireAttempt {
         let Some(timeout_ms) = timeout_ms else { return Ok(Reply::Done) };
         let Some(mut run) = state.take_run(&run_key) else { return Ok(Reply::Done) };
         let mut context = state.context_with_ancestors(tenant, wf_run_id, stamp, effects);
-        if let Some(attempt) = run.task_mut(at).and_then(|(task_run, _)| task_run.attempts.last_mut()) {
-            let message = format!("The worker sent no heartbeat for {} seconds.", f64::from(timeout_ms) / 1000.0);
+        let evidence = format!("The worker sent no heartbeat for {} seconds", f64::from(timeout_ms) / 1000.0);
+        if let Some(claim) = claims::state_of(&run, at) {
+            lost_attempts::record_loss(&mut run, at, claim, &evidence);
+        } else if let Some(attempt) = run.task_mut(at).and_then(|(task_run, _)| task_run.attempts.last_mut()) {
+            let message = format!("{evidence}.");
             let error = pb::LhTaskError { r#type: pb::LhErrorType::Timeout as i32, message };
             attempt.result = Some(task_attempt::Result::Error(error));
         }

@@ -49,7 +49,8 @@ fn stored_history(
     };
     if let Some(children) = state.children(&run_key) {
         let of_run = |run: &Run| {
-            (public_history(&run.history, run.variables.values(), run.threads.get(&0)), run.wf_run.status())
+            let status = run.wf_run.status();
+            (public_history(&run.history, status, run.variables.values(), run.threads.get(&0)), status)
         };
         return of_key(state.run(&run_key).map(of_run), key_runs::ids(children.values()));
     }
@@ -59,9 +60,10 @@ fn stored_history(
         Some(Some(value)) => {
             let record = decode_run(&value)?;
             let entrypoint = record.threads.iter().find(|thread| thread.number == 0);
+            let status = record.wf_run.as_ref().map(pb::WfRun::status).unwrap_or_default();
             let empty = RunHistory::default();
             let history =
-                public_history(record.history.as_ref().unwrap_or(&empty), record.variables.iter(), entrypoint);
+                public_history(record.history.as_ref().unwrap_or(&empty), status, record.variables.iter(), entrypoint);
             of_key(record.wf_run.as_ref().map(|wf_run| (history, wf_run.status())), key_runs::ids(&record.children))
         }
     }
@@ -69,6 +71,7 @@ fn stored_history(
 
 fn public_history<'a>(
     history: &RunHistory,
+    status: pb::LhStatus,
     variables: impl Iterator<Item = &'a pb::Variable> + Clone,
     entrypoint: Option<&ThreadState>,
 ) -> admin::WfRunHistory {
@@ -122,6 +125,7 @@ fn public_history<'a>(
         taken_over_by: taken_over_by(history).cloned(),
         key: history.key.clone(),
         unfinished_events: unfinished_events::all(history).cloned().collect(),
+        failed_handlers: crate::run::activation::failed_handlers::public(history, status).collect(),
         runs_of_key: Vec::new(),
         starts_at: (history.delayed_until_ms != 0).then(|| timestamp(history.delayed_until_ms)),
     }

@@ -73,6 +73,8 @@ pub enum Read {
     TaskWorkerGroup(pb::TaskDefId),
     /// An `internal.TaskAttemptState`.
     TaskAttempt(internal::TaskAttemptId),
+    /// The claims of the worker with this number, as `admin.SettleClaimsResponse`.
+    Claims(u64),
     /// ReadRows.
     Rows(admin::ReadRowsRequest),
     /// What waits for limits, and how their permits are used.
@@ -114,6 +116,7 @@ impl Read {
             | Self::RefusedStart(_)
             | Self::Schedule(_)
             | Self::CountTaskRun(_)
+            | Self::Claims(_)
             | Self::TaskWorkerGroup(_) => None,
             Self::Limits(read) => match &read.kind {
                 Some(internal::limit_read::Kind::AwaitedPermit(work)) => work.wf_run_id.as_ref(),
@@ -176,6 +179,7 @@ pub fn read(state: &State, tenant: &str, read: &Read, fetched: &FetchedRecords, 
         Read::CountTaskRun(request) => count_task_run(state, tenant, request),
         Read::TaskWorkerGroup(id) => task_worker_group(state, tenant, id, now_ms),
         Read::TaskAttempt(id) => task_attempt::task_attempt(state, tenant, id, fetched, now_ms),
+        Read::Claims(worker) => Ok(crate::claims::table::of_worker(state, tenant, *worker)),
         Read::Rows(request) => activation_rows::rows(state, tenant, request, fetched),
         Read::Limits(read) => permits::read(state, tenant, read, fetched),
         Read::History(id) => history::history(state, tenant, id, true, fetched),

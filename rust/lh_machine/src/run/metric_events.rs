@@ -1,7 +1,8 @@
 //! Records metrics of a run: changes of its status, and the results of its tasks (07/M-7, M-8).
 
-use super::{Run, TaskRunRef, milliseconds};
+use super::{Run, TaskRunRef, is_terminal, milliseconds};
 use crate::{
+    RunEnd,
     pb::{self, LhStatus, TaskStatus},
     state::{Context, metric_windows::record},
 };
@@ -12,6 +13,13 @@ pub fn record_status(run: &mut Run, context: &mut Context<'_>) {
     let before = run.reported_status.replace(status);
     if before == Some(status) || status == LhStatus::Starting || !context.machine_version.records_metrics() {
         return;
+    }
+    if is_terminal(status) {
+        context.effects.run_ends.push(RunEnd {
+            tenant: run.tenant.to_string(),
+            workflow: run.spec.id.name.clone(),
+            status,
+        });
     }
     let metrics = context.metrics.workflow(&run.tenant, &run.spec);
     let start_ms = run.wf_run.start_time.as_ref().map_or(context.now_ms, milliseconds);

@@ -131,6 +131,17 @@ impl State {
             || !self.run_cache.dirty.is_empty()
     }
 
+    /// Returns the writes that are in no complete set yet, the older ones first.
+    pub(crate) fn incomplete_writes(&self) -> impl Iterator<Item = &Writes> {
+        self.flush_progress.open_set.iter().map(|open_set| &open_set.writes).chain([&self.pending_writes])
+    }
+
+    /// Returns the runs that have changed since they were last encoded.
+    pub(crate) fn unencoded_runs(&self) -> impl Iterator<Item = &Run> {
+        let of_open_set = self.flush_progress.open_set.iter().flat_map(|open_set| &open_set.runs);
+        of_open_set.chain(&self.run_cache.dirty).filter_map(|key| self.run(key))
+    }
+
     /// Adds the size of a record that waits for the next flush set.
     pub(crate) fn add_pending_bytes(&mut self, bytes: usize) {
         self.flush_progress.pending_bytes += bytes;
@@ -195,6 +206,7 @@ impl State {
         self.clear_fetched();
         if open_set.runs.is_empty() {
             self.counts.apply_changes(open_set.count_changes, &mut open_set.writes);
+            self.claims.update(&open_set.writes);
             return Some(FlushSet { writes: open_set.writes });
         }
         self.flush_progress.open_set = Some(open_set);

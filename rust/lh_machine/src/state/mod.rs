@@ -7,6 +7,7 @@ pub mod flush;
 pub mod metric_windows;
 pub mod queues;
 pub mod run_cache;
+pub mod task_load;
 pub mod tree_location;
 pub mod worker_groups;
 
@@ -23,6 +24,7 @@ use worker_groups::WorkerGroups;
 use crate::{
     Command, Effects, MachineVersion, OutboxMessage, Stamp, TimerUpdate,
     change_feed::ChangeFeeds,
+    claims::table::ClaimTable,
     command,
     extensions::COMPUTING_TASK,
     internal::{self, QueueEntry},
@@ -90,6 +92,7 @@ pub struct State {
     pub(crate) meta: MetaEntries,
     pub(crate) outbox: BTreeMap<(u32, u64), Command>,
     pub(crate) queues: TaskQueues,
+    pub(crate) claims: ClaimTable,
     pub(crate) permit_pools: PermitPools,
     pub(crate) worker_groups: WorkerGroups,
     pub(crate) metrics: MetricWindows,
@@ -162,6 +165,7 @@ impl State {
             meta: MetaEntries::default(),
             outbox: BTreeMap::new(),
             queues: TaskQueues::default(),
+            claims: ClaimTable::default(),
             permit_pools: PermitPools::default(),
             worker_groups: WorkerGroups::default(),
             metrics: MetricWindows::default(),
@@ -219,6 +223,7 @@ impl State {
                 let (tenant, pool, sequence) = key::parse_numbered(key).ok_or_else(|| damaged("permit key"))?;
                 self.permit_pools.load(tenant, pool, sequence, decode(value)?);
             }
+            Some(&key::TABLE_CLAIM) => self.claims.load(key)?,
             Some(&key::TABLE_WORKER_GROUP) => self.worker_groups.load(key, decode(value)?),
             Some(&key::TABLE_COUNT) => self.counts.load(key, value)?,
             Some(&key::TABLE_OPEN_METRICS) => self.metrics.load(value)?,
@@ -385,15 +390,6 @@ impl State {
             queues.push((tenant, COMPUTING_TASK, self.queue_length(tenant, COMPUTING_TASK)));
         }
         queues
-    }
-
-    /// Returns the number of entries in all queues of each TaskDef that has any, by tenant and name.
-    pub fn task_def_queues(&self) -> BTreeMap<(&str, &str), usize> {
-        let mut lengths = BTreeMap::new();
-        for (tenant, queue, length) in self.queues.lengths() {
-            *lengths.entry((tenant, step_queues::task_def_of(queue))).or_default() += length;
-        }
-        lengths
     }
 
     /// Returns the non-empty queues of built-in steps.

@@ -223,6 +223,12 @@ impl TaskQueues {
         self.length(tenant, task_def).saturating_sub(void)
     }
 
+    /// Returns the time at which the first attempt that waits in a queue was scheduled.
+    pub fn oldest_scheduled_ms(&self, tenant: &str, task_def: &str) -> Option<i64> {
+        let mut entries = self.queue(tenant, task_def)?.entries.values().map(|queued| &queued.entry);
+        entries.find(|entry| !entry.is_void).map(|entry| entry.scheduled_ms)
+    }
+
     /// Returns the number of entries of a queue, including void ones.
     pub fn length(&self, tenant: &str, task_def: &str) -> usize {
         self.queue(tenant, task_def).map_or(0, |queue| queue.entries.len())

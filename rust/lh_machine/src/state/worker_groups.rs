@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::flush::Writes;
 use crate::{
     internal::{TaskWorkerGroupRecord, task_worker_group_record::WorkerRecord},
+    key,
     run::encoding::record,
 };
 
@@ -56,6 +57,17 @@ impl WorkerGroups {
     /// Returns the group under this key.
     pub fn get(&self, key: &[u8]) -> Option<&TaskWorkerGroupRecord> {
         self.groups.get(key).map(|group| &group.record)
+    }
+
+    /// Returns tenant, queue and number of unexpired workers of each group that has any.
+    pub fn sizes(&self, now_ms: i64) -> impl Iterator<Item = (String, String, usize)> {
+        self.groups.iter().filter_map(move |(key, group)| {
+            let workers = group.record.workers.values();
+            let size = workers.filter(|worker| now_ms - worker.latest_heartbeat_ms < WORKER_EXPIRES_MS).count();
+            let (tenant, rest) = key::take_text(key.get(1..)?)?;
+            let (queue, _) = key::take_text(rest)?;
+            (size > 0).then_some((tenant, queue, size))
+        })
     }
 
     /// Adds or updates a worker, after removing expired ones.

@@ -314,6 +314,18 @@ impl MachineVersion {
         self.0 >= 18
     }
 
+    /// Returns whether a run records the events that it drops: a handler has failed, or the run is replaced before it
+    /// has read them. Before version 18, nothing showed that (03/E-2320, E-2324).
+    pub fn records_dropped_events(self) -> bool {
+        self.0 >= 18
+    }
+
+    /// Returns whether a claim records its worker, which can settle it. Before version 18, an attempt that had not
+    /// reached its worker timed out, and every lost attempt used a retry (04/E-2300, E-2310).
+    pub fn settles_claims(self) -> bool {
+        self.0 >= 18
+    }
+
     /// Returns whether a worker can decline a task. Before version 12, it could only fail the attempt (04/E-1300).
     pub fn knows_misfits(self) -> bool {
         self.0 >= 12

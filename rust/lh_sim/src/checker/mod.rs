@@ -1,6 +1,6 @@
 //! Checks a history against the rules that docs/operating/simulator.md lists. The result depends on its lines only.
 //!
-//! `limits` I23 · `starts` I1-I3 · `searches` I18 · `deletions` I1, I10 · `tasks` I4, I7, I9 · `states` with `edges` I13 and times ·
+//! `limits` I23 · `starts` I1-I3 · `searches` I18 · `deletions` I1, I10 · `tasks` I4, I7, I9, I26 · `states` with `edges` I13 and times ·
 //! `threads` handlers, children and stopped runs · `events` I15 · `user_tasks` user tasks · `timers` I10, I11 ·
 //! `heartbeats` I25 · `scripts` I26 · `liveness` whether everything finishes
 //!

@@ -18,6 +18,7 @@ struct SentReport<'h> {
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Vec<Violation>) {
     let deliveries = deliveries(index, violations);
+    check_settled(index, violations);
     let reports = reports(index);
     for observations in index.observations.values() {
         for observation in observations {
@@ -60,6 +61,16 @@ fn deliveries<'h>(
         }
     }
     seen
+}
+
+/// Checks that a worker can have every attempt offered again that has not reached it (I26).
+fn check_settled(index: &HistoryIndex<'_>, violations: &mut Vec<Violation>) {
+    for line in index.lines {
+        if let HistoryEvent::Unsettled { worker, task, attempt } = &line.event {
+            let text = format!("attempt {attempt} of {task} is claimed for {worker}, which cannot settle it");
+            violations.push(Violation { rule: "I26", text });
+        }
+    }
 }
 
 fn reports<'h>(index: &HistoryIndex<'h>) -> BTreeMap<AttemptKey<'h>, Vec<SentReport<'h>>> {

@@ -6,5 +6,6 @@ mod heartbeats;
 pub(super) mod run_operators;
 pub(super) mod schedules;
 mod scripts;
+pub(super) mod settling_workers;
 pub(super) mod user_task_users;
 pub(super) mod workers;

@@ -165,10 +165,11 @@ impl PollingWorker<'_> {
     }
 }
 
-struct TaskReporter {
-    simulation: Arc<Simulation>,
-    task: pb::ScheduledTask,
-    worker: String,
+/// Sends the reports of one attempt.
+pub(super) struct TaskReporter {
+    pub simulation: Arc<Simulation>,
+    pub task: pb::ScheduledTask,
+    pub worker: String,
 }
 
 impl TaskReporter {
@@ -176,15 +177,14 @@ impl TaskReporter {
         sleep(Duration::from_millis(pause_ms)).await;
         let is_success = !random.chance(if self.simulation.is_fault_free() { 0 } else { 20 });
         self.report(is_success, 0, &mut random).await;
-        match behavior {
+        let (is_success, version) = match behavior {
             // The rows of a second result would be mixed with the staged ones of the first.
-            WorkerBehavior::ReportsTwice | WorkerBehavior::ReportsFalsely if self.is_activation() => {
-                self.report(false, 1, &mut random).await;
-            }
-            WorkerBehavior::ReportsTwice => self.report(is_success, 0, &mut random).await,
-            WorkerBehavior::ReportsFalsely => self.report(random.chance(50), 1, &mut random).await,
-            WorkerBehavior::Honest | WorkerBehavior::Crashes | WorkerBehavior::ReportsLate => {}
-        }
+            WorkerBehavior::ReportsTwice | WorkerBehavior::ReportsFalsely if self.is_activation() => (false, 1),
+            WorkerBehavior::ReportsTwice => (is_success, 0),
+            WorkerBehavior::ReportsFalsely => (random.chance(50), 1),
+            WorkerBehavior::Honest | WorkerBehavior::Crashes | WorkerBehavior::ReportsLate => return,
+        };
+        self.report(is_success, version, &mut random).await;
     }
 
     fn is_activation(&self) -> bool {
@@ -192,7 +192,7 @@ impl TaskReporter {
     }
 
     /// Sends one report until its outcome is known.
-    async fn report(&self, is_success: bool, version: u32, random: &mut Random) {
+    pub async fn report(&self, is_success: bool, version: u32, random: &mut Random) -> CallOutcome {
         let task = task_name(self.task.task_run_id.as_ref());
         let attempt = self.task.attempt_number.max(0) as usize;
         let token = format!("{} {task} {attempt} {version}", self.worker);
@@ -216,10 +216,11 @@ impl TaskReporter {
             let event = |call| HistoryEvent::Report { call, task, attempt, status, token };
             let outcome = call(&self.simulation, &server, run, event, kind.clone()).await;
             if !matches!(outcome, CallOutcome::Unknown | CallOutcome::Refused) {
-                return;
+                return outcome;
             }
             sleep(Duration::from_millis(random.within(1..500))).await;
         }
+        CallOutcome::Unknown
     }
 }
 

@@ -19,6 +19,7 @@ from littlehorse.connection.admin.admin_pb2 import (
     WorkerSessionRequest,
     WorkerSessionResponse,
 )
+from littlehorse.connection.admin.task_claims_pb2 import PollOrigin
 from littlehorse.model import PollTaskRequest, ReportTaskRun, ScheduledTask, TaskDefId, TaskStatus
 
 SECONDS = 120
@@ -42,10 +43,12 @@ class HandSession:
         """Sends a request."""
         self.requests.put(WorkerSessionRequest(**fields).SerializeToString())
 
-    def poll(self, task_def: str, credits: int = 1, heartbeat_timeout_ms: int = 0) -> int:
-        """Opens a poll stream; returns its number."""
+    def poll(self, task_def: str, credits: int = 1, heartbeat_timeout_ms: int = 0, worker: int = 0) -> int:
+        """Opens a poll stream, whose claims belong to `worker`; returns its number."""
         number, poll = next(self._numbers), PollTaskRequest(task_def_id=TaskDefId(name=task_def), client_id="by-hand")
         stream = PollStreamRequest(number=number, poll=poll, credits=credits, heartbeat_timeout_ms=heartbeat_timeout_ms)
+        if worker:
+            stream.origin.CopyFrom(PollOrigin(worker=worker, stream=number))
         self.send(streams=[stream])
         return number
 

@@ -174,7 +174,7 @@ def test_only_attempts_with_a_heartbeat_timeout_need_heartbeats(jobs: Jobs, hand
     eventually(lambda: jobs.statuses(silent) == ["TASK_TIMEOUT", "TASK_SCHEDULED"], "the attempt times out")
     attempt = jobs.client.task_runs(silent)[0].attempts[0]
     assert attempt.end_time.ToMilliseconds() - attempt.start_time.ToMilliseconds() >= 2000
-    assert attempt.error.message == "The worker sent no heartbeat for 2 seconds."
+    assert attempt.error.message == "The worker sent no heartbeat for 2 seconds: it has died or lost its connection."
     assert jobs.statuses(published) == jobs.statuses(plain) == ["TASK_RUNNING"]
 
     hand.send(heartbeat_seconds=1)

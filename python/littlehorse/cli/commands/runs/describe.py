@@ -41,6 +41,7 @@ from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.story import ARCHIVED_THREADS, RunData, Story, describe_run, fetch_run_data
 from littlehorse.runs.story.checkpoints import fetch_checkpoints
 from littlehorse.runs.story.corrections import describe_tasks
+from littlehorse.runs.story.failed_handlers import advice_for
 from littlehorse.runs.story.failure_trace import failure_traceback
 from littlehorse.runs.story.inputs import RunInputs, fetch_inputs
 from littlehorse.runs.story.outcome import root_failure
@@ -48,6 +49,8 @@ from littlehorse.text.run_ids import run_name
 from littlehorse.values.readers.durations import duration_text
 
 LOG_ENTRIES_MAX = 10
+_HANDLERS_SHOWN = 5
+"""Number of the latest failed handlers of a run that get a note."""
 
 
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
@@ -147,6 +150,9 @@ def _notes(story: Story, history: WfRunHistory, about_steps: list[str]) -> list[
         notes.insert(0, f"This is a rerun of {run_name(origin.wf_run_id)} from {step}, with its earlier steps")
     notes += [sentence for correction in history.corrections for sentence in describe_tasks(correction)]
     notes += [f"It was rerun as {run_name(id)}" for id in history.reruns]
+    for handler in history.failed_handlers[-_HANDLERS_SHOWN:]:
+        advice = advice_for(run_name(data.run.id), handler.is_held)
+        notes.append(f"The handler of the event {handler.event} has failed with {one_line(handler.message)}. {advice}")
     if history.HasField("scheduled"):
         notes.append(origin_text(history.scheduled))
     if history.trace_id:

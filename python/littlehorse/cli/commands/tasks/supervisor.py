@@ -39,7 +39,7 @@ class Supervisor:
                 return code if code >= 0 else 128 - code
             reloader = Reloader(self._source)
             reloader.add_packages_of(self._source)
-            print(f"lh: The workers' process {_ending(code)}.\n{WAITING}", file=sys.stderr, flush=True)
+            print(f"lh: The workers' process {ending_text(code)}.\n{WAITING}", file=sys.stderr, flush=True)
             reloader.wait_for_change(self._is_stopped)
             reloader.remove_compiled_code()
         return 128 + self._signal
@@ -66,7 +66,8 @@ def ignore_forwarded_interrupts() -> None:
     signal.signal(signal.SIGINT, interrupt)
 
 
-def _ending(code: int) -> str:
+def ending_text(code: int) -> str:
+    """Says how a process has ended, after its subject."""
     if code >= 0:
         return f"has ended with exit code {code}"
     return f"was ended by signal {-code} ({signal.strsignal(-code)})"

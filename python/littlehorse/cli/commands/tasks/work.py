@@ -39,11 +39,15 @@ from littlehorse.runs.display.terminal import one_line
 from littlehorse.runs.fallback.names import queue_title
 
 if TYPE_CHECKING:
+    from littlehorse.cli.commands.tasks.probes import OwnStatus
     from littlehorse.worker import Workers
 
 Functions = dict[str, Callable[..., Any]]
 
 _LOG_FORMAT = "%(asctime)s %(levelname)s %(message)s"
+
+_PROCESSES_MAX = 512
+"""More processes than any machine has processors for are probably a mistake for --concurrency."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -71,8 +75,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         type=float,
         default=7.0,
         metavar="SECONDS",
-        help="how long running tasks may take to finish at shutdown before they are handed back to the server "
-        "(default: 7)",
+        help="how long running tasks may take to finish at shutdown before they are handed back to the server; tasks "
+        "without retries get until their timeouts, or fail if this is 0 (default: 7)",
     )
     parser.add_argument(
         "--heartbeat-timeout",
@@ -90,22 +94,67 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="TASK",
         help="run this CPU-heavy function in separate processes; repeatable",
     )
+    parser.add_argument(
+        "--processes",
+        type=_process_count,
+        metavar="N",
+        help="run all functions in each of N worker processes, and replace one that dies; the limits of --concurrency "
+        "apply to each process",
+    )
+    parser.add_argument(
+        "--health",
+        type=_address,
+        metavar="HOST:PORT",
+        help="serve /liveness, /readiness and /metrics at this address, such as 0.0.0.0:1823",
+    )
     parser.add_argument("--reload", action="store_true", help="restart when a Python file changes; for development")
     parser.add_argument("--deploy", action="store_true", help="deploy the file first, and again after each reload")
 
 
 def work(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Runs the workers until a signal ends them."""
+    from littlehorse.cli.commands.tasks.probes import URL_FILE, OwnStatus, serving_probes
+
+    url_file = os.environ.pop(URL_FILE, None)  # a task that starts `lh work` must not inherit it
+    if arguments.processes and url_file is None:
+        sys.exit(_run_processes(arguments))  # the processes have printed their results
     if arguments.reload and SUPERVISED in os.environ:
         ignore_forwarded_interrupts()
     elif arguments.reload and _is_own_program() and sys.platform != "win32" and _exists(arguments.source):
         sys.exit(Supervisor(arguments.source, sys.argv[1:], os.environ).run())  # the child has printed the result
-    with output_to_stderr() if arguments.output == "json" else contextlib.nullcontext():
+    with contextlib.ExitStack() as stack:
+        if arguments.output == "json":
+            stack.enter_context(output_to_stderr())
+        status = OwnStatus(url_file)
+        if url_file is not None:
+            status.url = stack.enter_context(serving_probes(("127.0.0.1", 0), status.read))
+        elif arguments.health is not None:
+            _announce_probes(stack.enter_context(serving_probes(arguments.health, status.read)))
         reloader = Reloader(arguments.source) if arguments.reload else None
-        must_restart = _work_once(connection, arguments, reloader)
+        must_restart = _work_once(connection, arguments, reloader, status)
     if reloader is not None and must_restart:
         reloader.restart()
     return CommandResult({}, [], "The workers have ended.")
+
+
+def _run_processes(arguments: argparse.Namespace) -> int:
+    """Runs this command in several processes, and returns the exit code. Raises CliError."""
+    from littlehorse.cli.commands.tasks.probes import serving_probes
+    from littlehorse.cli.commands.tasks.process_group import ProcessGroup
+
+    if arguments.reload:
+        raise CliError("--processes is for production and --reload for development: use one of them.")
+    if sys.platform == "win32" or not _is_own_program():
+        raise CliError("--processes needs the program `lh` on Linux or macOS: start `lh work` several times instead.")
+    group = ProcessGroup(arguments.processes, sys.argv[1:], os.environ)
+    with contextlib.ExitStack() as stack:
+        if arguments.health is not None:
+            _announce_probes(stack.enter_context(serving_probes(arguments.health, group.statuses)))
+        return group.run()
+
+
+def _announce_probes(url: str) -> None:
+    print(f"Probes and metrics are at {url}", file=sys.stderr, flush=True)
 
 
 def _is_own_program() -> bool:
@@ -113,7 +162,9 @@ def _is_own_program() -> bool:
     return Path(sys.argv[0]).name == "lh"
 
 
-def _work_once(connection: Connection, arguments: argparse.Namespace, reloader: Reloader | None) -> bool:
+def _work_once(
+    connection: Connection, arguments: argparse.Namespace, reloader: Reloader | None, status: OwnStatus
+) -> bool:
     """Runs the present code; returns whether a changed file has ended it."""
     from littlehorse.durable.debugging import is_debugged, without_shortcuts_if
 
@@ -132,9 +183,9 @@ def _work_once(connection: Connection, arguments: argparse.Namespace, reloader: 
             greeting = f"Working on {names} for the server at {connection.settings.address}. Press Ctrl-C to stop."
             if DEV_ADDRESSES in os.environ:
                 greeting = " ".join([f"Working on {arguments.source} until you press Ctrl-C.", *_dev_addresses()])
-            if _is_own_program():
+            if _is_own_program() or status.is_in_group:
                 gc.freeze()  # otherwise each full collection visits all the modules
-            must_restart = asyncio.run(_work_and_exit(workers, greeting, reloader))
+            must_restart = asyncio.run(_work_and_exit(workers, greeting, reloader, status))
     except CliError as error:
         if reloader is None or not _exists(arguments.source):
             raise
@@ -239,17 +290,17 @@ def _complete_logging() -> None:
         root.addHandler(terminal)
 
 
-async def _work_and_exit(workers: Workers, greeting: str, reloader: Reloader | None) -> bool:
+async def _work_and_exit(workers: Workers, greeting: str, reloader: Reloader | None, status: OwnStatus) -> bool:
     """Does the same as `_work`, and limits the time that the process takes to exit afterwards."""
     from littlehorse.worker.calling.task_threads import exit_soon
 
     code: int | None = 1 if reloader is None else None  # with --reload, an error does not end the command
     try:
-        must_restart = await _work(workers, greeting, reloader)
+        must_restart = await _work(workers, greeting, reloader, status)
         code = None if must_restart else 0
         return must_restart
     finally:
-        if code is not None and _is_own_program():
+        if code is not None and (_is_own_program() or status.is_in_group):
             exit_soon(code)
 
 
@@ -273,7 +324,7 @@ async def _start(workers: Workers, stack: contextlib.AsyncExitStack, signalled: 
     return True
 
 
-async def _work(workers: Workers, greeting: str, reloader: Reloader | None) -> bool:
+async def _work(workers: Workers, greeting: str, reloader: Reloader | None, status: OwnStatus) -> bool:
     """Runs the workers; returns whether a changed file has ended them. Raises the error of one that can never work."""
     from littlehorse.exceptions import TaskSchemaMismatchException
     from littlehorse.worker.calling.task_threads import TaskThreads
@@ -284,6 +335,8 @@ async def _work(workers: Workers, greeting: str, reloader: Reloader | None) -> b
     async with contextlib.AsyncExitStack() as stack:
         if not await _start(workers, stack, ends[0]):
             return False
+        status.on_started(workers)
+        stack.callback(status.on_stopping)
         if reloader is not None:
             ends.append(asyncio.create_task(_wait_for_change(reloader, has_ended)))
         ready = asyncio.create_task(workers.ready())
@@ -291,6 +344,7 @@ async def _work(workers: Workers, greeting: str, reloader: Reloader | None) -> b
             await asyncio.wait([ready, *ends], return_when=asyncio.FIRST_COMPLETED)
             if ready.done():
                 ready.result()
+                status.on_ready()
                 print(greeting, flush=True)
             done, _ = await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
             done.pop().result()
@@ -358,6 +412,19 @@ def _heartbeat_timeout(text: str) -> float:
         return checked_heartbeat_timeout(float(text))
     except ValueError as error:
         raise argparse.ArgumentTypeError(str(error)) from error
+
+
+def _process_count(text: str) -> int:
+    if not (text.isascii() and text.isdecimal() and 0 < int(text) <= _PROCESSES_MAX):
+        raise argparse.ArgumentTypeError(f"{text!r} is not a number from 1 to {_PROCESSES_MAX}")
+    return int(text)
+
+
+def _address(text: str) -> tuple[str, int]:
+    host, _, port = text.rpartition(":")
+    if not (host and port.isascii() and port.isdecimal() and int(port) < 2**16):
+        raise argparse.ArgumentTypeError(f"{text!r} is not HOST:PORT, such as 127.0.0.1:1823")
+    return host.strip("[]"), int(port)
 
 
 def _concurrency(text: str) -> tuple[str, int]:

@@ -13,6 +13,8 @@ from littlehorse.connection.admin.admin_pb2 import (
     CountWfRunsRequest,
     CountWfRunsResponse,
     FailureCount,
+    ListFailedHandlersRequest,
+    ListFailedHandlersResponse,
     ListWfRunsResponse,
     ThreadPositionCount,
     WfRunCount,
@@ -20,6 +22,7 @@ from littlehorse.connection.admin.admin_pb2 import (
 from littlehorse.model import LHStatus, SearchWfRunRequest
 from littlehorse.server.data_services import Call
 from littlehorse.server.search.acknowledgements import Acknowledgement, acknowledged, acknowledgement_of
+from littlehorse.server.search.failed_handlers import find_failed_handlers
 from littlehorse.server.search.failure_counts import Cause, CauseCount, FailureTotals
 from littlehorse.server.search.run_counts import counts_of
 from littlehorse.server.search.wf_run_rows import list_runs
@@ -135,3 +138,8 @@ def _to_count(wf_spec: str, major_version: int, revision: int, day: int, total: 
             for (thread, node, status), threads in sorted(total.standing.items())
         ],
     )
+
+
+def failed_handlers(services: Services, call: Call, request: ListFailedHandlersRequest) -> ListFailedHandlersResponse:
+    """Handles ListFailedHandlers (03/E-2323)."""
+    return find_failed_handlers(services, call.tenant, request.earliest_ms, is_exact=True)

@@ -6,10 +6,17 @@ import time
 from collections import defaultdict
 from typing import Any
 
-from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse, FailureCount
-from littlehorse.connection.reads import if_permitted
+from littlehorse.connection.admin.admin_pb2 import (
+    CountWfRunsRequest,
+    CountWfRunsResponse,
+    FailureCount,
+    ListFailedHandlersRequest,
+    ListFailedHandlersResponse,
+)
+from littlehorse.connection.reads import UNIMPLEMENTED, if_permitted, ignoring
 from littlehorse.model import ERROR, EXCEPTION, HALTED, RUNNING, LHStatus, SearchWfRunRequest, WfSpecId
 from littlehorse.runs.fallback.names import node_title
+from littlehorse.runs.story import failed_handlers
 from littlehorse.text.run_ids import run_name
 from littlehorse.web.dashboard.gaps import first_of, note_gap, note_unexamined
 from littlehorse.web.dashboard.incidents import (
@@ -85,10 +92,32 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
         "servers": servers.urgent(client),
         "repairs": repairs.unfinished(client),
         "queues": queues or [],
+        "handlers": _failed_handlers(client, first_day),
         "halted": fetch_page(client, SearchWfRunRequest(status=HALTED), _OLDEST).rows,
         "waiting": waiting,
         "recent": recent,
     }
+
+
+def _failed_handlers(client: ServerClient, first_day: int) -> list[dict[str, Any]]:
+    """Returns the events whose handlers have failed. Their runs go on, so no other list has them."""
+    found = ListFailedHandlersResponse()
+    with ignoring(UNIMPLEMENTED):  # an older server
+        found = client.call_admin("ListFailedHandlers", ListFailedHandlersRequest(earliest_ms=first_day))
+    if found.has_more:
+        note_gap("Only the latest failed handlers of events are included.")
+    return [
+        {
+            "workflow": incident.workflow,
+            "event": incident.event,
+            "isHeld": incident.is_held,
+            "text": incident.message,
+            "count": incident.count,
+            "last": incident.last_ms,
+            "runs": incident.runs,
+        }
+        for incident in first_of(failed_handlers.incidents_of(found.handlers), CAUSES_MAX, "failed handlers")
+    ]
 
 
 def failing_versions(counted: CountWfRunsResponse) -> dict[tuple[str, str], set[str]]:

@@ -12,7 +12,7 @@
 //! task waits, unless the remote tasks are much older.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Mutex, PoisonError},
 };
 
@@ -197,13 +197,15 @@ impl Dispatcher {
             };
             let mut forwarded_poll = ForwardedPoll::new(shard, poll_id, self.forward_results.sender.clone());
             forwarded_poll.heartbeat_timeout_ms = claim.heartbeat_timeout_ms;
+            forwarded_poll.origin = claim.origin;
             // The local replica of the shard knows its leader. If the replica has stopped, the poll is returned.
             self.shards.send(shard, ShardMessage::ForwardPoll { tenant: tenant.to_owned(), poll, forwarded_poll });
         }
     }
 
     /// Handles the result of a forwarded poll: its stream gets the task, or the poll waits again.
-    pub(super) fn on_forward_result(&self, ForwardedPollResult { forwarded_to, number, task }: ForwardedPollResult) {
+    pub(super) fn on_forward_result(&self, result: ForwardedPollResult) {
+        let ForwardedPollResult { forwarded_to, number, task, is_uncertain } = result;
         if let Some((shard, task)) = task {
             return self.deliver_tasks(shard, vec![TaskDispatch { poll_id: number, task: *task }]);
         }
@@ -217,7 +219,34 @@ impl Dispatcher {
             remote_backlogs.remove(&(tenant.to_string(), task_def.to_string()), forwarded_to);
         }
         drop(guard);
-        self.requeue(vec![number]);
+        if is_uncertain {
+            self.give_up(vec![number]);
+        } else {
+            self.requeue(vec![number]);
+        }
+    }
+
+    /// Returns polls for which tasks may have been claimed that will not arrive.
+    ///
+    /// A worker settles its claims when a stream ends with an error, so its stream is closed (04/E-2302). Published
+    /// workers keep their streams, because they would take a minute to open new ones.
+    pub fn give_up(&self, polls: Vec<u64>) {
+        let mut streams = BTreeSet::new();
+        let mut state = self.lock();
+        for number in &polls {
+            let Some(reserved) = state.reserved.get_mut(number) else { continue };
+            if let Some(forwarded_from) = reserved.poll.forwarded_from.take() {
+                state.reserved.remove(number);
+                forwarded_from.poll.give_up();
+            } else if reserved.poll.origin.is_some() {
+                streams.insert(reserved.poll.stream);
+            }
+        }
+        for stream in streams {
+            self.close_with_error(&mut state, stream, "A task may have been lost between two servers");
+        }
+        drop(state);
+        self.requeue(polls);
     }
 
     /// Queues a poll of another server; returns whether no local worker has polled recently.
@@ -239,7 +268,8 @@ impl Dispatcher {
         let queue = state.queues.entry(tenant).or_default().entry(task_def).or_default();
         let pb::PollTaskRequest { client_id, task_worker_version, takes_preview, fit, .. } = poll;
         let heartbeat_timeout_ms = forwarded_poll.heartbeat_timeout_ms;
-        let origin = Some(Box::new(ForwardOrigin { shard, poll: forwarded_poll }));
+        let origin = forwarded_poll.origin;
+        let forwarded_from = Some(Box::new(ForwardOrigin { shard, poll: forwarded_poll }));
         // The memory of the poll is limited by the server where its worker polls, and by the number of local tasks.
         queue.forwarded_polls.insert(
             number,
@@ -250,9 +280,10 @@ impl Dispatcher {
                 workflow: String::new(),
                 fit,
                 heartbeat_timeout_ms,
+                origin,
                 takes_preview,
                 bytes: 0,
-                forwarded_from: origin,
+                forwarded_from,
             },
         );
         // The poll stays reserved for this shard until it has checked its queue, even if other shards have newer tasks.

@@ -50,6 +50,7 @@ impl PollReservation<'_> {
                 task_worker_version: poll.task_worker_version.clone(),
                 takes_oldest: false,
                 heartbeat_timeout_ms: poll.heartbeat_timeout_ms,
+                origin: poll.origin,
                 takes_preview: poll.takes_preview,
                 fit: poll.fit.clone(),
             });

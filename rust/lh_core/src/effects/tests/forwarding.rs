@@ -224,6 +224,32 @@ fn a_lost_poll_returns_to_its_position() {
     assert_eq!(clients, ["a", "b"]);
 }
 
+/// 04/E-2302: if the leader may have claimed a task for a poll, only a worker that settles its claims is told.
+#[test]
+fn an_uncertain_claim_ends_the_stream_of_a_worker_that_settles() {
+    for (settles, is_uncertain) in [(true, true), (true, false), (false, true)] {
+        let mut sender = Server::new();
+        let (stream, mut deliveries) = sender.open();
+        let origin = settles.then_some(lh_machine::admin::PollOrigin { worker: 7, stream: 1 });
+        if let Some(origin) = origin {
+            sender.dispatcher.set_origin(stream, origin);
+        }
+        sender.report_backlog(1, 0);
+        sender.poll(stream, "a");
+        let (_, forwarded_poll) = sender.forwarded().remove(0);
+        assert_eq!(forwarded_poll.origin, origin);
+        if is_uncertain {
+            forwarded_poll.give_up();
+        } else {
+            drop(forwarded_poll);
+        }
+        assert_eq!(sender.handle_results(), 1);
+        let is_closed = received(&mut deliveries).iter().any(|delivery| delivery.starts_with("closed"));
+        assert_eq!(is_closed, settles && is_uncertain);
+        assert_eq!(sender.take(LOCAL_SHARD, 9, 0).len(), usize::from(!is_closed), "otherwise the poll waits again");
+    }
+}
+
 /// 04/TW-23: a task for a poll whose server cannot be reached any more, or whose stream is gone by now, is unclaimed.
 #[test]
 fn an_undeliverable_task_is_unclaimed() {

@@ -67,6 +67,17 @@ pub(super) fn add(state: &mut State, record_key: &[u8], request: KeyRequest) {
     });
 }
 
+/// Marks the requests with these ids that have led to a run, which is replaced before it has read their events.
+pub(super) fn mark_lost(state: &mut State, record_key: &[u8], wf_run_id: &str, ids: &[String]) {
+    let is_lost = |request: &KeyRequest| request.wf_run_id == wf_run_id && ids.contains(&request.id);
+    if requests(state, record_key).iter().any(is_lost) {
+        change(state, record_key, |children| {
+            let requests = children.get_mut(ENTRY).into_iter().flat_map(|entry| &mut entry.key_requests);
+            requests.filter(|request| is_lost(request)).for_each(|request| request.is_lost = true);
+        });
+    }
+}
+
 /// Returns the key that a run without a parent has, or has had.
 pub(super) fn key_of(run: &Run) -> WfRunId {
     if run.history.key.is_empty() { run.id() } else { root(&run.history.key) }

@@ -37,9 +37,11 @@ impl CommandBehavior for PutEventByKey {
         };
         let (first, wf_run_id, id) = (key_runs::key_of(run), run.id().id, format!("{name}/{guid}"));
         let record_key = key::run(tenant, &first);
-        let remembered = key_runs::requests(state, &record_key).iter().rfind(|it| it.id == id).map(|it| &it.wf_run_id);
-        // The first run may have got the event before its start, when the key remembered nothing.
-        let earlier = remembered.or(state.run(&record_key).is_some_and(has_event).then_some(&first.id));
+        let earlier = match key_runs::requests(state, &record_key).iter().rfind(|request| request.id == id) {
+            Some(remembered) => (!remembered.is_lost).then_some(&remembered.wf_run_id),
+            // The first run may have got the event before its start, when the key remembered nothing.
+            None => state.run(&record_key).is_some_and(has_event).then_some(&first.id),
+        };
         if let Some(earlier) = earlier.filter(|earlier| **earlier != wf_run_id) {
             let text = format!("ExternalEvent {id} was sent before, to WfRun {earlier} of the same key.");
             return Err(Rejection::new(RejectionCode::AlreadyExists, text).because("SENT_BEFORE", &[("run", earlier)]));

@@ -15,6 +15,7 @@ use crate::{
     key,
     limits::run_start,
     missing_records::{descendants, family_records},
+    node::task::truncate_message,
     pb::{self, LhStatus, WfRunId},
     placement,
     run::{
@@ -28,6 +29,9 @@ use crate::{
 
 /// Maximum delay, in milliseconds: ten years. A longer one is most likely a time, or has another unit.
 const DELAY_MS_MAX: i64 = 10 * 366 * 86_400_000;
+
+/// Number of the unread events that the failure of a replaced run names.
+const NAMED_EVENTS_MAX: usize = 10;
 
 impl CommandBehavior for StartWfRun {
     fn properties(&self) -> CommandProperties<'_> {
@@ -73,14 +77,17 @@ impl CommandBehavior for StartWfRun {
         if let Some(run) = earlier.map_or(current, |it| state.run(&key::run(tenant, &root(&it.wf_run_id)))) {
             require_same_content(state, run, request, MachineVersion::from_stamp(stamp))?;
         }
-        if let Some(earlier) = earlier {
+        // A repetition delivers a lost event to the open run, but it never starts or replaces a run again.
+        let is_open = current.is_some_and(|run| !run.is_terminal());
+        let is_redelivered = is_open && request.event.is_some() && earlier.is_some_and(|earlier| earlier.is_lost);
+        if let Some(earlier) = earlier.filter(|_| !is_redelivered) {
             let found = response(state, tenant, request, root(&earlier.wf_run_id), (earlier.is_start, true));
             return Ok(Reply::Start(Box::new(found)));
         }
         if let Some(run) = current.filter(|run| posted_event(run, request).is_some()) {
             return Ok(Reply::Start(Box::new(response(state, tenant, request, run.id(), (false, true)))));
         }
-        let is_new = current.map_or(Ok(true), |run| is_followed(run, request))?;
+        let is_new = !is_redelivered && current.map_or(Ok(true), |run| is_followed(run, request))?;
         let earlier = current.filter(|run| is_new && request.event.is_some() && !is_over(run));
         let inherited = earlier.map(|run| (run.key.clone(), unclaimed_events(run)));
         let (id, reply) = match current.map(Run::id) {
@@ -100,8 +107,12 @@ impl CommandBehavior for StartWfRun {
             addressed(event, &id).apply(state, stamp, tenant, effects)?;
         }
         if is_new || request.event.is_some() {
-            let request =
-                KeyRequest { id: request_id(request), wf_run_id: id.id.clone(), is_start: is_new, is_rerun: false };
+            let request = KeyRequest {
+                id: request_id(request),
+                wf_run_id: id.id.clone(),
+                is_start: is_new,
+                ..Default::default()
+            };
             key_runs::add(state, &record_key, request);
         }
         let found = response(state, tenant, request, id, (is_new, false));
@@ -152,8 +163,11 @@ fn addressed(event: &pb::PutExternalEventRequest, id: &WfRunId) -> pb::PutExtern
 
 /// Returns what identifies the request among those for its key; empty if nothing does.
 fn request_id(request: &StartWfRunRequest) -> String {
-    let of_event = |event| format!("{}/{}", event_name(event), event.guid());
-    request.event.as_ref().map_or_else(|| request.request_id.clone(), of_event)
+    request.event.as_ref().map_or_else(|| request.request_id.clone(), event_label)
+}
+
+fn event_label(event: &pb::PutExternalEventRequest) -> String {
+    format!("{}/{}", event_name(event), event.guid())
 }
 
 fn earlier_arrival<'a>(state: &'a State, record_key: &[u8], request: &StartWfRunRequest) -> Option<&'a KeyRequest> {
@@ -303,7 +317,7 @@ fn start(
         put_external_event::accept(&addressed(event, &id), state, tenant, Some(&spec), version)?;
     }
     if let Some(earlier) = earlier {
-        retire(state, stamp, (tenant, earlier), &id, effects);
+        retire(state, stamp, (tenant, earlier), &id, request, effects);
     }
     run_wf.apply(state, stamp, tenant, effects).map(|reply| (id, reply))
 }
@@ -314,18 +328,38 @@ fn retire(
     stamp: &Stamp,
     (tenant, id): (&str, &WfRunId),
     successor: &WfRunId,
+    request: &StartWfRunRequest,
     effects: &mut Effects,
 ) {
     let run_key = key::run(tenant, id);
-    if state.run(&run_key).is_some_and(|run| !run.is_terminal()) {
-        let failure =
-            failure::technical(REPLACED, format!("A newer run has taken the place of this one: {}.", successor.id));
+    let is_recorded = MachineVersion::from_stamp(stamp).records_dropped_events();
+    let earlier = state.run(&run_key).filter(|run| is_recorded && !is_over(run));
+    let unread = earlier.map(unfinished_events::unread).unwrap_or_default();
+    key_runs::mark_lost(state, &key::run(tenant, &root(key_of(request))), &id.id, &unread);
+    if let Some(run) = state.run(&run_key).filter(|run| !run.is_terminal()) {
+        let inherited = if request.event.is_some() { unclaimed_events(run) } else { Vec::new() };
+        let inherited: BTreeSet<String> = inherited.iter().map(event_label).collect();
+        let dropped: Vec<&str> =
+            unread.iter().filter(|label| !inherited.contains(*label)).map(String::as_str).collect();
+        let failure = failure::technical(REPLACED, replacement_text(successor, &dropped));
         cancellation::cancel_tree(state, stamp, (tenant, id), (failure, cancellation::Cleanup::Skipped), effects);
     }
     if state.run(&run_key).is_some_and(has_failed) {
         let family = [vec![id.clone()], descendants(state, tenant, id)].concat();
         rescue_thread_run::set_taken_over(state, tenant, &family, successor);
     }
+}
+
+/// Returns the message of a run that is replaced before it has read the `dropped` events (03/E-2324).
+fn replacement_text(successor: &WfRunId, dropped: &[&str]) -> String {
+    let text = format!("A newer run has taken the place of this one: {}.", successor.id);
+    if dropped.is_empty() {
+        return text;
+    }
+    let (named, others) = dropped.split_at(dropped.len().min(NAMED_EVENTS_MAX));
+    let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+    let events = truncate_message(&named.join(", "));
+    format!("{text} It had not read these events, which the newer run gets if they are sent again: {events}{more}.")
 }
 
 /// Returns whether a run has ended so that no rescue can continue it.

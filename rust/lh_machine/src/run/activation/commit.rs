@@ -3,8 +3,9 @@
 use prost::Message;
 
 use super::{
-    MAIN_BRANCH, SPARE_BRANCH, activations_mut, arguments, cancelled_children, forced::passed_savepoints,
-    has_timed_out, migration, outcomes, position_of, request, rerun, rescue, retries, steps, unfinished_events,
+    MAIN_BRANCH, SPARE_BRANCH, activations_mut, arguments, cancelled_children, failed_handlers,
+    forced::passed_savepoints, has_timed_out, migration, outcomes, position_of, request, rerun, rescue, retries, steps,
+    unfinished_events,
 };
 use crate::{
     MachineVersion,
@@ -60,6 +61,9 @@ pub fn accept(
     }
     if !version.releases_unread_events() {
         (result.begun_events, result.finished_events, result.unread_events) = (Vec::new(), Vec::new(), Vec::new());
+    }
+    if !version.records_dropped_events() {
+        result.handler_failures.clear();
     }
     if !version.passes_unfinished_events() {
         result.steps.iter_mut().flat_map(|step| &mut step.unread).for_each(|unread| unread.event.clear());
@@ -222,6 +226,7 @@ fn apply(
     }
     rescue::consume(run, activation.outcomes as usize, variables, &result, context);
     unfinished_events::on_committed(run, &result);
+    failed_handlers::on_committed(run, &result, context.now_ms);
     store(run, node_ref, activation, &result);
     write_variables(run, node_ref, result.variables, context);
     retries::forget_moved(run, &result.steps);

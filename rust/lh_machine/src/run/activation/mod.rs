@@ -13,7 +13,8 @@
 //! `forced` rescues a run that has reacted to its failure ·
 //! `shortcuts` continues without a worker · `order` lets retries precede other outcomes ·
 //! `cancelled_children` lets a rescue continue child runs · `later_nodes` records what a refused rescue names ·
-//! `supplied_result` lets a rescue give a task its result.
+//! `supplied_result` lets a rescue give a task its result ·
+//! `failed_handlers` holds the failed calls of handlers for a rescue.
 
 pub mod affinity;
 pub mod arguments;
@@ -21,6 +22,7 @@ pub mod cancelled_children;
 pub mod commit;
 pub mod control;
 pub mod early;
+pub(crate) mod failed_handlers;
 pub mod forced;
 pub(crate) mod later_nodes;
 pub mod migration;
@@ -237,5 +239,6 @@ pub fn gives_up(run: &Run, at: TaskRunRef) -> bool {
 
 fn has_timed_out(activation: &NodeRecord) -> bool {
     let attempts = activation.task_run.iter().flat_map(|task_run| &task_run.attempts);
-    attempts.filter(|attempt| attempt.status() == TaskStatus::TaskTimeout).count() >= TIMEOUTS_MAX
+    let excused = activation.task_state.as_ref().map_or(0, |state| state.excused_losses as usize);
+    attempts.filter(|attempt| attempt.status() == TaskStatus::TaskTimeout).count() >= TIMEOUTS_MAX + excused
 }

@@ -99,6 +99,7 @@ pub fn next_generation(mut old: Box<Run>, renewal: Renewal, context: &mut Contex
     if context.machine_version.passes_unfinished_events() {
         unfinished_events::inherit(&mut run, &old.history);
     }
+    super::failed_handlers::inherit(&mut run, &old.history);
     let entrypoint = (&spec, spec.wf_spec.entrypoint_thread_name.as_str());
     start::start_thread(&mut run, entrypoint, pb::ThreadType::Entrypoint, None, request.variables, context);
     masking::mask_inputs(&mut run, 0, &command.masked_inputs, context);

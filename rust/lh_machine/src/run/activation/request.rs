@@ -19,12 +19,16 @@ const VALUES_BYTES_MAX: usize = 512 << 10;
 const ROWS_BYTES_MAX: usize = 16 << 10;
 
 /// Adds the request to a claimed task if it is an activation, and records what it delivers.
-pub fn add_to(task: &mut pb::ScheduledTask, run: &mut Run, node_ref: NodeRunRef, now_ms: i64) {
+pub fn add_to(task: &mut pb::ScheduledTask, run: &mut Run, node_ref: NodeRunRef, stamp: &crate::Stamp) {
     let Some(activations) = run.history.activations.as_deref() else { return };
     if activations.current.map(node_ref_of) != Some(node_ref) {
         return;
     }
-    let mut request = without_changes(run, activations, node_ref.thread, now_ms);
+    let mut request = without_changes(run, activations, node_ref.thread, stamp.now_ms);
+    let has_failure = request.outcomes.first().is_some_and(|outcome| outcome.kind() == Kind::Failed);
+    if has_failure && crate::MachineVersion::from_stamp(stamp).records_dropped_events() {
+        request.holdable = super::failed_handlers::free_places(&run.history);
+    }
     super::migration::add_to(&mut request, run);
     add_changes(&mut request, run, activations.state.as_ref());
     record_delivery(run, node_ref, &request);
@@ -62,6 +66,7 @@ pub(super) fn without_changes(run: &Run, activations: &Activations, thread: i32,
             0
         },
         assignments: activations.assignments.clone(),
+        held_operations: super::failed_handlers::held(&run.history),
         ..Default::default()
     };
     add_values(&mut request, run, activations);

@@ -39,6 +39,16 @@ pub(crate) fn is_taken(run: &Run, name: &str, guid: &str) -> Option<bool> {
     Some(event.claimed && !all(&run.history).any(|it| *it == label))
 }
 
+/// Returns NAME/GUID of the events of a run that its code has not begun to work on, in the order of their arrival.
+pub(crate) fn unread(run: &Run) -> Vec<String> {
+    let waiting: BTreeSet<&String> = run.history.unread_events.iter().chain(in_inbox(&run.history)).collect();
+    let mut posted: Vec<_> = run.events.external_events().collect();
+    posted.sort_unstable_by_key(|posted| posted.sequence);
+    let events = posted.into_iter().filter_map(|posted| posted.event.as_ref());
+    let labelled = events.filter_map(|event| Some((event.claimed, label(event.id.as_ref()?))));
+    labelled.filter(|(is_claimed, label)| !is_claimed || waiting.contains(label)).map(|(_, label)| label).collect()
+}
+
 /// Returns the event NAME/GUID, if it is claimed.
 pub(super) fn claimed<'a>(run: &'a Run, label: &str) -> Option<&'a pb::ExternalEvent> {
     let (name, guid) = label.split_once('/')?;

@@ -35,9 +35,12 @@ export interface Advice { tone: "bad" | "wait" | "busy" | "good"; text: string }
 
 export interface Now {
   servers: Advice[]; failed: number; failures: Incident[]; share: VersionShare | null; known: Incident[]; exceptions: Incident[];
-  leftOut: number; days: number; queues: Queue[]; repairs: Repair[];
+  leftOut: number; days: number; queues: Queue[]; repairs: Repair[]; handlers: FailedHandlers[];
   gaps?: string[]; halted: Row[]; waiting: Row[]; recent: Row[];
 }
+
+/** The failed handlers of one event of a workflow. A held handler waits at its failed call; another one has ended. */
+export interface FailedHandlers { workflow: string; event: string; isHeld: boolean; text: string; count: number; last: number; runs: string[] }
 
 /** `parents`: the runs that have started before this page, but have children on it. */
 export interface Runs { rows: Row[]; parents: Row[]; next: string | null; until: number | null; lookedAt: number; total: number | null }

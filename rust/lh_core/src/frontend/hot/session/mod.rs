@@ -1,13 +1,15 @@
 //! Handles `WorkerSession`, the one stream of a worker process (04/TW-34l).
 //!
 //! `streams` has its poll streams · `calls` its reports, progress and watches, which the handlers of the unary RPCs
-//! execute · `attempts` the attempts for which its heartbeats count
+//! execute · `attempts` the attempts for which its heartbeats count · `claims` finds the attempts that a broken
+//! session has lost
 //!
 //! Like a poll stream, a session has no task of its own: HTTP/2 polls the response body, which does all the work. So
 //! nothing is read from a worker that does not read, and its session holds no more memory than it had.
 
 mod attempts;
 mod calls;
+mod claims;
 mod streams;
 
 use std::{
@@ -26,6 +28,7 @@ use tokio::time::{Sleep, sleep};
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
 
+pub use self::claims::settle_claims;
 use self::{attempts::HeldAttempts, calls::SessionCalls, streams::SessionStreams};
 use crate::frontend::{
     Caller, Frontend,
@@ -161,6 +164,7 @@ impl SessionBody {
             ready!(self.read_requests(context))?;
             if self.silence.take_if(|silence| silence.as_mut().poll(context).is_ready()).is_some() {
                 self.streams.half_close_all();
+                self.streams.mark_claims();
             }
             if self.streams.poll_deliveries(context) {
                 ready!(self.poll_token(context))?;

@@ -22,6 +22,7 @@ use tonic::{Code, Status};
 use super::{
     SessionOrigin,
     attempts::{AttemptKey, HeldAttempts},
+    claims,
 };
 use crate::{
     frontend::{hot::poll_task::MAX_QUOTA_PAUSE, ids::required_task_def, limits, status},
@@ -39,6 +40,8 @@ pub struct SessionStreams {
     quota_pause: Option<Pin<Box<Sleep>>>,
     /// Whether it has opened a stream for activations, so that its tasks get previews (03/E-1180).
     serves_workflows: bool,
+    /// The number of its worker, if that has opened a stream since its claims were last marked.
+    worker: Option<u64>,
 }
 
 struct SessionStream {
@@ -60,7 +63,14 @@ struct SessionStream {
 impl SessionStreams {
     /// Creates the empty set of a session.
     pub(super) fn new(origin: Arc<SessionOrigin>) -> Self {
-        Self { origin, streams: BTreeMap::new(), last_served: 0, quota_pause: None, serves_workflows: false }
+        Self {
+            origin,
+            streams: BTreeMap::new(),
+            last_served: 0,
+            quota_pause: None,
+            serves_workflows: false,
+            worker: None,
+        }
     }
 
     /// Returns whether no stream is open.
@@ -80,7 +90,12 @@ impl SessionStreams {
                 return Err(Status::resource_exhausted(format!("A session has {most} poll streams at most")));
             }
             self.serves_workflows |= poll.task_def_id.as_ref().is_some_and(|id| id.name.ends_with(COMPUTING_TASK));
-            self.streams.insert(number, SessionStream::open(self.origin.clone(), poll, request.heartbeat_timeout_ms));
+            let stream = SessionStream::open(self.origin.clone(), poll, request.heartbeat_timeout_ms);
+            if let Some(poll_origin) = request.origin.filter(|poll_origin| poll_origin.worker != 0) {
+                self.origin.frontend.parts.polls.set_origin(stream.dispatcher_stream, poll_origin);
+                self.worker = Some(poll_origin.worker);
+            }
+            self.streams.insert(number, stream);
         }
         if request.end() == End::Cancel {
             self.streams.remove(&number);
@@ -98,6 +113,13 @@ impl SessionStreams {
     /// Withdraws the polls of all streams.
     pub fn half_close_all(&mut self) {
         self.streams.values_mut().for_each(SessionStream::half_close);
+    }
+
+    /// Marks the claims of the session's worker, which may have died (04/E-2310).
+    pub fn mark_claims(&mut self) {
+        if let Some(worker) = self.worker.take() {
+            claims::on_disconnected(self.origin.clone(), worker);
+        }
     }
 
     /// Receives the next delivery of each stream. Returns whether there is a task.
@@ -150,6 +172,12 @@ impl SessionStreams {
             }
             self.quota_pause = Some(Box::pin(sleep(delay.min(MAX_QUOTA_PAUSE))));
         }
+    }
+}
+
+impl Drop for SessionStreams {
+    fn drop(&mut self) {
+        self.mark_claims();
     }
 }
 
@@ -207,7 +235,8 @@ impl SessionStream {
                     remove_forbidden_preview(&self.origin, &mut task);
                     let (id, outstanding) = (task.task_run_id.as_ref(), &frontend.outstanding_tasks);
                     outstanding.on_delivered(outstanding.attempt_id(id, task.attempt_number));
-                    if self.heartbeat_timeout_ms > 0 {
+                    // A worker may defer an attempt that is tried apart. It watches the attempt when it begins.
+                    if self.heartbeat_timeout_ms > 0 && task.apart_claim.is_empty() {
                         attempts.hold(AttemptKey::new(id, task.attempt_number), number, self.heartbeat_timeout_ms);
                     }
                     *space = space.saturating_sub(task.encoded_len());

@@ -8,6 +8,7 @@ import { Ago, Blank, RunName, Section, Took, Trouble } from "../parts";
 import { RunRows, sentence } from "../rows";
 import { useListView } from "../steady";
 import { FirstSteps } from "./first";
+import { FailedHandlersCard } from "./handlers";
 import { Causes, incidentSentence } from "./incidents";
 import type { Now, Queue, Repair, Row } from "../shapes";
 import { progress, subject } from "./repair";
@@ -46,6 +47,11 @@ export function NowPage() {
       {data.failures.length > 0 && (
         <Section title="What failed" aside={<span class="soft">last {data.days} days, current causes first</span>}>
           <Causes history={history} of={data.failures} isPartial={isPartial} hasCards />
+        </Section>
+      )}
+      {data.handlers.length > 0 && (
+        <Section title="Failed handlers of events" aside={<span class="soft">their runs have not failed</span>}>
+          <ul class="cards">{data.handlers.map((one) => <FailedHandlersCard key={`${one.workflow} ${one.event} ${one.isHeld}`} of={one} />)}</ul>
         </Section>
       )}
       {data.queues.length > 0 && (
@@ -88,14 +94,21 @@ function summary(data: Now): { headline: string; others: string[]; isWell?: bool
   const failures = data.failed > 0 ? `${upTo}${count(data.failed, "failure")} in the last ${data.days} days${besides}` : "";
   const queues = queue ? `${count(data.queues.length, "queue")} without a worker` : "";
   const servers = data.servers.length ? "servers need attention" : "";
+  const events = data.handlers.reduce((sum, one) => sum + one.count, 0);
+  const handlers = events ? `${count(events, "event")} not handled` : "";
   const rest = (...parts: (string | false)[]) => parts.filter((part) => part !== false && part !== "") as string[];
   if (main?.isCurrent && main.count >= (queue?.waiting ?? 0)) {
     const causes = (data.failures.length > 1 || parents > 0) && failures;
-    return { headline: incidentSentence(main, data), others: rest(causes, queues, servers) };
+    return { headline: incidentSentence(main, data), others: rest(causes, queues, handlers, servers) };
   }
   if (queue) {
     const headline = `${count(queue.waiting, "task is", "tasks are")} waiting for ${queue.title}, which has no worker`;
-    return { headline, others: rest(failures, data.queues.length > 1 && queues, servers) };
+    return { headline, others: rest(failures, data.queues.length > 1 && queues, handlers, servers) };
+  }
+  const [handler] = data.handlers;
+  if (handler) {
+    const headline = `The handler of ${handler.event} in ${handler.workflow} has failed`;
+    return { headline, others: rest(handlers, failures, servers) };
   }
   if (servers) return { headline: "Servers need attention", others: rest(failures) };
   if (failures) return { headline: data.leftOut ? "Examining failed runs" : "No new failure in the last hour", others: [failures] };

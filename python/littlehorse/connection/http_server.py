@@ -9,11 +9,20 @@ import socket
 import socketserver
 import sys
 import threading
+from collections.abc import Callable, Mapping
+from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from typing import Any
 
 logger = logging.getLogger(__name__)
 
+TEXT_TYPE = "text/plain; charset=utf-8"
+
+Response = tuple[HTTPStatus, str, bytes]
+"""Status, content type and body."""
+
+# Enough for probes and a few Prometheus servers: each connection is closed after one response.
+_PATH_CONNECTIONS_MAX = 16
 # Without free file descriptors, immediate retries would take a core from the server.
 _PAUSE_SECONDS = 1.0
 _BUSY = b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nContent-Length: 0\r\nRetry-After: 1\r\n\r\n"
@@ -112,3 +121,60 @@ class HttpServer(socketserver.ThreadingMixIn, HTTPServer):
             logger.debug("A client disconnected: %s", error)
         else:
             logger.exception("A request to the %s failed", self._name)
+
+
+class PathServer(HttpServer):
+    """Answers GET and HEAD for a few fixed paths, as probes and Prometheus need. `log` gets the errors of `paths`."""
+
+    def __init__(
+        self, name: str, host: str, port: int, paths: Mapping[str, Callable[[], Response]], log: logging.Logger
+    ) -> None:
+        self.paths = paths
+        self.log = log
+        super().__init__(name, host, port, _PathHandler, _PATH_CONNECTIONS_MAX)
+
+
+class _PathHandler(BaseHTTPRequestHandler):
+    """Handles one request."""
+
+    protocol_version = "HTTP/1.1"
+    server_version = "littlehorse"
+    sys_version = ""
+    timeout = 10
+
+    server: Any
+
+    def do_GET(self) -> None:
+        """Responds to the known paths; there are no others, and no prefixes."""
+        # In `self.path`, leading slashes are merged, which a proxy that hides a path may not do.
+        handler = self.server.paths.get(self.requestline.split()[1])
+        if handler is None:
+            return self._send(HTTPStatus.NOT_FOUND, TEXT_TYPE, b"Not found")
+        try:
+            response = handler()
+        except Exception:  # a bug here must not look like a failure of the server
+            self.server.log.exception("cannot answer %s", self.path)
+            response = HTTPStatus.INTERNAL_SERVER_ERROR, TEXT_TYPE, b"Internal server error"
+        return self._send(*response)
+
+    def do_HEAD(self) -> None:
+        """Responds as to GET, without the body."""
+        self.do_GET()
+
+    def _send(self, status: HTTPStatus, content_type: str, body: bytes) -> None:
+        self.send_response(status)
+        self.send_header("Content-Type", content_type)
+        self.send_header("Content-Length", str(len(body)))
+        self.send_header("Connection", "close")
+        self.end_headers()
+        if self.command != "HEAD":
+            self.wfile.write(body)
+
+    def send_error(self, code: int, message: str | None = None, explain: str | None = None) -> None:
+        """Responds to other methods and to invalid requests."""
+        self.close_connection = True
+        status = HTTPStatus.METHOD_NOT_ALLOWED if code == HTTPStatus.NOT_IMPLEMENTED else HTTPStatus(code)
+        self._send(status, TEXT_TYPE, (message or status.phrase).encode())
+
+    def log_message(self, format: str, *arguments: Any) -> None:
+        """Logs nothing: probes are frequent."""

@@ -1,0 +1,107 @@
+"""Provides the metrics of workflows and tasks: ended runs, waiting and running tasks, and workers (08/E-2340).
+
+Each server counts for the shards that it leads, so the sum over all servers is the number for the cluster. Every
+definition has its series even while they are 0, because an alert cannot tell an absent series from a quiet one.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import dataclass
+from typing import Protocol
+
+from littlehorse.server.definitions import Kind
+from littlehorse.server.engine_port import KeyLayout
+from littlehorse.server.monitoring.metric_samples import Sample
+
+Name = tuple[str, str]
+"""The tenant and the name of a definition."""
+
+TaskLoadRow = tuple[Name, int, int, int, int]
+"""A TaskDef in one shard: its waiting tasks, the wait of the oldest in ms, its running tasks, and its workers."""
+
+NAMES_MAX = 1000
+"""Number of the workflows, and of the TaskDefs, that have series of their own."""
+
+OTHERS: Name = ("(other)", "(other)")
+"""The labels under which all further ones are added up. No definition can have this name."""
+
+_TIMEOUT_MS = 5_000
+"""Time in which a shard must respond. Prometheus gives up after ten seconds by default."""
+
+_END_STATUSES = ("COMPLETED", "ERROR", "EXCEPTION")
+
+
+@dataclass(slots=True)
+class _TaskLoad:
+    waiting: int = 0
+    waited_ms: int = 0
+    running: int = 0
+    workers: int = 0
+
+
+class WorkCounts(Protocol):
+    """The part of the engine that the metrics come from."""
+
+    def ended_runs(self, /) -> list[tuple[Name, str, int]]: ...
+    def task_loads(self, timeout_ms: int, /) -> list[TaskLoadRow]: ...
+    def known_metadata_keys(self, prefix: bytes, /) -> list[bytes]: ...
+
+
+class WorkMetrics:
+    """Turns the numbers of the engine into samples."""
+
+    def __init__(self, engine: WorkCounts, keys: KeyLayout) -> None:
+        self._engine = engine
+        self._keys = keys
+        self._counted_workflows: set[Name] = set()
+        """A workflow keeps its series, because a count that moved to another one would look like new runs."""
+
+    def samples(self) -> Iterator[Sample]:
+        """Yields all samples. Raises RuntimeError if a shard does not respond."""
+        yield from self._run_samples()
+        yield from self._task_samples()
+
+    def _defined(self, kind: Kind) -> Iterator[Name]:
+        for key in self._engine.known_metadata_keys(bytes([kind])):
+            _, tenant, name, _ = self._keys.parse_meta_key(key, kind.version_numbers)
+            yield tenant, name
+
+    def _run_samples(self) -> Iterator[Sample]:
+        """Yields the counters of ended runs."""
+        ended = self._engine.ended_runs()
+        for name in [name for name, _, _ in ended if any(name)] + list(self._defined(Kind.WF_SPEC)):
+            if len(self._counted_workflows) < NAMES_MAX:
+                self._counted_workflows.add(name)
+        counts: Counter[tuple[Name, str]] = Counter()
+        for name, status, count in ended:
+            counts[name if name in self._counted_workflows else OTHERS, status] += count
+        has_others = len(self._counted_workflows) >= NAMES_MAX
+        for name in sorted(self._counted_workflows) + ([OTHERS] if has_others else []):
+            for status in _END_STATUSES:
+                labels = [("tenant_id", name[0]), ("workflow", name[1]), ("status", status)]
+                yield "lh_runs_ended_total", labels, counts[name, status]
+
+    def _task_samples(self) -> Iterator[Sample]:
+        """Yields the gauges of tasks. If there are too many TaskDefs, those with tasks get their own series first."""
+        rows = sorted(self._engine.task_loads(_TIMEOUT_MS), key=lambda row: (not (row[1] or row[3]), row[0]))
+        names = _first_names([*(row[0] for row in rows), *self._defined(Kind.TASK_DEF)])
+        loads = {name: _TaskLoad() for name in names}
+        for name, waiting, waited_ms, running, workers in rows:
+            load = loads.get(name) or loads[OTHERS]
+            load.waiting += waiting
+            load.waited_ms = max(load.waited_ms, waited_ms)
+            load.running += running
+            load.workers += workers
+        for (tenant, task_def), load in loads.items():
+            labels = [("tenant_id", tenant), ("task_name", task_def)]
+            yield "lh_in_memory_task_queue_size", labels, load.waiting
+            yield "lh_task_queue_age_seconds", labels, load.waited_ms / 1000
+            yield "lh_tasks_running", labels, load.running
+            yield "lh_task_workers", labels, load.workers
+
+
+def _first_names(names: Iterable[Name]) -> Collection[Name]:
+    distinct = list(dict.fromkeys(names))
+    return distinct if len(distinct) <= NAMES_MAX else [*distinct[:NAMES_MAX], OTHERS]

@@ -1,0 +1,32 @@
+"""Lists the handlers of events that have failed while their runs went on (03/E-2323)."""
+
+from __future__ import annotations
+
+import heapq
+from itertools import islice
+
+from littlehorse.connection.admin.admin_pb2 import FailedHandler, ListFailedHandlersResponse
+from littlehorse.server.data_services import DataServices
+from littlehorse.server.search.run_index import Index, RunIndex, open_index, read
+from littlehorse.shard.scan import TimeRange
+
+LISTED_MAX = 1000
+"""Number of the held handlers in a response, and of the others."""
+
+
+def find_failed_handlers(
+    services: DataServices, tenant: str, earliest_ms: int, *, is_exact: bool
+) -> ListFailedHandlersResponse:
+    """Returns the handlers that wait for a rescue, and those that have ended since `earliest_ms`."""
+    with open_index(services, tenant, is_exact=is_exact) as index:
+        held = _newest(index, "true", TimeRange())
+        ended = _newest(index, "false", TimeRange(earliest_ms=earliest_ms))
+    has_more = max(len(held), len(ended)) > LISTED_MAX
+    return ListFailedHandlersResponse(handlers=held[:LISTED_MAX] + ended[:LISTED_MAX], has_more=has_more)
+
+
+def _newest(index: RunIndex, is_held: str, times: TimeRange) -> list[FailedHandler]:
+    prefixes = [index.prefix(Index.FAILED_HANDLER, is_held)]
+    of_shards = [index.entries_in(shard, prefixes, times, None, newest_first=True) for shard in index.shards]
+    entries = heapq.merge(*of_shards, key=lambda entry: entry.position, reverse=True)
+    return [FailedHandler.FromString(read(entry).id) for entry in islice(entries, LISTED_MAX + 1)]

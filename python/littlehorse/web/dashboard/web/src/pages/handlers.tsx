@@ -1,0 +1,32 @@
+// The handlers of events that have failed while their runs went on.
+
+import { Action, Ago, RunName } from "../parts";
+import { runId, write } from "../server";
+import type { FailedHandlers } from "../shapes";
+import { count } from "../text";
+
+const RUNS_SHOWN = 5;
+
+export function FailedHandlersCard({ of }: { of: FailedHandlers }) {
+  const runs = count(of.runs.length, "run");
+  const rescue = (skipCurrentNode: boolean) => async () => {
+    for (const id of of.runs) await write("RescueThreadRun", { wfRunId: runId(id), threadRunNumber: 0, skipCurrentNode });
+  };
+  return (
+    <li class="card bad">
+      <p class="number">{of.count.toLocaleString("en")}</p>
+      <div>
+        <h3><bdi>{of.event}</bdi> in <bdi>{of.workflow}</bdi></h3>
+        <p><bdi>{of.text}</bdi></p>
+        <p class="soft">
+          Last <Ago at={of.last} />. {of.isHeld ? "The handler waits at the failed call." : "The handler has ended, so the event may need to be sent again."}
+        </p>
+        <ul class="waits">{of.runs.slice(0, RUNS_SHOWN).map((id) => <li key={id}><RunName id={id} about={[]} /></li>)}</ul>
+        <div class="actions">
+          {of.isHeld && <Action isMain act={rescue(false)} ask={`Retry the failed calls in ${runs}?`}>Retry</Action>}
+          <Action act={rescue(true)} ask={`Give up all failed handlers in ${runs}?`}>Dismiss</Action>
+        </div>
+      </div>
+    </li>
+  );
+}

@@ -1,0 +1,121 @@
+//! Records the events whose handlers have failed, and retries the failed calls of those (03/E-2320 to E-2323).
+//!
+//! If the error of a task would end a handler, the worker does not give it to the workflow. The failure is *held*: it
+//! stays among the postponed outcomes, and the handler waits as if the task were still being retried. Any other failed
+//! handler has ended, and is only recorded.
+
+use super::{activations_mut, retries};
+use crate::{
+    Rejection, RejectionCode,
+    admin::{self, ActivationResult, HandlerFailure},
+    internal::{FailedHandler, PendingOutcome, RunHistory},
+    pb::LhStatus,
+    run::Run,
+    value::truncate::truncate_middle,
+};
+
+/// Maximum number of the held failures of a run. Each has the inputs of its task in the record of the run.
+const HELD_MAX: usize = 200;
+
+/// Number of the latest handlers that a run remembers after they have ended with an error.
+const ENDED_MAX: usize = 100;
+
+/// Maximum length of the message of a failed handler, in bytes.
+const MESSAGE_BYTES_MAX: usize = 500;
+
+fn operation_of(pending: &PendingOutcome) -> u64 {
+    pending.outcome.as_ref().map_or(0, |outcome| outcome.operation)
+}
+
+fn is_held(history: &RunHistory, handler: &FailedHandler) -> bool {
+    let mut postponed = history.activations.iter().flat_map(|activations| &activations.postponed);
+    handler.operation != 0 && postponed.any(|pending| operation_of(pending) == handler.operation)
+}
+
+/// Returns the operations whose failures are held.
+pub(super) fn held(history: &RunHistory) -> Vec<u64> {
+    let handlers = history.failed_handlers.iter().filter(|handler| is_held(history, handler));
+    handlers.map(|handler| handler.operation).collect()
+}
+
+/// Returns how many further failures a run can hold.
+pub(super) fn free_places(history: &RunHistory) -> u32 {
+    HELD_MAX.saturating_sub(held(history).len()) as u32
+}
+
+/// Returns the failed handlers of a run as clients see them.
+pub(crate) fn public(history: &RunHistory, status: LhStatus) -> impl Iterator<Item = admin::FailedHandler> {
+    history.failed_handlers.iter().map(move |handler| admin::FailedHandler {
+        event: handler.event.clone(),
+        message: handler.message.clone(),
+        failed_ms: handler.failed_ms,
+        is_held: !crate::run::is_terminal(status) && is_held(history, handler),
+        ..Default::default()
+    })
+}
+
+/// Applies the result of an activation, whose postponed failures are in their place.
+pub(super) fn on_committed(run: &mut Run, result: &ActivationResult, now_ms: i64) {
+    if run.history.failed_handlers.is_empty() && result.handler_failures.is_empty() {
+        return;
+    }
+    // A handler may have several held failures, as in `gather`.
+    let is_outdated = |handler: &FailedHandler| {
+        let is_same = |failure: &HandlerFailure| failure.operation == handler.operation || failure.operation == 0;
+        let mut of_event = result.handler_failures.iter().filter(|failure| failure.event == handler.event);
+        result.finished_events.contains(&handler.event) || of_event.any(is_same)
+    };
+    let mut handlers = std::mem::take(&mut run.history.failed_handlers);
+    handlers.retain(|handler| !is_outdated(handler));
+    for HandlerFailure { event, message, operation } in result.handler_failures.iter().cloned() {
+        let message = truncate_middle(&message, MESSAGE_BYTES_MAX).unwrap_or(message);
+        handlers.push(FailedHandler { event, message, operation, failed_ms: now_ms });
+    }
+    let ended = handlers.iter().filter(|handler| !is_held(&run.history, handler)).count();
+    let forgotten = handlers.extract_if(.., |handler| !is_held(&run.history, handler));
+    forgotten.take(ended.saturating_sub(ENDED_MAX)).for_each(drop);
+    run.history.failed_handlers = handlers;
+}
+
+/// Gives the next generation of a run the records of the earlier one, whose handlers have all ended.
+pub(super) fn inherit(run: &mut Run, earlier: &RunHistory) {
+    let ended = earlier.failed_handlers.iter().map(|handler| FailedHandler { operation: 0, ..handler.clone() });
+    run.history.failed_handlers = ended.collect();
+}
+
+/// Returns whether a rescue of a run concerns its failed handlers, because the run itself needs none.
+pub(crate) fn are_rescued(run: &Run) -> bool {
+    !run.history.failed_handlers.is_empty() && run.wf_run.status() != LhStatus::Error
+}
+
+/// Starts the operations of the held failures again.
+///
+/// # Errors
+/// `FAILED_PRECONDITION` if no failure is held. Nothing has changed then.
+pub(crate) fn retry(run: &mut Run) -> Result<(), Rejection> {
+    let operations = if run.is_terminal() { Vec::new() } else { held(&run.history) };
+    if operations.is_empty() {
+        let text = "The failed handlers of this WfRun have ended, so a rescue cannot continue them. Send their events \
+                    again under new ids if that is safe, and dismiss the failures with a rescue that skips.";
+        return Err(Rejection::new(RejectionCode::FailedPrecondition, text));
+    }
+    run.history.failed_handlers.retain(|handler| !operations.contains(&handler.operation));
+    for pending in take_postponed(run, &operations) {
+        retries::retry_later(run, pending);
+    }
+    Ok(())
+}
+
+/// Forgets all failed handlers. Those that wait get their failures, and so end.
+pub(crate) fn dismiss(run: &mut Run) {
+    let operations = if run.is_terminal() { Vec::new() } else { held(&run.history) };
+    run.history.failed_handlers.clear();
+    for mut pending in take_postponed(run, &operations) {
+        pending.outcome.iter_mut().for_each(|outcome| outcome.is_dismissed = true);
+        activations_mut(run).inbox.push(pending);
+    }
+}
+
+fn take_postponed(run: &mut Run, operations: &[u64]) -> Vec<PendingOutcome> {
+    activations_mut(run).postponed.extract_if(.., |pending| operations.contains(&operation_of(pending))).collect()
+}

@@ -1,0 +1,241 @@
+"""Resets connections, kills servers and restarts workers while Python workflows write to a ledger.
+
+No run may fail, and each step must have its effect once. If workers are killed as well, the tasks have retries, and the
+ledger ignores a repeated idempotency key.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import os
+import random
+import signal
+import subprocess
+import threading
+from collections import Counter
+from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+
+import grpc
+
+from littlehorse.client import Client, ClientError, TimedOut, Unreachable
+from littlehorse.config import LHConfig
+from tests.cluster.links import Links
+from tests.cluster.servers import Cluster, cluster
+from tests.cluster.workers.soak import ledger
+from tests.support.driver import LH, ROOT, eventually
+from tests.support.relay import Relay
+
+PROGRAM = "tests.cluster.workers.soak.shop"
+CUSTOMERS = 12
+"""Number of the orders in flight."""
+WORKERS = 2
+SHARDS_MAX = 6
+STUCK_SECONDS = 180.0
+"""Longest time without progress."""
+DELAY_SECONDS = 0.005
+"""Latency between a worker and a server, during which a reset loses a delivery."""
+
+
+@dataclass(frozen=True)
+class Plan:
+    """Size and kind of a soak."""
+
+    seed: int
+    faults: int
+    kills_workers: bool = False
+
+
+@dataclass
+class Outcome:
+    """What has happened. `repeated` counts the calls that the ledger has ignored because of their key."""
+
+    faults: Counter[str] = field(default_factory=Counter)
+    orders: int = 0
+    effects: int = 0
+    repeated: int = 0
+    violations: list[str] = field(default_factory=list)
+
+
+def run_soak(plan: Plan, folder: Path) -> Outcome:
+    """Runs a whole soak. Raises AssertionError if a process fails, or if something waits for ever."""
+    with contextlib.ExitStack() as stack:
+        links = stack.enter_context(contextlib.closing(Links(plan.seed)))
+        servers = stack.enter_context(cluster(folder, shards=2, links=links))
+        relays = [Relay(server.address, DELAY_SECONDS) for server in servers.servers]
+        for server, relay in zip(servers.servers, relays, strict=True):
+            stack.callback(relay.close)
+            server.arguments += ("--advertise", relay.address)
+        servers.start_first()
+        servers.grow()
+        return stack.enter_context(contextlib.closing(_Soak(plan, folder, servers, links, relays))).run()
+
+
+class _Soak:
+    """The seed decides the order of the faults and their targets, but not their timing."""
+
+    def __init__(self, plan: Plan, folder: Path, servers: Cluster, links: Links, relays: list[Relay]) -> None:
+        self._plan = plan
+        self._folder = folder
+        self._servers = servers
+        self._links = links
+        self._relays = relays
+        self._rng = random.Random(plan.seed)
+        self._outcome = Outcome()
+        self._workers: list[subprocess.Popen[bytes]] = []
+        self._stopped_workers: list[subprocess.Popen[bytes]] = []
+        self._worker_numbers = itertools.count()
+        self._orders: list[str] = []
+        self._is_closing = threading.Event()
+        self._customers: list[Future[None]] = []
+        self._threads = ThreadPoolExecutor(CUSTOMERS)
+        self._environment = {name: value for name, value in os.environ.items() if not name.startswith(("LHC_", "LHW_"))}
+        self._environment["LHC_API_HOST"] = ",".join(relay.address for relay in relays)
+        self._environment[ledger.LEDGER] = str(folder / "ledger")
+        self._faults: dict[str, Callable[[], object]] = {
+            "reset workers": self._reset_workers,
+            "reset servers": self._reset_servers,
+            "killed server": lambda: self._kill_servers(self._rng.randrange(3)),
+            "killed leader": lambda: self._kill_servers(servers.leader(self._some_shard())),
+            "killed all servers": lambda: self._kill_servers(0, 1, 2),
+            "stopped server": self._stop_server,
+            "moved leader or runs": self._move,
+            "restarted worker": lambda: self._replace_worker(signal.SIGTERM),
+        }
+        if plan.kills_workers:
+            self._environment[ledger.WITH_RETRIES] = "1"
+            self._faults["killed worker"] = lambda: self._replace_worker(signal.SIGKILL)
+
+    def run(self) -> Outcome:
+        subprocess.run([LH, "deploy", PROGRAM], cwd=ROOT, env=self._environment, check=True, capture_output=True)
+        for _ in range(WORKERS):
+            self._start_worker()
+        self._customers = [self._threads.submit(self._buy, customer) for customer in range(CUSTOMERS)]
+        names: list[str] = []
+        for _ in range(self._plan.faults):
+            names = names or self._rng.sample(list(self._faults), len(self._faults))  # each once in a round
+            self._let_work(self._rng.randint(3, 12))
+            self._outcome.faults[names[-1]] += 1
+            self._faults[names.pop()]()
+        self._is_closing.set()
+        for customer in self._customers:
+            customer.result()
+        for worker in self._stopped_workers:
+            assert worker.wait(STUCK_SECONDS) in (0, -signal.SIGKILL), f"a worker has ended with {worker.returncode}"
+        return self._check()
+
+    def close(self) -> None:
+        self._is_closing.set()
+        for worker in self._workers + self._stopped_workers:
+            worker.kill()
+            worker.wait()
+        self._threads.shutdown(wait=False)
+
+    def _check(self) -> Outcome:
+        outcome = self._outcome
+        lines = (self._folder / "ledger").read_text().splitlines()
+        outcome.violations += ledger.violations(lines, self._orders, ignores_repeated_keys=self._plan.kills_workers)
+        outcome.orders = len(self._orders)
+        outcome.effects = len(set(lines))
+        outcome.repeated = len(lines) - outcome.effects
+        return outcome
+
+    # ---- load
+
+    def _buy(self, customer: int) -> None:
+        """Places one order after another."""
+        config = LHConfig()
+        config.load({"LHC_API_HOST": self._servers.addresses})
+        with config, Client(config) as client:
+            for number in itertools.count():
+                if self._is_closing.is_set():
+                    return
+                order = f"order-{customer}-{number}"
+                try:
+                    steps = eventually(partial(_attempt_order, client, order), f"{order} ends", STUCK_SECONDS)
+                except ClientError as error:
+                    steps = [str(error)]
+                if steps != ledger.STEPS:
+                    self._outcome.violations.append(f"{order} has ended with {steps}")
+                self._orders.append(order)
+
+    def _let_work(self, orders: int) -> None:
+        goal = len(self._orders) + orders
+
+        def is_reached() -> bool:
+            for customer in filter(Future.done, self._customers):
+                customer.result()
+            assert all(worker.poll() is None for worker in self._workers), "a worker has ended by itself"
+            return len(self._orders) >= goal
+
+        eventually(is_reached, f"{orders} more orders have ended", STUCK_SECONDS, pause=0.05)
+
+    def _start_worker(self) -> None:
+        log = self._folder / f"worker-{next(self._worker_numbers)}.log"
+        with log.open("w") as output:
+            command = [LH, "work", PROGRAM, "--drain=1"]
+            self._workers.append(
+                subprocess.Popen(command, stdout=output, stderr=output, cwd=ROOT, env=self._environment)
+            )
+        eventually(lambda: "Working on" in log.read_text(), f"{log} says that it is ready", STUCK_SECONDS, pause=0.1)
+
+    # ---- faults
+
+    def _some_shard(self) -> str:
+        return str(self._rng.randrange(self._servers.run_shards))
+
+    def _reset_workers(self) -> None:
+        assert sum(relay.reset() for relay in self._relays) > 0, "the workers do not use the relays"
+
+    def _reset_servers(self) -> None:
+        for one, other in itertools.combinations(map(self._servers.number, range(3)), 2):
+            self._links.reset(one, other)
+
+    def _kill_servers(self, *positions: int) -> None:
+        for position in positions:
+            self._servers.servers[position].kill()
+        if len(positions) == 1:
+            self._let_work(self._rng.randint(0, 3))
+        self._restore_servers()
+
+    def _stop_server(self) -> None:
+        assert self._rng.choice(self._servers.servers).terminate() == 0
+        self._restore_servers()
+
+    def _restore_servers(self) -> None:
+        self._servers.start_all()
+        self._servers.wait_for_voters()
+
+    def _move(self) -> None:
+        """Moves half of the runs of a shard to a new one, or later only its leader."""
+        servers, shard = self._servers, self._some_shard()
+        if servers.run_shards < SHARDS_MAX:
+            servers.command(servers.servers[0], "split", shard)
+            servers.request_shards(servers.run_shards + 1)
+            servers.wait_for_voters()
+            return
+        leader = servers.leader(shard)
+        with contextlib.suppress(grpc.RpcError):  # the cluster balances its leaders itself, and may have been first
+            servers.call_admin(
+                servers.servers[leader], "TransferShard", shard=shard, to=servers.number((leader + 1) % 3)
+            )
+
+    def _replace_worker(self, number: signal.Signals) -> None:
+        worker = self._workers.pop(self._rng.randrange(WORKERS))
+        self._stopped_workers.append(worker)
+        worker.send_signal(number)
+        self._start_worker()
+
+
+def _attempt_order(client: Client, order: str) -> list[str] | None:
+    """Returns the result of an order; None if there is none yet. Its keys make it safe to repeat."""
+    try:
+        start = client.workflow("purchase", key=order).prepare(inputs={"order": order})
+        run, _ = start.start_with_event("tip", "tip", event_id="tip")
+        return run.result(list[str], timeout=10)
+    except (Unreachable, TimedOut):
+        return None

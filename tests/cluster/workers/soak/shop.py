@@ -1,0 +1,61 @@
+"""The program of the soak. Its tasks write their effects to a ledger, and have default options unless workers die."""
+
+import asyncio
+import os
+import random
+import time
+
+from littlehorse.durable import CONTEXT, on, set_task_defaults, task, until, workflow
+from littlehorse.worker import WorkerContext
+from tests.cluster.workers.soak.ledger import LEDGER, PARCELS, WITH_RETRIES
+
+if WITH_RETRIES in os.environ:
+    set_task_defaults(retries=5, timeout=20)
+
+
+def record(order: str, step: str, context: WorkerContext) -> None:
+    """Is the effect of a task. A line this short is appended atomically."""
+    with open(os.environ[LEDGER], "a") as ledger:
+        ledger.write(f"{order} {step} {context.unique_idempotency_key}\n")
+
+
+def pause() -> float:
+    """Returns how long another system takes. A few calls outlast the drain time of a worker."""
+    return 2 if random.random() < 0.01 else random.random() / 50
+
+
+@task
+async def call(order: str, step: str, context: WorkerContext = CONTEXT) -> str:
+    """Has its effect before it ends, so that a cancellation cannot prevent it."""
+    record(order, step, context)
+    await asyncio.sleep(pause())
+    return step
+
+
+@task
+def charge(order: str, context: WorkerContext = CONTEXT) -> str:
+    """Does the same in a thread."""
+    record(order, "charge", context)
+    time.sleep(pause())
+    return "charge"
+
+
+@workflow
+async def shipment(order: str) -> list[str]:
+    """Executes tasks at the same time."""
+    return await asyncio.gather(*[call(order, f"parcel-{number}") for number in range(PARCELS)])
+
+
+@workflow
+async def purchase(order: str) -> list[str]:
+    """Returns the steps that it has executed, of which one is in a handler and some are in a child run."""
+    tips = []
+
+    @on("tip")
+    async def on_tip(step: str) -> None:
+        tips.append(await call(order, step))
+
+    steps = [await call(order, "reserve"), await charge(order)]
+    steps += await shipment(order)
+    await until(lambda: len(tips) > 0)
+    return [*steps, *tips, await call(order, "book")]
