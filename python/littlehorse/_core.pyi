@@ -42,8 +42,7 @@ class Engine:
 
     `stores` are the run shards' stores in order (None = other servers store the shard), then the metadata group's.
     `lock` is that of the data directory; if it is missing, `start` acquires it. Every method releases the GIL while it
-    waits. Errors: `OSError` (log or store damaged, directory locked, disk full, address in use), `RuntimeError` (engine
-    stopped).
+    waits. Errors: `DataDamaged`, another `OSError` (directory locked, disk full, address in use), and `EngineStopped`.
     """
 
     def __new__(
@@ -60,8 +59,8 @@ class Engine:
         """After this time, methods that wait for a slow reply raise RpcError with DEADLINE_EXCEEDED."""
     def stop(self, drain_ms: int, /) -> None:
         """Rejects new calls, ends polls with UNAVAILABLE, finishes proposed commands, flushes, stops all threads."""
-    def wait_failed(self, timeout_ms: int, /) -> str | None:
-        """Waits for a fatal error (e.g. a failed fsync) and returns its reason; None = timeout passed."""
+    def wait_failed(self, timeout_ms: int, /) -> tuple[str, str] | None:
+        """Waits for a fatal error, and returns the name of its `FailureKind` and its reason; None = timeout passed."""
     def meta_get(self, key: bytes, /) -> tuple[int, bytes] | None:
         """Returns version and value of a metadata entry, including every acknowledged write."""
     def meta_scan(self, prefix: bytes, start: bytes, limit: int, /) -> list[tuple[bytes, int, bytes]]:
@@ -94,7 +93,7 @@ class Engine:
     def check_struct_def_evolution(self, tenant: str, request: bytes, /) -> bool:
         """Returns whether a serialized ValidateStructDefEvolutionRequest is valid (02/SD-7; errors as above)."""
     def wall_ms(self, /) -> int:
-        """Returns the time of the engine's clock in ms since the epoch; RuntimeError if the engine is not running."""
+        """Returns the time of the engine's clock in ms since the epoch; EngineStopped if the engine is not running."""
     def check_grant(self, principal: bytes, tenant: str, rpc: str, request: bytes, /) -> None:
         """Checks like the frontend whether a serialized Principal may send this request of an RPC in a tenant.
 
@@ -423,7 +422,7 @@ def stored_run_shards(data_dir: str, /) -> int | None:
 def shard_of(tenant: str, root_id: str, run_shards: int, /) -> int:
     """Returns the run shard that owns the tree with this root id."""
 
-def examine(data_dir: str, stores: list[Store | None], whole_log: str | None, /) -> list[tuple[bool, str, str]]:
+def examine(data_dir: str, stores: list[Store | None], whole_log: str | None, /) -> list[tuple[bool, str, str, bool]]:
     """Examines log, stores, indexes and their agreement in the directory of a stopped server; changes nothing.
 
     `stores` are the run shards' in order, then the metadata group's; None = could not be opened. `whole_log` is a

@@ -287,9 +287,9 @@ class FailingEngine:
     def applied_erasures(self) -> int:
         return 0
 
-    def wait_failed(self, timeout_ms: int) -> str | None:
+    def wait_failed(self, timeout_ms: int) -> tuple[str, str] | None:
         has_failed = self._fails == "while it runs" or self.stopped.wait(timeout_ms / 1000)
-        return "fsync failed" if has_failed else None
+        return ("OTHER", "fsync failed") if has_failed else None
 
     def prepare_stop(self, drain_ms: int) -> None:
         """No method waits for a reply."""
@@ -558,11 +558,11 @@ def test_an_engine_failure_is_detected_despite_other_errors(monkeypatch: pytest.
         raise KeyError("a fault of ours")
 
     monkeypatch.setattr(ProblemLog, "check", fail)
-    reasons = [None, "the disk is gone"]
+    reasons = [None, ("OTHER", "the disk is gone")]
     server = object.__new__(app.Server)
     server.lifecycle = ServerLifecycle(MetricSamples)
     server._stopping, server._events = threading.Event(), queue.SimpleQueue()
     server._engine = SimpleNamespace(wait_failed=lambda _timeout_ms: reasons.pop(0))
     server._monitor()
-    assert server.wait() == "the disk is gone"
+    assert str(server.wait()) == "the disk is gone"
     assert not server.lifecycle.status().state.is_alive

@@ -7,7 +7,7 @@ import itertools
 import pytest
 
 from littlehorse.server import job_thread
-from littlehorse.server.errors import Code, RpcError
+from littlehorse.server.errors import Code, EngineStopped, RpcError
 from littlehorse.server.job_thread import JobRetries, JobThread
 from tests.support.driver import eventually
 from tests.support.patches import patch_in_this_thread
@@ -16,7 +16,7 @@ from tests.support.patches import patch_in_this_thread
 def test_the_thread_survives_errors(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
     """Even a bug must not end the thread, because then no job would run any more."""
     monkeypatch.setattr(job_thread, "RETRY_SECONDS", 0.001)
-    errors = [RpcError(Code.UNAVAILABLE, "nobody leads"), KeyError("a fault of ours"), RuntimeError("it stops")]
+    errors = [RpcError(Code.UNAVAILABLE, "nobody leads"), KeyError("a fault of ours"), EngineStopped("it stops")]
     steps = 0
 
     def step() -> float:
@@ -54,9 +54,9 @@ def test_a_failing_job_is_delayed_longer_each_time(monkeypatch: pytest.MonkeyPat
         assert turns.run("good", lambda: None)
         now += 1
     assert [later - earlier for earlier, later in itertools.pairwise(tried)] == [5, 10, 20, 40]
-    with pytest.raises(RuntimeError):
+    with pytest.raises(EngineStopped):
         turns.run("good", _stop)
 
 
 def _stop() -> None:
-    raise RuntimeError("the engine is not running")
+    raise EngineStopped("the engine is not running")

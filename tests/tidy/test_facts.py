@@ -11,8 +11,13 @@ from tests.tidy.source import relative, text, tracked
 FALLBACK = ("python/littlehorse/runs/fallback/", "rust/lh_machine/src/node/error_text.rs")
 """The machine needs a line of the traceback of other SDKs for the contract's message of a failure."""
 ALLOWED = {
-    "NOT_SENT": "gRPC's library has no other way to say that a call was never sent",
-    "_PLUGIN_ERROR": "nor to pass on the error of its credentials",
+    "connection/trouble.py": "gRPC's library reports the reason of a failed connection only as text",
+    "NOT_SENT": "the same, for a call that was never sent",
+    "shard/store_errors.py": "so does RocksDB, whose errors this module converts to classes",
+    "shard/table_check.py": "the same, for the log of its repair",
+    "_RESTORE_ADVICE": "only keeps our own advice from being given twice",
+    "in repr(cls.__pydantic_core_schema__)": "Pydantic's schema has no stable structure",
+    "in repr(annotation)": "the result decides on shortcuts, so a finer test would change the digests of released code",
     "NO_LEADER": "a fixed refusal of our servers, of which older ones give no reason",
     "REPEAT": "the same, between the servers of a cluster during a backup",
     "empty_command().message": "the same, for a command that an older leader does not know",
@@ -52,6 +57,10 @@ _READING = re.compile(
             r"\b(?:what|reason|refusal|sentence)\.(?:startswith|endswith|removeprefix|r?partition|r?split)\(",
             r"str\(error\)\.(?:removeprefix|r?partition|r?split)\([^)]",
             r"with\(OF_|\bOF_[A-Z_]+ in ",
+            # Why a server has failed, an error of a library, and the text of an object.
+            r'(?:"|\)|\b[A-Z_]{3,}|\b(?:mark|sign|part)) (?:not )?in \(?'
+            r"(?:repr\(|(?:failure|cause|error|reason|lowered|details)\b(?![\[.(]))",
+            r"\.(?:search|match|fullmatch|split)\((?:failure|cause)\b",
         )
     )
 )
@@ -62,11 +71,12 @@ _TYPESCRIPT = re.compile(
 _RUST = re.compile(
     r"\b(?:message(?:\(\))?|node_name|thread_spec_name)\.(?:starts_with|ends_with|contains|strip_|r?split|r?find)"
     r"|\.message(?:\(\))? [=!]= (?:\"|[A-Z_]{3,}|\w+\(\))"
+    r"|\b(?:self\.0|error\.0|reason|failure|to_string\(\))\.(?:starts_with|ends_with|contains)\((?:\"|[A-Z_]{3,})"
 )
 _PATTERNS = {".py": _READING, ".ts": _TYPESCRIPT, ".tsx": _TYPESCRIPT, ".rs": _RUST}
 _HINTS = re.compile(
     r"details|message|told|_name|OF_|with\(|fix\(|partition\(|compile\(|str\(e|rej|refusal|cause|node|-[IT]|Child"
-    r"|name\b|split\("
+    r"|name\b|split\(|repr\(|failure|error|reason|lowered|contains\("
 )
 
 
@@ -88,6 +98,12 @@ def reads_a_text(line: str, suffix: str) -> bool:
         (".py", 'is_job = task.source.wf_spec_id.name == f"task-{task.task_def_id.name}"'),
         (".py", 'if workflow.startswith("task-"):'),
         (".py", 'if what.rpartition(" ")[2] in self._unchecked_events:'),
+        (".py", "return OLDER_COPY in failure or LOST_WRITES in failure"),
+        (".py", "if os.strerror(errno.ENOSPC) in failure:"),
+        (".py", "found = _PANIC.search(failure)"),
+        (".py", "if _TLS_REFUSED in error:"),
+        (".py", "if any(mark in repr(annotation) for mark in marks):"),
+        (".rs", "self.0.ends_with(OLDER_COPY)"),
         (".tsx", "error.message.replace(/^Couldn't find/, '')"),
         (".ts", "return /cancelled/.test(problem.told);"),
         (".rs", 'if failure.message.starts_with("The WfRun") {'),

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
-import errno
 import logging
 import os
 import signal
@@ -19,7 +18,7 @@ from littlehorse.server.cluster.bootstrap import configured_servers
 from littlehorse.server.cluster.failure_report import report_failure
 from littlehorse.server.cluster.replacement import START_FAILED
 from littlehorse.server.cluster.resync import Resync
-from littlehorse.server.errors import EngineFailed, ServerExpelled, StartError
+from littlehorse.server.errors import EngineFailed, FailureKind, ServerExpelled, ServerFailure, StartError
 from littlehorse.server.monitoring.audit import AuditLog
 from littlehorse.server.monitoring.health_port import default_address, serving
 from littlehorse.server.monitoring.log import Log
@@ -73,12 +72,13 @@ def main(arguments: Sequence[str], program: str = "lh server start") -> int:
         while starts_again:
             failure, starts_again = _run_once(config, log, resync)
     except (EngineFailed, ServerExpelled) as error:
-        failure, exit_code = str(error), EXIT_CONFIG if error.is_permanent else 1
+        failure = error.failure
+        exit_code = EXIT_CONFIG if error.is_permanent else 1
         has_started = not isinstance(error, EngineFailed)
     except StartError as error:
-        if damage.is_damage(str(error)):
-            return _on_damage(config, log, program, str(error), is_stopping=False, has_started=False)
-        _report_full_disk(config.data_dir, str(error))
+        if error.failure.kind.is_damage:
+            return _on_damage(config, log, program, error.failure, is_stopping=False, has_started=False)
+        _report_full_disk(config.data_dir, error.failure)
         log.write_exit_reason(f"{program}: {error}")
         return EXIT_CONFIG if error.is_permanent else 1
     except Exception:  # a bug; threads of the engine would keep the process alive, which no supervisor could notice
@@ -86,12 +86,13 @@ def main(arguments: Sequence[str], program: str = "lh server start") -> int:
         os._exit(1)
     if failure is not None and _is_lost(config.data_dir):
         _exit_now(log, f"{program}: The files in {config.data_dir} have disappeared. {damage.LOST}.", EXIT_CONFIG)
-    if failure is not None and (cause := panics.cause_of(failure)):
+    if failure is not None and failure.kind is FailureKind.MACHINE_PANIC:
+        cause = failure.cause.splitlines()[0].removesuffix(".")
         is_repeated = panics.record(config.data_dir, cause)
         sentence = f"{cause}. {panics.HOPELESS if is_repeated else panics.RESTART}"
         report_failure(config.data_dir, sentence)
         _exit_now(log, f"{program}: {sentence}.", EXIT_CONFIG if is_repeated else 1)
-    if failure is not None and damage.is_damage(failure):
+    if failure is not None and failure.kind.is_damage:
         os._exit(_on_damage(config, log, program, failure, is_stopping=resync.is_cancelled, has_started=has_started))
     if failure is not None:
         _report_full_disk(config.data_dir, failure)
@@ -100,9 +101,9 @@ def main(arguments: Sequence[str], program: str = "lh server start") -> int:
     return 0
 
 
-def _report_full_disk(data_dir: Path, failure: str) -> None:
+def _report_full_disk(data_dir: Path, failure: ServerFailure) -> None:
     """Tells the other members if a full disk is why this server ends: a restart alone does not help then."""
-    if os.strerror(errno.ENOSPC) in failure or " is full: free " in failure:
+    if failure.kind is FailureKind.DISK_FULL:
         report_failure(data_dir, f"the disk under {data_dir} is full: free some space, then start the server again")
 
 
@@ -114,7 +115,7 @@ def _is_lost(data_dir: Path) -> bool:
         return False
 
 
-def _run_once(config: ServerConfig, log: Log, resync: Resync) -> tuple[str | None, bool]:
+def _run_once(config: ServerConfig, log: Log, resync: Resync) -> tuple[ServerFailure | None, bool]:
     """Runs one server. Returns the reason of a failure, and whether another one must follow with a new data copy.
 
     Raises StartError.
@@ -148,21 +149,21 @@ def _run_once(config: ServerConfig, log: Log, resync: Resync) -> tuple[str | Non
     return None, True
 
 
-def _serve(server: Server, config: ServerConfig) -> str | None:
+def _serve(server: Server, config: ServerConfig) -> ServerFailure | None:
     """Runs a server from start to stop; returns the reason of a failure, or None. Raises StartError."""
     address = _start(server)
     _print_line(f"ready {address}", sys.stdout)
     with _dashboard(server, config):
         failure = server.wait()
     if failure is not None:
-        return f"The server failed and must be restarted: {failure}"
+        return failure._replace(lead="The server failed and must be restarted: ")
     if server.expulsion is not None:
         # An orderly stop could wait for replies of the cluster for a minute, and these data are not used again.
         raise ServerExpelled(server.expulsion, is_permanent=True)
     failure = server.stop()
     if server.damage.is_due:
-        return server.damage.cause
-    return None if failure is None else f"The server did not shut down cleanly: {failure}"
+        return server.damage.known
+    return None if failure is None else failure._replace(lead="The server did not shut down cleanly: ")
 
 
 def _start(server: Server) -> str:
@@ -189,14 +190,15 @@ def _dashboard(server: Server, config: ServerConfig) -> contextlib.AbstractConte
 
 
 def _on_damage(
-    config: ServerConfig, log: Log, program: str, failure: str, *, is_stopping: bool, has_started: bool
+    config: ServerConfig, log: Log, program: str, failure: ServerFailure, *, is_stopping: bool, has_started: bool
 ) -> int:
     """Starts this process again if it can replace its data, because threads of a failed engine may be blocked.
     Otherwise logs what helps, and returns the exit code."""
-    data_dir, cause = config.data_dir, damage.cause_of(failure)
+    data_dir = config.data_dir
+    cause = damage.without_advice(failure)
     try:
         if is_member := damage.is_member(data_dir):
-            damage.record(data_dir, cause)
+            damage.record(data_dir, failure)
         can_replace = is_member and damage.replacement_obstacle(data_dir) is None
     except OSError as error:
         log.write_exit_reason(f"{program}: {cause}. That cannot be recorded: {describe_error(error)}")
@@ -206,8 +208,8 @@ def _on_damage(
         log.write_exit_reason(f"{program}: {sentence}.")
         return EXIT_CONFIG
     # An operator has put an older copy there, perhaps to restore all servers, and decides whether it is discarded.
-    if not is_stopping and damage.OLDER_COPY not in cause:
-        if damage.LOST_WRITES in cause:
+    if not is_stopping and failure.kind is not FailureKind.OLDER_COPY:
+        if failure.kind is FailureKind.LOST_WRITES:
             logger.error("%s. After the restart, %s", cause, damage.last_copy(data_dir / damage.SET_ASIDE))
         logger.error("%s", sentence := f"{cause}: this server restarts to replace itself")
         report_failure(data_dir, f"{sentence}. If it does not return, its log says what it waits for")

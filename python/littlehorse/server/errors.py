@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
-from enum import IntEnum
+import errno
+from enum import Enum, IntEnum, auto
+from typing import NamedTuple
+
+from littlehorse.shard.store_errors import DataDamaged
 
 
 class Code(IntEnum):
@@ -77,19 +81,68 @@ def missing_permission(message: str, resource: str, action: str) -> RpcError:
     return RpcError(Code.PERMISSION_DENIED, message, reason="MISSING_PERMISSION", parameters=parameters)
 
 
+class FailureKind(Enum):
+    """What the process and its operator can do about a failure. The engine's `ports/failure.rs` explains the kinds."""
+
+    OTHER = auto()
+    DISK_FULL = auto()
+    DAMAGE = auto()
+    OLDER_COPY = auto()
+    LOST_WRITES = auto()
+    MACHINE_PANIC = auto()
+
+    @classmethod
+    def of(cls, error: Exception) -> FailureKind:
+        """Returns the kind of an error of a store, of the extension or of the operating system."""
+        if isinstance(error, DataDamaged):
+            return cls.DAMAGE
+        if isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT):
+            return cls.DISK_FULL
+        return cls.OTHER
+
+    @property
+    def has_left_history(self) -> bool:
+        """Whether a member and its cluster disagree on what was confirmed, so that it must never run again."""
+        return self in (FailureKind.OLDER_COPY, FailureKind.LOST_WRITES)
+
+    @property
+    def is_damage(self) -> bool:
+        """Whether files are damaged, missing or outdated."""
+        return self is FailureKind.DAMAGE or self.has_left_history
+
+
+class ServerFailure(NamedTuple):
+    """Why a server cannot start or continue."""
+
+    kind: FailureKind
+    cause: str
+    lead: str = ""
+    """What precedes the cause in the log, unless the kind has advice of its own."""
+
+    def __str__(self) -> str:
+        return self.lead + self.cause
+
+
 class StartError(Exception):
     """The server cannot start; the message is one sentence with the reason and the remedy.
 
     `is_permanent`: a restart fails again until the configuration or the environment changes.
     """
 
-    def __init__(self, message: str, *, is_permanent: bool = False) -> None:
-        super().__init__(message)
+    def __init__(
+        self, message: str, *, is_permanent: bool = False, kind: FailureKind = FailureKind.OTHER, lead: str = ""
+    ) -> None:
+        super().__init__(lead + message)
+        self.failure = ServerFailure(kind, message, lead)
         self.is_permanent = is_permanent
 
 
 class CopyError(Exception):
     """A backup or restore failed and left no files behind; the message is one sentence with the reason."""
+
+
+class DamagedCopy(CopyError):
+    """A copy was not made, because it or its original is damaged."""
 
 
 class EngineFailed(StartError):

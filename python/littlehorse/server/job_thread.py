@@ -7,7 +7,7 @@ import threading
 import time
 from collections.abc import Callable
 
-from littlehorse.server.errors import RpcError
+from littlehorse.server.errors import EngineStopped, RpcError
 
 logger = logging.getLogger(__name__)
 
@@ -81,14 +81,13 @@ class JobRetries:
         self._delays: dict[str, tuple[float, float]] = {}
 
     def run(self, job: str, step: Callable[[], None]) -> bool:
-        """Runs a step of the job with this name; returns False if it fails or is delayed. RuntimeError: the engine
-        stops."""
+        """Runs a step of the job with this name; returns False if it fails or is delayed. Raises EngineStopped."""
         until, delay = self._delays.get(job, (0.0, RETRY_SECONDS / 2))
         if time.monotonic() < until:
             return False
         try:
             step()
-        except RuntimeError:
+        except EngineStopped:
             raise
         except Exception as error:
             delay = min(2 * delay, RETRY_SECONDS_MAX)
@@ -101,5 +100,5 @@ class JobRetries:
 
 def _log_failure(job: str, error: Exception, delay: float) -> None:
     """Logs a failure, with a stack trace if the error indicates a bug."""
-    is_bug = not isinstance(error, RpcError | OSError | RuntimeError)
+    is_bug = not isinstance(error, RpcError | OSError | EngineStopped)
     logger.warning("%s: next try in %.0f s: %s", job, delay, error, exc_info=error if is_bug else None)

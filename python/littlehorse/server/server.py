@@ -39,7 +39,7 @@ from littlehorse.server.cluster.stopped_shards import StoppedShards
 from littlehorse.server.cluster.transfer.copy_provider import CopyProvider
 from littlehorse.server.definitions import Definitions
 from littlehorse.server.engine_settings import engine_settings
-from littlehorse.server.errors import EngineFailed, RpcError, StartError
+from littlehorse.server.errors import EngineFailed, EngineStopped, FailureKind, RpcError, ServerFailure, StartError
 from littlehorse.server.internal.server_calls_pb2 import AddShardsRequest
 from littlehorse.server.job_thread import JobThread
 from littlehorse.server.jobs.erased_data import ErasedDataRemover
@@ -104,7 +104,7 @@ class Server:
         self._resync = resync or Resync(config.data_dir, configured_servers(config))
         self.lifecycle = lifecycle or ServerLifecycle(MetricSamples)
         self._expulsion: str | None = None
-        self._events: queue.SimpleQueue[str | None] = queue.SimpleQueue()
+        self._events: queue.SimpleQueue[ServerFailure | None] = queue.SimpleQueue()
         self._stopping = threading.Event()
         self._monitor_thread = threading.Thread(target=self._monitor, name="watch")
         self._jobs: list[JobThread] = []
@@ -196,7 +196,9 @@ class Server:
                 self._peers.listen_address("")
                 find_or_begin_cluster(self._config, self._listeners, self.lifecycle.sources)
         except OSError as error:
-            raise StartError(describe_error(error), is_permanent=_is_permanent(error)) from error
+            raise StartError(
+                describe_error(error), is_permanent=_is_permanent(error), kind=FailureKind.of(error)
+            ) from error
 
     def _identity_provider(self) -> IdentityProvider | None:
         """Returns the provider that identifies bearer tokens; None if none is configured."""
@@ -242,17 +244,17 @@ class Server:
             if not self._cluster.has_peers:
                 store_first_objects(services)
         except (OSError, RpcError, StartError) as error:
-            with contextlib.suppress(RuntimeError):  # the engine is not running if its own start failed
+            with contextlib.suppress(EngineStopped):  # the engine is not running if its own start failed
                 self._engine.stop(0)
             self._close_stores()
             # The caught error may only be a consequence of an engine failure.
-            failure = self._engine.wait_failed(0)
+            failure = self._engine_failure(0)
             if failure is not None:
                 # A damaged table fails again at the next compaction that reads it.
                 is_damaged = any(store.damage for store in self._open_stores)
                 advice = "" if is_damaged else " and must be restarted"
-                text = f"The server failed during its start{advice}: {failure}"
-                raise EngineFailed(text, is_permanent=is_damaged) from error
+                lead = f"The server failed during its start{advice}: "
+                raise EngineFailed(failure.cause, is_permanent=is_damaged, kind=failure.kind, lead=lead) from error
             raise self._start_error(error) from error
         self._monitor_thread.start()
         self._spans.start()
@@ -348,7 +350,7 @@ class Server:
         """Returns the problems of jobs that only the leader of the metadata group executes."""
         try:
             return [problem for job in jobs for problem in job.problems] if self._cluster.leads_metadata() else []
-        except (RpcError, RuntimeError):  # the engine has failed or is stopping, which `_monitor` reports
+        except (RpcError, EngineStopped):  # the engine has failed or is stopping, which `_monitor` reports
             return []
 
     def _create_membership(self, definitions: Definitions, addresses: list[str]) -> Membership:
@@ -379,7 +381,7 @@ class Server:
         )
         member.all_problems = lambda: self.lifecycle.status().problems
         member.obstacle = lambda: self.lifecycle.status().unready_reason
-        member.is_damaged = lambda: self.damage.cause is not None
+        member.is_damaged = lambda: self.damage.known is not None
         if self._is_new:
             member.new_until = time.monotonic() + NEW_SECONDS
         self._replicas.set_cluster(identity.cluster, member)
@@ -432,7 +434,7 @@ class Server:
         """Makes `wait` return. Safe inside a signal handler."""
         self._events.put(None)
 
-    def wait(self) -> str | None:
+    def wait(self) -> ServerFailure | None:
         """Waits for a request to stop (returns None) or a fatal failure of the engine (returns the reason)."""
         while True:
             # Python runs signal handlers in the main thread only, and a signal that the system delivers to another
@@ -440,7 +442,7 @@ class Server:
             with contextlib.suppress(queue.Empty):
                 return self._events.get(timeout=MONITOR_INTERVAL_MS / 1000)
 
-    def stop(self) -> str | None:
+    def stop(self) -> ServerFailure | None:
         """Lets calls in progress finish for as long as configured, then stops everything and releases the directory.
 
         Returns the reason if the stores could not be brought up to date, else None. The log still has all data then.
@@ -468,7 +470,7 @@ class Server:
         self._monitor_thread.join()
         close_error = self._close_stores()
         self._spans.stop()
-        failure = self._engine.wait_failed(0) or close_error
+        failure = self._engine_failure(0) or close_error
         if failure is None and self._stores is not None:
             orphan_tables.record_tables(self._stores.directory)
         return failure
@@ -481,13 +483,20 @@ class Server:
         is_damage = isinstance(error, StoreUnavailable) or (isinstance(error, OSError) and error.errno == errno.EINVAL)
         if is_damage and engine.is_copied_in_use(str(self._config.data_dir)):
             text += f" {COPIED_IN_USE}"
-        return StartError(text, is_permanent=_is_permanent(error))
+        return StartError(text, is_permanent=_is_permanent(error), kind=FailureKind.of(error))
+
+    def _engine_failure(self, timeout_ms: int) -> ServerFailure | None:
+        failure = self._engine.wait_failed(timeout_ms)
+        if failure is None:
+            return None
+        kind, cause = failure
+        return ServerFailure(FailureKind[kind], cause)
 
     def _monitor(self) -> None:
         problem_log = ProblemLog(self.lifecycle.samples, time.monotonic())
         self.lifecycle.sources.append(lambda: problem_log.problems)
         while not self._stopping.is_set():
-            reason = self._engine.wait_failed(MONITOR_INTERVAL_MS)
+            reason = self._engine_failure(MONITOR_INTERVAL_MS)
             try:
                 problem_log.check(time.monotonic())
             except Exception:  # the loop must go on: it also detects that the engine has failed
@@ -501,16 +510,16 @@ class Server:
     def _open_stores(self) -> list[Store]:
         return [] if self._stores is None else list(self._stores)
 
-    def _close_stores(self) -> str | None:
+    def _close_stores(self) -> ServerFailure | None:
         """Closes all stores, even if some fail; returns the first error."""
-        failures: list[str] = []
+        failures: list[ServerFailure] = []
         if self._stores is not None:
             self._stores.end_views()
         for store in self._open_stores:
             try:
                 store.close()
             except OSError as error:
-                failures.append(describe_error(error))
+                failures.append(ServerFailure(FailureKind.of(error), describe_error(error)))
         if self._lock is not None:
             self._lock.release()
         return failures[0] if failures else None

@@ -10,11 +10,15 @@ from typing import NoReturn
 DAMAGE = ("corruption", "bad table magic", "no such file", "does not exist", "while pread")
 
 
+class DataDamaged(OSError):
+    """Files of a server are damaged or missing, or do not belong together. The extension raises it, too."""
+
+
 class StoreUnavailable(OSError):
     """A store cannot be used: it is damaged, or another process uses it."""
 
 
-class StoreDamaged(StoreUnavailable):
+class StoreDamaged(StoreUnavailable, DataDamaged):
     """Files of a store are damaged or missing. The message has no remedy, which depends on the other replicas."""
 
     @classmethod

@@ -8,8 +8,8 @@ use lh_core::{engine::doctor, ports::Store};
 
 use crate::store::PythonStore;
 
-/// Whether a part is sound, which part was examined, what was found.
-type Row = (bool, String, String);
+/// Whether a part is sound, which part was examined, what was found, and whether that is damage.
+type Row = (bool, String, String, bool);
 
 /// Examines log, stores, indexes and their agreement; changes nothing.
 #[pyfunction]
@@ -25,5 +25,5 @@ pub fn examine(
         .map(|store| store.map(|store| Arc::new(PythonStore::new(store)) as Arc<dyn Store>))
         .collect();
     let findings = py.detach(|| doctor::examine(&data_dir, stores, whole_log.as_deref()))?;
-    Ok(findings.into_iter().map(|finding| (finding.is_sound, finding.part, finding.text)).collect())
+    Ok(findings.into_iter().map(|finding| (finding.is_sound, finding.part, finding.text, finding.is_damage)).collect())
 }

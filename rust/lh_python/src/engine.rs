@@ -245,8 +245,9 @@ impl Engine {
     }
 
     #[pyo3(signature = (timeout_ms, /))]
-    fn wait_failed(&self, py: Python<'_>, timeout_ms: u64) -> Option<String> {
-        py.detach(|| self.engine.wait_for_failure(Duration::from_millis(timeout_ms)))
+    fn wait_failed(&self, py: Python<'_>, timeout_ms: u64) -> Option<(&'static str, String)> {
+        let failure = py.detach(|| self.engine.wait_for_failure(Duration::from_millis(timeout_ms)))?;
+        Some((failure.kind.name(), failure.message))
     }
 
     #[pyo3(signature = (key, /))]

@@ -6,10 +6,15 @@ use lh_machine::{RefusalReason, Rejection, RejectionCode};
 use pyo3::{exceptions::PyOSError, intern, prelude::*, types::PyType};
 use tonic::Status;
 
-use lh_core::{frontend::status, ports::ShardError};
+use lh_core::{
+    frontend::status,
+    ports::{FailureKind, ServerFailure, ShardError},
+};
 
 /// Module of the exception that carries a status from a cold handler to the frontend.
 const ERRORS_MODULE: &str = "littlehorse.server.errors";
+
+pyo3::import_exception!(littlehorse.shard.store_errors, DataDamaged);
 
 fn rpc_error_class(py: Python<'_>) -> PyResult<Bound<'_, PyType>> {
     Ok(py.import(ERRORS_MODULE)?.getattr(intern!(py, "RpcError"))?.cast_into()?)
@@ -82,10 +87,16 @@ pub fn status_of(py: Python<'_>, error: &PyErr) -> Option<Status> {
 }
 
 /// Converts an error of the engine's start to an OSError. Its `errno` also distinguishes kinds of errors that have no
-/// number of the system, because some of them last until the operator changes something.
+/// number of the system, because some of them last until the operator changes something. Damage is a `DataDamaged`.
 pub fn start_error(error: io::Error) -> PyErr {
+    let kind = FailureKind::of(&error);
     let number = match error.kind() {
         _ if error.raw_os_error().is_some() => return error.into(),
+        io::ErrorKind::InvalidData if kind == FailureKind::Damage => {
+            return DataDamaged::new_err((libc::EINVAL, error.to_string()));
+        }
+        _ if kind == FailureKind::Damage => return DataDamaged::new_err(error.to_string()),
+        _ if kind == FailureKind::DiskFull => libc::ENOSPC,
         io::ErrorKind::InvalidData | io::ErrorKind::InvalidInput => libc::EINVAL,
         io::ErrorKind::AddrInUse => libc::EADDRINUSE,
         io::ErrorKind::AddrNotAvailable => libc::EADDRNOTAVAIL,
@@ -104,6 +115,10 @@ pub fn store_error(error: PyErr) -> io::Error {
         let kind = number.map_or(io::ErrorKind::Other, |number| io::Error::from_raw_os_error(number).kind());
         // An OSError with a number prints as "[Errno 28] text"; the text alone is its `strerror`.
         let text = value.getattr(intern!(py, "strerror")).and_then(|text| text.extract::<String>());
-        io::Error::new(kind, text.unwrap_or_else(|_| value.to_string()))
+        let text = text.unwrap_or_else(|_| value.to_string());
+        if error.is_instance_of::<DataDamaged>(py) {
+            return io::Error::new(kind, ServerFailure::new(FailureKind::Damage, text));
+        }
+        io::Error::new(kind, text)
     })
 }

@@ -11,8 +11,9 @@ use lh_core::{
     frontend::placement,
     peers::server_status::ServerStatuses,
     ports::{
-        ClaimSource, Clock, ClusterMachineVersion, EffectExecutor, Environment, GroupRequest, GroupStatus,
-        MetaSnapshot, ServerMetrics, ShardError, ShardHandle, ShardMessage, Store, TimerPrecision,
+        ClaimSource, Clock, ClusterMachineVersion, EffectExecutor, Environment, FailureHandler, GroupRequest,
+        GroupStatus, MetaSnapshot, ServerFailure, ServerMetrics, ShardError, ShardHandle, ShardMessage, Store,
+        TimerPrecision,
     },
     shard::{self, ReplicationConfig, ShardsConfig, log::SegmentPins},
 };
@@ -45,9 +46,6 @@ const END_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Timeout for reading the status of a group.
 const GROUP_STATUS_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// Called with the reason when a part of the engine cannot continue.
-type FailureHandler = Arc<dyn Fn(String) + Send + Sync>;
 
 /// Devices, which outlive the process that uses them.
 #[derive(Clone)]
@@ -140,7 +138,7 @@ pub fn open(
 ) -> Result<ServerProcess, String> {
     let error = Arc::<ProcessError>::default();
     let reported = error.clone();
-    let failure: FailureHandler = Arc::new(move |reason| reported.report(reason));
+    let failure: FailureHandler = Arc::new(move |failure: ServerFailure| reported.report(failure.message));
     let metrics = Arc::new(ServerMetrics::new(clock.clone()));
     let statuses = Arc::new(ServerStatuses::new(clock.clone(), metrics.clone()));
     let clock: Arc<dyn Clock> = statuses.clock.clone();

@@ -14,13 +14,13 @@ from littlehorse.connection.admin.cluster_view import ClusterView
 from littlehorse.server import app, engine
 from littlehorse.server.cluster import replacement
 from littlehorse.server.cluster.replacement import ClusterSurvey, majority_obstacle, replace_if_damaged
-from littlehorse.server.errors import StartError
+from littlehorse.server.errors import FailureKind, ServerFailure, StartError
 from littlehorse.server.settings.config import from_arguments
 from littlehorse.server.storage import damage, data_copy
 from tests.support.patches import patch_in_this_thread
 
-TABLE = "the store in /data/shards/0 is damaged (Corruption: block checksum mismatch)"
-OLDER = f"shard 0: the log ends at entry 5, but this server has confirmed entry 9 to the others: {damage.OLDER_COPY}"
+TABLE = ServerFailure(FailureKind.DAMAGE, "the store in /data/shards/0 is damaged (Corruption: checksum mismatch)")
+OLDER = ServerFailure(FailureKind.OLDER_COPY, "shard 0: the log ends at entry 5")
 
 
 def view(
@@ -190,13 +190,12 @@ def test_a_replacement_continues_after_a_crash_at_any_step(
 @pytest.mark.parametrize(
     "failure",
     [
-        f"The server failed and must be restarted: shard 0: store: reading failed: {TABLE}",
-        "Log file log-1.seg is damaged at offset 9: no record. Nothing was changed. Restore the data directory.",
+        TABLE._replace(lead="The server failed and must be restarted: "),
+        TABLE._replace(cause="Log file log-1.seg is missing. Nothing was changed. Restore the data directory."),
     ],
 )
-def test_only_the_last_copy_is_advised_to_restore(member: Path, failure: str) -> None:
+def test_only_the_last_copy_is_advised_to_restore(member: Path, failure: ServerFailure) -> None:
     """03/E-1495."""
-    assert damage.is_damage(failure)
     damage.store_members(member, ["a:1"])
     advice = damage.with_advice(member, failure)
     assert "fewer than two other servers: if the other servers work, start this one with an empty" in advice
@@ -206,11 +205,21 @@ def test_only_the_last_copy_is_advised_to_restore(member: Path, failure: str) ->
     assert ("restore the" in advice.lower(), "restarted" in advice) == (True, False)
 
 
-def test_other_failures_are_no_damage() -> None:
-    for failure in (
-        "The server failed and must be restarted: fsync failed",
-        "/data is a backup: `lh backups restore /data DIR` creates a data directory from it.",
-        "a:1 sent a damaged meta/000008.sst, which was not used.",
-        "a:1 refused this server: This server has damaged data: ask another one.",
-    ):
-        assert not damage.is_damage(failure), failure
+@pytest.mark.parametrize(
+    ("kind", "released"),
+    [
+        (FailureKind.DAMAGE, "the store in /data/meta is damaged (bad table magic)"),
+        (FailureKind.OLDER_COPY, "shard 0: ... to the others: its data directory is an older copy or has lost files"),
+        (FailureKind.LOST_WRITES, "shard 0: ... copy of its disk, and the cluster has lost acknowledged writes"),
+    ],
+)
+def test_recorded_damage_keeps_its_kind(tmp_path: Path, kind: FailureKind, released: str) -> None:
+    """Earlier releases store and read only the message."""
+    (tmp_path / damage.MARKER).write_text(released + "\n")
+    assert damage.recorded(tmp_path) == ServerFailure(kind, released)
+    damage.record(tmp_path, ServerFailure(kind, released))
+    assert (tmp_path / damage.MARKER).read_text() == released + "\n"
+    damage.record(tmp_path, ServerFailure(kind, "in other words"))
+    recorded = damage.recorded(tmp_path)
+    assert recorded is not None
+    assert recorded.kind is kind

@@ -18,6 +18,7 @@ from littlehorse.server.cluster.membership.peer_address import PeerListenConfig
 from littlehorse.server.errors import StartError
 from littlehorse.server.storage import damage, doctor, panics
 from littlehorse.server.storage.data_dir import DataDir, require_shard_count, unclean_holder
+from littlehorse.shard.store_errors import DataDamaged
 from tests.cluster.servers import wait_expelled
 from tests.support.driver import ServerProcess
 
@@ -38,12 +39,9 @@ def shards_of(data_dir: Path) -> int | None:
     try:
         shards = engine.stored_run_shards(str(data_dir))
         require_shard_count(DataDir(data_dir, shards or 0))
-    except OSError as error:
-        failure = str(error)
-    else:
-        return shards
-    assert damage.is_damage(failure), failure
-    return None
+    except DataDamaged:
+        return None
+    return shards
 
 
 def test_the_identity_and_the_number_of_shards(tmp_path: Path) -> None:

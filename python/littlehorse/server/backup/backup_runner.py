@@ -34,8 +34,7 @@ from littlehorse.server.backup.repository import Repository
 from littlehorse.server.cluster.membership.groups import GroupStatus, parse_groups
 from littlehorse.server.engine import Engine, stored_identity, write_member_identity
 from littlehorse.server.engine_port import METADATA_SHARD
-from littlehorse.server.errors import CopyError, RpcError
-from littlehorse.server.storage.damage import is_damage
+from littlehorse.server.errors import CopyError, DamagedCopy, RpcError
 from littlehorse.server.storage.data_copy import (
     checkpoint_stores,
     copy_stores,
@@ -49,6 +48,7 @@ from littlehorse.server.storage.data_dir import DataDir
 from littlehorse.server.storage.doctor import PROBLEM
 from littlehorse.server.storage.shard_stores import ShardStores
 from littlehorse.shard.store import Store, StoreMemory
+from littlehorse.shard.store_errors import DataDamaged
 
 logger = logging.getLogger(__name__)
 
@@ -142,7 +142,7 @@ class BackupRunner:
             except (OSError, CopyError) as error:
                 failure = error if isinstance(error, CopyError) else CopyError(_describe_error(error))
                 logger.warning("the backup to %s failed: %s", place, failure)
-                if is_damage(str(failure)):
+                if isinstance(error, DamagedCopy | DataDamaged):
                     self._verify_replicas()
                 raise failure from error
         logger.info("saved a backup of %.1f MiB in %s", size / (1 << 20), place)

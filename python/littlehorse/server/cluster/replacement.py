@@ -34,7 +34,7 @@ from littlehorse.server.cluster.local_member import Membership
 from littlehorse.server.cluster.membership.client_access import lacking_settings, refusal
 from littlehorse.server.cluster.transfer.copy_client import CopySource
 from littlehorse.server.cluster.transfer.join import is_new
-from littlehorse.server.errors import StartError
+from littlehorse.server.errors import FailureKind, ServerFailure, StartError
 from littlehorse.server.internal.cluster_pb2 import SERVER_MEMBER
 from littlehorse.server.settings.config import ServerConfig
 from littlehorse.server.settings.listeners import Listener, listeners_of
@@ -167,14 +167,15 @@ class DamageWatch:
         """Whether the server was stopped to be replaced."""
 
     @property
-    def cause(self) -> str | None:
+    def known(self) -> ServerFailure | None:
         """The damage that this server knows of; None = none."""
-        return next((store.damage for store in self._stores if store.damage), self._recorded)
+        of_stores = (ServerFailure(FailureKind.DAMAGE, store.damage) for store in self._stores if store.damage)
+        return next(of_stores, self._recorded)
 
     def problems(self) -> list[str]:
         """Returns the damage with what happens next, or else what would prevent a replacement."""
-        if cause := self.cause:
-            return [self._problem or cause]
+        if known := self.known:
+            return [self._problem or known.cause]
         reminder = damage.set_aside_problem(self._config.data_dir)
         found = [reminder] if reminder else []
         if self._lacking and len(damage.stored_members(self._config.data_dir)) >= damage.OTHERS_MIN:
@@ -183,27 +184,28 @@ class DamageWatch:
 
     def step(self, member: Membership) -> float | None:
         """Advances the replacement; returns the seconds to pause. Raises RpcError, OSError."""
-        data_dir, cause = self._config.data_dir, self.cause
-        if cause is None or self.is_due:
+        data_dir = self._config.data_dir
+        known = self.known
+        if known is None or self.is_due:
             return CHECK_SECONDS if member.has_peers else None
         if damage.is_member(data_dir):
-            self._withdraw(member, cause)
+            self._withdraw(member, known)
         if not damage.is_member(data_dir) or damage.replacement_obstacle(data_dir):
-            self._report(damage.with_advice(data_dir, cause), logging.ERROR)
+            self._report(damage.with_advice(data_dir, known), logging.ERROR)
             return None
         survey = ClusterSurvey(self._config, member.this.cluster, member.this.number)
         if obstacle := survey.obstacle(is_stopped=False):
-            self._report(_waiting(cause, obstacle), logging.WARNING)
+            self._report(_waiting(known.cause, obstacle), logging.WARNING)
         else:
             self.is_due = True
             self._stop_server()
         return CHECK_SECONDS
 
-    def _withdraw(self, member: Membership, cause: str) -> None:
+    def _withdraw(self, member: Membership, known: ServerFailure) -> None:
         """Records the damage, and has the others lead the shards."""
         if self._recorded is None:
-            damage.record(self._config.data_dir, cause)
-            self._recorded = cause
+            damage.record(self._config.data_dir, known)
+            self._recorded = known
         entry = member.known_servers().get(member.this.number)
         if entry is not None and entry.state == SERVER_MEMBER:
             member.drain(entry.number, ends=False)
@@ -246,15 +248,16 @@ def replace_if_damaged(
 
 def _await_majority(config: ServerConfig, sources: list[Callable[[], list[str]]]) -> bool:
     """Returns whether the server has recorded damage and can be replaced. Raises StartError if it cannot start."""
-    cause, has_failed = damage.recorded(config.data_dir), bool(os.environ.get(START_FAILED))
+    recorded = damage.recorded(config.data_dir)
+    has_failed = bool(os.environ.get(START_FAILED))
     if has_failed:
         os.environ[START_FAILED] = ""
-    if cause is None:
+    if recorded is None:
         return False
-    has_lost_entries = damage.has_left_history(cause)
+    has_lost_entries = recorded.kind.has_left_history
     if damage.replacement_obstacle(config.data_dir):
         if has_lost_entries:
-            raise StartError(cause, is_permanent=True)
+            raise StartError(recorded.cause, is_permanent=True, kind=recorded.kind)
         return False
     identity = engine.stored_member(str(config.data_dir))
     assert identity is not None, "that would be an obstacle"
@@ -262,7 +265,7 @@ def _await_majority(config: ServerConfig, sources: list[Callable[[], list[str]]]
     deadline, logged = time.monotonic() + WAIT_SECONDS, set[str]()
     sources.append(source := lambda: problems)
     while obstacle := survey.obstacle(is_stopped=True):
-        problems[:] = [problem := _waiting(cause, obstacle)]
+        problems[:] = [problem := _waiting(recorded.cause, obstacle)]
         if problem not in logged:
             logger.warning("%s", problem)
             logged.add(problem)

@@ -1,4 +1,4 @@
-"""Recognises damage in the failure of a server, records it, and says what helps (decision 061)."""
+"""Records the damage of a server, and says what helps (decision 061)."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import shutil
 from pathlib import Path
 
 from littlehorse.server import engine
+from littlehorse.server.errors import FailureKind, ServerFailure
 from littlehorse.server.storage.data_copy import FREE_SPACE_MIN_BYTES, size_of
 from littlehorse.server.storage.data_dir import DATA_PARTS
 from littlehorse.shard.durable import write_file
@@ -19,10 +20,6 @@ SET_ASIDE = "set-aside"
 """Directory with the damaged data of a server that has replaced itself."""
 OTHERS_MIN = 2
 """Fewer other servers are no majority."""
-OLDER_COPY = "its data directory is an older copy or has lost files"
-"""End of the engine's message for a replica that has lost entries which it had confirmed."""
-LOST_WRITES = "the cluster has lost acknowledged writes"
-"""End of the engine's message for a replica with committed entries that its leader lacks."""
 
 SALVAGE = "save the undamaged data with `lh doctor DIR --salvage TARGET`"
 RESTORE = f"restore the whole data directory from a backup, or {SALVAGE}"
@@ -36,24 +33,18 @@ LOST = (
 )
 """Advice for a server whose directory has disappeared."""
 
-# Failures reach Python as text. Those of stores name the damage, and those of the log advise a restore.
-_STORE_DAMAGE = " is damaged ("
+_MARKS = {
+    FailureKind.LOST_WRITES: "the cluster has lost acknowledged writes",
+    FailureKind.OLDER_COPY: "its data directory is an older copy or has lost files",
+}
+"""The words by which `MARKER` has these kinds. They are a stored format, which all releases read."""
+
 _RESTORE_ADVICE = re.compile(r"[.:] [Rr]estore (?:it|the) ")
-_PREAMBLE = re.compile(r"The server (?:failed|did not)[^:]{0,80}: ")
-
-
-def is_damage(failure: str) -> bool:
-    """Returns whether a server has failed because its files are damaged, missing or outdated."""
-    return _STORE_DAMAGE in failure or has_left_history(failure) or bool(_RESTORE_ADVICE.search(failure))
-
-
-def has_left_history(failure: str) -> bool:
-    """Returns whether a member and its cluster disagree on what was confirmed, so that it must never run again."""
-    return OLDER_COPY in failure or LOST_WRITES in failure
+"""The engine's messages about its log end with advice, which suits only a server without others."""
 
 
 def last_copy(directory: Path) -> str:
-    """Returns the advice that follows `LOST_WRITES`."""
+    """Returns the advice for lost writes."""
     return (
         f'{directory} may have their last copy: keep it until you have saved them (see "Lost writes" in '
         "docs/operating/cluster.md)"
@@ -63,38 +54,45 @@ def last_copy(directory: Path) -> str:
 def set_aside_problem(data_dir: Path) -> str | None:
     """Returns the reminder of the data that a server has set aside; None if there is none."""
     aside = data_dir / SET_ASIDE
-    if LOST_WRITES in (cause := recorded(aside) or ""):
-        return f"{cause}. {last_copy(aside)}"
+    former = recorded(aside)
+    if former is not None and former.kind is FailureKind.LOST_WRITES:
+        return f"{former.cause}. {last_copy(aside)}"
     return f"this server has replaced its damaged data: check its disk, then delete {aside}" if aside.exists() else None
 
 
-def cause_of(failure: str) -> str:
-    """Returns the damage that such a failure names, without advice and full stop."""
-    preamble = _PREAMBLE.match(failure)
-    cause = _RESTORE_ADVICE.split(failure[preamble.end() if preamble else 0 :])[0]
+def without_advice(failure: ServerFailure) -> str:
+    """Returns the cause of a failure without advice and full stop."""
+    cause = _RESTORE_ADVICE.split(failure.cause)[0]
     return cause.removesuffix(". Nothing was changed").removesuffix(".")
 
 
-def with_advice(data_dir: Path, failure: str) -> str:
-    """Returns such a failure of a server that cannot replace itself, and what its operator can do."""
-    if is_member(data_dir):
-        obstacle = replacement_obstacle(data_dir)
-        reason = f", and this server cannot replace itself, because {obstacle}" if obstacle else ""
-        if LOST_WRITES in failure:
-            rejoin = "Start this server with another, empty --data-dir and --join"
-            return f"{cause_of(failure)}{reason}. {last_copy(data_dir)}. {rejoin}"
-        return f"{cause_of(failure)}{reason}: {REJOIN}"
-    return failure.removesuffix(".") if _RESTORE_ADVICE.search(failure) else f"{cause_of(failure)}: {RESTORE}"
+def with_advice(data_dir: Path, failure: ServerFailure) -> str:
+    """Returns the damage of a server that cannot replace itself, and what its operator can do."""
+    cause = without_advice(failure)
+    if not is_member(data_dir):
+        has_advice = _RESTORE_ADVICE.search(failure.cause)
+        return str(failure).removesuffix(".") if has_advice else f"{cause}: {RESTORE}"
+    if obstacle := replacement_obstacle(data_dir):
+        cause += f", and this server cannot replace itself, because {obstacle}"
+    if failure.kind is FailureKind.LOST_WRITES:
+        return f"{cause}. {last_copy(data_dir)}. Start this server with another, empty --data-dir and --join"
+    return f"{cause}: {REJOIN}"
 
 
-def record(data_dir: Path, cause: str) -> None:
+def record(data_dir: Path, failure: ServerFailure) -> None:
     """Stores the damage of a member durably. Raises OSError."""
-    write_file(data_dir / MARKER, cause + "\n")
+    text = without_advice(failure)
+    mark = _MARKS.get(failure.kind, "")
+    if mark not in text:
+        text += f": {mark}"
+    write_file(data_dir / MARKER, text + "\n")
 
 
-def recorded(data_dir: Path) -> str | None:
+def recorded(data_dir: Path) -> ServerFailure | None:
     """Returns the stored damage; None if there is none."""
-    return _read(data_dir / MARKER).strip() or None
+    text = _read(data_dir / MARKER).strip()
+    kind = next((kind for kind, mark in _MARKS.items() if mark in text), FailureKind.DAMAGE)
+    return ServerFailure(kind, text) if text else None
 
 
 def store_members(data_dir: Path, members: list[str]) -> None:
@@ -118,7 +116,8 @@ def replacement_obstacle(data_dir: Path) -> str | None:
     """Returns why a member cannot replace itself, whatever the state of the others; None if it can."""
     if len(stored_members(data_dir)) < OTHERS_MIN:
         return "it knows fewer than two other servers"
-    if LOST_WRITES in (recorded(data_dir / SET_ASIDE) or ""):
+    former = recorded(data_dir / SET_ASIDE)
+    if former is not None and former.kind is FailureKind.LOST_WRITES:
         return f"it has done so before ({data_dir / SET_ASIDE} has writes that the cluster has lost)"
     if (data_dir / SET_ASIDE).exists():
         return f"it has done so before (check its disk, then delete {data_dir / SET_ASIDE})"

@@ -15,12 +15,13 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from littlehorse.server import engine
-from littlehorse.server.errors import CopyError
+from littlehorse.server.errors import CopyError, DamagedCopy
 from littlehorse.server.storage.data_dir import RESTORING, DataDir
 from littlehorse.server.storage.doctor import examine, problems
 from littlehorse.server.storage.file_permissions import LOST_AND_FOUND, ROOT, hide_directory, private_files
 from littlehorse.shard.durable import sync, sync_file
 from littlehorse.shard.store import ERASED_MARKER, Store, StoreMemory
+from littlehorse.shard.store_errors import DataDamaged
 
 logger = logging.getLogger(__name__)
 
@@ -278,7 +279,7 @@ def check(copy: Path) -> None:
 def raise_if_damaged(found: list[str]) -> None:
     """Raises CopyError if the doctor has found problems."""
     if found:
-        raise CopyError(f"The copy was deleted, because `lh doctor` found damage in it: {'; '.join(found)}")
+        raise DamagedCopy(f"The copy was deleted, because `lh doctor` found damage in it: {'; '.join(found)}")
 
 
 def size_of(directory: Path) -> int:
@@ -297,6 +298,8 @@ def as_copy_errors() -> Iterator[None]:
     """Converts OSError to CopyError."""
     try:
         yield
+    except DataDamaged as error:
+        raise DamagedCopy(describe_error(error)) from error
     except OSError as error:
         raise CopyError(describe_error(error)) from error
 

@@ -8,8 +8,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from littlehorse.server import engine
-from littlehorse.server.errors import CopyError, StartError
+from littlehorse.server.errors import CopyError, FailureKind, StartError
 from littlehorse.server.storage.file_permissions import hide_directory
+from littlehorse.shard.store_errors import DataDamaged
 
 # Temporary directory of `lh backups restore`; its content moves to the data directory once it is complete.
 RESTORING = "restore.unfinished"
@@ -66,7 +67,7 @@ def require_shard_count(directory: DataDir) -> None:
     if (found < count and count - 1 not in logged) or (found > count and found - 1 in logged):
         file = directory.path / ("SHARDS" if (directory.path / "SHARDS").exists() else "IDENTITY")
         text = f"{file} is damaged (it counts {count} shards, but the stores and the log have {found})"
-        raise OSError(errno.EINVAL, f"{text}: restore the whole data directory from a backup")
+        raise DataDamaged(errno.EINVAL, f"{text}: restore the whole data directory from a backup")
 
 
 def unclean_holder(path: Path) -> str | None:
@@ -91,7 +92,7 @@ def create(path: Path, *, joins: bool = False) -> None:
     except OSError as error:
         is_permanent = error.errno not in (errno.ENOSPC, errno.EDQUOT)
         text = f"{path} cannot be created ({error.strerror}): choose another --data-dir."
-        raise StartError(text, is_permanent=is_permanent) from error
+        raise StartError(text, is_permanent=is_permanent, kind=FailureKind.of(error)) from error
     if (path / RESTORING).exists():
         text = f"`lh backups restore` has not finished {path}: wait for it. If it was killed, delete the directory."
         raise StartError(text, is_permanent=True)

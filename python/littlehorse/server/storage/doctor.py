@@ -10,6 +10,7 @@ from littlehorse.server.errors import CopyError
 from littlehorse.server.storage import backup_pieces, file_permissions
 from littlehorse.server.storage.data_dir import DataDir, require_shard_count
 from littlehorse.shard.store import Store, StoreMemory
+from littlehorse.shard.store_errors import DataDamaged
 
 # Every block is read once, so a small cache is enough.
 CACHE_BYTES = 64 << 20
@@ -26,6 +27,7 @@ class Finding:
     is_sound: bool
     part: str
     text: str
+    is_damage: bool = False
 
 
 def examine(path: Path, whole_log: Path | None = None) -> list[Finding]:
@@ -38,7 +40,7 @@ def examine(path: Path, whole_log: Path | None = None) -> list[Finding]:
     except CopyError as error:
         return [Finding(False, "directory", str(error))]
     except OSError as error:
-        return [Finding(False, "directory", error.strerror or str(error))]
+        return [_finding("directory", error)]
     if identity is None:
         return [Finding(False, "directory", f"{path} is not the data directory of a server: it has no IDENTITY file")]
     directory = DataDir(path, identity.run_shards)
@@ -55,13 +57,17 @@ def examine(path: Path, whole_log: Path | None = None) -> list[Finding]:
             stores.append(Store(store_path, memory, read_only=True))
         except OSError as error:
             stores.append(None)
-            findings.append(Finding(False, store_path.relative_to(path).as_posix(), str(error)))
+            findings.append(
+                Finding(False, store_path.relative_to(path).as_posix(), str(error), isinstance(error, DataDamaged))
+            )
     whole = None if whole_log is None else str(whole_log)
     try:
         findings += [Finding(*row) for row in engine.examine(str(path), list(stores), whole)]
+        if any(store is not None and store.damage for store in stores):
+            findings = [replace(found, is_damage=not found.is_sound) for found in findings]
         require_shard_count(directory)
     except OSError as error:
-        findings.append(Finding(False, "directory", error.strerror or str(error)))
+        findings.append(_finding("directory", error))
     finally:
         for store in stores:
             if store is not None:
@@ -69,6 +75,10 @@ def examine(path: Path, whole_log: Path | None = None) -> list[Finding]:
     if problems(findings) and engine.is_copied_in_use(str(path)):
         findings.append(Finding(False, "directory", COPIED_IN_USE))
     return findings
+
+
+def _finding(part: str, error: OSError) -> Finding:
+    return Finding(False, part, error.strerror or str(error), is_damage=isinstance(error, DataDamaged))
 
 
 def problems(findings: list[Finding]) -> list[str]:

@@ -52,7 +52,7 @@ def main(arguments: Sequence[str], program: str = "lh doctor") -> int:
     for finding in findings:
         print(f"{'ok  ' if finding.is_sound else PROBLEM} {finding.part.ljust(width)}  {finding.text}")
     found = len(problems(findings))
-    if any(map(damage.is_damage, problems(findings))):
+    if any(finding.is_damage for finding in findings):
         print(f"To recover, {damage.REJOIN if damage.is_member(chosen.directory) else damage.RESTORE}.")
     print("No problems found." if not found else f"{found} problems found; nothing was changed.")
     return 1 if found else 0

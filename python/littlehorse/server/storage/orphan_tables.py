@@ -20,7 +20,7 @@ from littlehorse.server.storage.damage import SALVAGE
 from littlehorse.server.storage.data_copy import open_stores
 from littlehorse.server.storage.data_dir import DataDir
 from littlehorse.shard.store import Store
-from littlehorse.shard.store_errors import StoreUnavailable
+from littlehorse.shard.store_errors import DataDamaged, StoreDamaged, StoreUnavailable
 
 # Digest of the lists and of the names of the tables. Only equality has a meaning: the file may be old or truncated.
 TABLE_LIST_FILE = "TABLES"
@@ -46,7 +46,8 @@ def check(data_dir: Path, stores: Sequence[Store | None]) -> None:
             # Errors of the operating system have a number, mismatches between log and store have none.
             if error.errno is not None:
                 raise
-            raise StoreUnavailable(f"{error}, or {SALVAGE}") from error
+            cls = StoreDamaged if isinstance(error, DataDamaged) else StoreUnavailable
+            raise cls(f"{error}, or {SALVAGE}") from error
 
 
 def record_tables(directory: DataDir) -> None:

@@ -1,9 +1,8 @@
-"""Recognises a panic of the machine in the failure of a server, and says what helps (03/E-1843)."""
+"""Records the panics of the machine, and says what helps (03/E-1843)."""
 
 from __future__ import annotations
 
 import logging
-import re
 from pathlib import Path
 
 from littlehorse.shard.durable import write_file
@@ -20,14 +19,6 @@ HOPELESS = (
     "or go back to a moment before the entry with "
     "`lh backups restore`"
 )
-
-_PANIC = re.compile(r"shard \w{1,10}: the machine panicked at log entry \d{1,20} ")
-
-
-def cause_of(failure: str) -> str | None:
-    """Returns the shard, the entry and the first line of the panic that a failure names; None for other failures."""
-    found = _PANIC.search(failure)
-    return found and failure[found.start() :].partition("\n")[0].removesuffix(".")
 
 
 def record(data_dir: Path, cause: str) -> bool:

@@ -14,8 +14,8 @@ use crate::{
         shard_registry::ShardRegistry, timers::Timers,
     },
     ports::{
-        Activity, Clock, ClusterMachineVersion, EffectExecutor, MetaSnapshot, RunChange, ShardMessage, WatchReply,
-        WatchedCommands,
+        Activity, Clock, ClusterMachineVersion, EffectExecutor, FailureHandler, MetaSnapshot, RunChange, ShardMessage,
+        WatchReply, WatchedCommands,
     },
     traces::Tracer,
 };
@@ -48,7 +48,7 @@ impl EffectServices {
     /// can never be delivered. Waiting polls may use `poll_bytes` of memory.
     pub fn new(
         clock: Arc<dyn Clock>,
-        on_undeliverable: Arc<dyn Fn(String) + Send + Sync>,
+        on_undeliverable: FailureHandler,
         poll_bytes: usize,
         machine_version: ClusterMachineVersion,
     ) -> Self {

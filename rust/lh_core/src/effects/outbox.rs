@@ -19,7 +19,7 @@ use tokio::{sync::Notify, time::sleep};
 
 use crate::{
     effects::{leadership_epochs::LeadershipEpochs, shard_registry::ShardRegistry},
-    ports::{ClusterMachineVersion, shard_name},
+    ports::{ClusterMachineVersion, FailureHandler, ServerFailure, shard_name},
 };
 
 /// Delay before a message is sent again for the first time.
@@ -40,7 +40,7 @@ type ShardPair = (u32, u32);
 /// Undelivered messages of all shards of this server.
 pub struct Outbox {
     shards: Arc<ShardRegistry>,
-    on_undeliverable: Arc<dyn Fn(String) + Send + Sync>,
+    on_undeliverable: FailureHandler,
     machine_version: ClusterMachineVersion,
     state: Mutex<OutboxState>,
     /// Notified when a message was delivered, or will not be delivered by this server any more.
@@ -101,7 +101,7 @@ impl Outbox {
     /// Creates an empty outbox. `on_undeliverable` is called with the reason if a message can never be delivered.
     pub fn new(
         shards: Arc<ShardRegistry>,
-        on_undeliverable: Arc<dyn Fn(String) + Send + Sync>,
+        on_undeliverable: FailureHandler,
         machine_version: ClusterMachineVersion,
     ) -> Self {
         Self { shards, on_undeliverable, machine_version, state: Mutex::default(), on_change: Notify::new() }
@@ -211,7 +211,9 @@ impl Outbox {
                 Ok(Err(error)) if error.is_retryable() => {}
                 Ok(Err(error)) => {
                     let shard = shard_name(shard);
-                    (self.on_undeliverable)(format!("shard {shard} refused a message from another shard: {error}"));
+                    (self.on_undeliverable)(ServerFailure::other(format!(
+                        "shard {shard} refused a message from another shard: {error}"
+                    )));
                     return false;
                 }
                 // The shard has stopped. The source keeps the message and sends it again after a restart.

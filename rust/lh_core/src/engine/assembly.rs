@@ -30,7 +30,7 @@ use crate::{
     },
     movable_clock::{self, OffsetClock},
     peers::{Peers, handshake::ServerIdentity, server_status::ServerStatuses},
-    ports::{ClusterMachineVersion, Environment, ServerMetrics, SharedSlotTable, Store},
+    ports::{ClusterMachineVersion, Environment, FailureHandler, ServerFailure, ServerMetrics, SharedSlotTable, Store},
     shard::{self, ReplicationConfig, ShardsConfig},
 };
 
@@ -102,7 +102,7 @@ pub(super) fn run(
         }
     });
     if !threads.stop() {
-        failure.report("a thread of the engine panicked".to_owned());
+        failure.report(ServerFailure::other("a thread of the engine panicked"));
     }
 }
 
@@ -127,7 +127,7 @@ async fn open(parts: StartupParts, threads: &EngineThreads) -> io::Result<(Runni
     // A server whose clock is wrong uses the time of the others.
     environment.clock = statuses.clock.clone();
     let fatal_error = failure.clone();
-    let on_failure: Arc<dyn Fn(String) + Send + Sync> = Arc::new(move |reason| fatal_error.report(reason));
+    let on_failure: FailureHandler = Arc::new(move |reason| fatal_error.report(reason));
     let machine_version = ClusterMachineVersion::default();
     let (clock, poll_bytes) = (environment.clock.clone(), settings.call_memory_bytes / 2);
     let effects = EffectServices::new(clock, on_failure.clone(), poll_bytes, machine_version.clone());
@@ -188,7 +188,7 @@ fn shards_config(
     directory: &DataDirectory,
     metrics: Arc<ServerMetrics>,
     replication: ReplicationConfig,
-    failure: Arc<dyn Fn(String) + Send + Sync>,
+    failure: FailureHandler,
 ) -> io::Result<ShardsConfig> {
     Ok(ShardsConfig {
         metrics,

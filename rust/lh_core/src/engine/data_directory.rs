@@ -13,7 +13,7 @@ use std::{
 use super::directory_lock::{self, DataDirectoryLock, with_path};
 use crate::{
     environment,
-    ports::{Clock, Disk, Entropy},
+    ports::{Clock, Disk, Entropy, FailureKind, ServerFailure},
     shard::log::{self, LastWrite},
 };
 
@@ -211,8 +211,11 @@ fn grown_run_shards(path: &Path, run_shards: u32) -> io::Result<u32> {
 }
 
 fn damaged(file: &Path) -> io::Error {
-    let text = format!("{} is damaged: restore the whole data directory from a backup", file.display());
-    io::Error::new(io::ErrorKind::InvalidData, text)
+    damage(format!("{} is damaged: restore the whole data directory from a backup", file.display()))
+}
+
+fn damage(message: String) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, ServerFailure::new(FailureKind::Damage, message))
 }
 
 /// Returns the cluster and the number of a server, also if `SHARDS` is damaged or one bit of its identity has flipped;
@@ -284,13 +287,10 @@ fn check_log_exists(path: &Path) -> io::Result<()> {
     if directory.try_exists()? && log::has_segments(&environment::DirectoryDisk::open(&directory)?)? {
         return Ok(());
     }
-    Err(io::Error::new(
-        io::ErrorKind::InvalidData,
-        format!(
-            "{} has lost its log: the files log-*.seg are missing. Restore the whole data directory from a backup",
-            directory.display()
-        ),
-    ))
+    Err(damage(format!(
+        "{} has lost its log: the files log-*.seg are missing. Restore the whole data directory from a backup",
+        directory.display()
+    )))
 }
 
 fn create_identity(
@@ -302,10 +302,10 @@ fn create_identity(
 ) -> io::Result<Identity> {
     let disk: Arc<dyn Disk> = Arc::new(environment::DirectoryDisk::open(&log_directory(path))?);
     if log::has_records(disk.as_ref())? {
-        return Err(io::Error::new(
-            io::ErrorKind::InvalidData,
-            format!("{} has a log but no {IDENTITY_FILE} file: restore it from a backup", path.display()),
-        ));
+        return Err(damage(format!(
+            "{} has a log but no {IDENTITY_FILE} file: restore it from a backup",
+            path.display()
+        )));
     }
     // A crash after this leaves an empty segment and no identity, so that the next start gets here again.
     log::create(&disk, segment_bytes)?;

@@ -7,22 +7,24 @@ use std::{
 
 use tokio::sync::watch;
 
+use crate::ports::ServerFailure;
+
 /// The first fatal error of an engine; later ones are consequences.
 #[derive(Debug, Default)]
 pub struct FatalError {
-    reason: Mutex<Option<String>>,
+    reason: Mutex<Option<ServerFailure>>,
     on_change: Condvar,
     /// Whether there is a reason, for tasks, which must not block.
     failure_signal: watch::Sender<bool>,
 }
 
 impl FatalError {
-    fn lock(&self) -> MutexGuard<'_, Option<String>> {
+    fn lock(&self) -> MutexGuard<'_, Option<ServerFailure>> {
         self.reason.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 
     /// Records the reason of a fatal error. Only the first one counts.
-    pub fn report(&self, reason: String) {
+    pub fn report(&self, reason: ServerFailure) {
         self.lock().get_or_insert(reason);
         self.on_change.notify_all();
         self.failure_signal.send_replace(true);
@@ -35,7 +37,7 @@ impl FatalError {
     }
 
     /// Waits up to `timeout` for a fatal error and returns its reason; `None` if there is none.
-    pub fn wait(&self, timeout: Duration) -> Option<String> {
+    pub fn wait(&self, timeout: Duration) -> Option<ServerFailure> {
         let guard = self.lock();
         match self.on_change.wait_timeout_while(guard, timeout, |reason| reason.is_none()) {
             Ok((reason, _)) => reason.clone(),
@@ -58,9 +60,9 @@ mod tests {
             let fatal_error = fatal_error.clone();
             move || fatal_error.wait(Duration::from_secs(60))
         });
-        fatal_error.report("fsync failed".to_owned());
-        fatal_error.report("everything else".to_owned());
-        assert_eq!(waiter.join().ok().flatten().as_deref(), Some("fsync failed"));
+        fatal_error.report(ServerFailure::other("fsync failed"));
+        fatal_error.report(ServerFailure::other("everything else"));
+        assert_eq!(waiter.join().ok().flatten(), Some(ServerFailure::other("fsync failed")));
     }
 
     /// Late and repeated calls complete as well: a server that fails while it starts is stopped after the failure was
@@ -73,7 +75,7 @@ mod tests {
             () = fatal_error.wait_raised() => panic!("nothing has failed"),
             () = tokio::task::yield_now() => {}
         }
-        fatal_error.report("the log cannot be written".to_owned());
+        fatal_error.report(ServerFailure::other("the log cannot be written"));
         fatal_error.wait_raised().await;
         fatal_error.wait_raised().await;
     }

@@ -17,7 +17,7 @@ use lh_machine::MachineConfig;
 use super::data_directory::{DirectoryRole, Identity, log_directory};
 use crate::{
     environment::{self, SystemClock, SystemEntropy},
-    ports::{Clock, Disk, Store},
+    ports::{Clock, Disk, ServerFailure, Store},
     shard::{
         self, ReplicationConfig,
         log::{self, ClusterId, LastWrite, LogConfig, SourceLog, SyncedExtent},
@@ -81,7 +81,7 @@ fn copy_log_as(
     let mut applied_entries = BTreeMap::new();
     for (shard, store) in (0..run_shards).chain([MachineConfig::META_SHARD]).zip(stores) {
         let Some(store) = store else { continue };
-        let entry = shard::load_applied_entry(MachineConfig { shard, run_shards }, store).map_err(io::Error::other)?;
+        let entry = shard::load_applied_entry(MachineConfig { shard, run_shards }, store).map_err(shard_error)?;
         applied_entries.insert(shard, (entry.index, entry.term));
     }
     let original = SourceLog {
@@ -133,8 +133,7 @@ pub fn inspect_stopped(
         let end = vote_transfer::last_entry(&log);
         ends.push((shard, end.term, end.index));
         let config = MachineConfig { shard, run_shards };
-        let replica =
-            shard::stopped_consensus(config, store, log, identity.cluster, &servers).map_err(io::Error::other)?;
+        let replica = shard::stopped_consensus(config, store, log, identity.cluster, &servers).map_err(shard_error)?;
         is_sole_voter &= replica.is_sole_voter();
     }
     Ok((is_sole_voter, ends))
@@ -150,15 +149,20 @@ pub fn salvage(damaged: &[Arc<dyn Store>], new: &[Arc<dyn Store>]) -> io::Result
     let mut lost = BTreeSet::new();
     for ((shard, damaged), new) in (0..run_shards).chain([MachineConfig::META_SHARD]).zip(damaged).zip(new) {
         let config = MachineConfig { shard, run_shards };
-        lost.extend(shard::doctor::salvage(config, damaged, new).map_err(io::Error::other)?);
+        lost.extend(shard::doctor::salvage(config, damaged, new).map_err(shard_error)?);
     }
     Ok(lost)
 }
 
 /// Converts a log error and keeps the kind of an I/O error, so that a full disk does not look like damage.
 pub(super) fn into_io_error(error: shard::log::LogError) -> io::Error {
-    match &error {
-        shard::log::LogError::Io { source, .. } => io::Error::new(source.kind(), error.to_string()),
-        _ => io::Error::new(io::ErrorKind::InvalidData, error.to_string()),
-    }
+    let kind = match &error {
+        shard::log::LogError::Io { source, .. } => source.kind(),
+        _ => io::ErrorKind::InvalidData,
+    };
+    io::Error::new(kind, ServerFailure::new(error.failure_kind(), error.to_string()))
+}
+
+fn shard_error(error: shard::OpenError) -> io::Error {
+    error.into_io_error(io::ErrorKind::Other)
 }

@@ -64,8 +64,8 @@ use crate::{
     frontend::{call_metrics::CallMetrics, caller::audit::AuditQueue, cold_handler::ColdHandler},
     peers::Peers,
     ports::{
-        GroupRequest, MemberChange, MetaSnapshot, ServerCallHandler, ServerMetrics, ShardError, ShardMessage, Store,
-        TaskDefLoad,
+        GroupRequest, MemberChange, MetaSnapshot, ServerCallHandler, ServerFailure, ServerMetrics, ShardError,
+        ShardMessage, Store, TaskDefLoad,
     },
     shard::log::{SegmentPin, SegmentPins, SyncedExtent},
 };
@@ -238,7 +238,7 @@ impl Engine {
         // If the thread has ended already, the signal has no receiver.
         let _ = stop.send(drain);
         if thread.join().is_err() {
-            self.failure.report("the engine's thread panicked".to_owned());
+            self.failure.report(ServerFailure::other("the engine's thread panicked"));
         }
         if let Some(audit) = self.audit_queue() {
             audit.close();
@@ -248,7 +248,7 @@ impl Engine {
     }
 
     /// Waits up to `timeout` for a fatal error and returns its reason.
-    pub fn wait_for_failure(&self, timeout: Duration) -> Option<String> {
+    pub fn wait_for_failure(&self, timeout: Duration) -> Option<ServerFailure> {
         self.failure.wait(timeout)
     }
 

@@ -55,7 +55,7 @@ impl RunningShards {
         let polls: Arc<dyn ClaimSource> = effects.dispatcher.clone();
         let shards = shard::open(environment, stores, &executor, &polls, config).map_err(|error| {
             let kind = if error.is_permanent() { io::ErrorKind::InvalidData } else { io::ErrorKind::Other };
-            io::Error::new(kind, error)
+            error.into_io_error(kind)
         })?;
         shards.segment_pins().retain(log_retained_from);
         for (handle, inbox) in shards.handles().iter().zip(shards.peer_inboxes()) {

@@ -11,6 +11,7 @@
 mod disk_space;
 mod effects;
 mod environment;
+mod failure;
 mod memory;
 mod metrics;
 mod peers;
@@ -26,6 +27,7 @@ pub use environment::{
     BackgroundJob, Clock, Disk, DiskFile, Entropy, Environment, JobHandle, JobSpawner, MovableClock, NextRun, Store,
     TimerPrecision, is_disk_full,
 };
+pub use failure::{FailureHandler, FailureKind, ServerFailure};
 pub use memory::{RunMemoryLimit, RunMemoryShare};
 pub use metrics::{LOG_WRITE_BUCKETS_NS, LogWriteMetrics, ServerMetrics, ShardMetrics, SlotLoad};
 pub use peers::{

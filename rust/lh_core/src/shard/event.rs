@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::fetch::FetchReply;
-use crate::ports::{PeerInbox, ShardMessage};
+use crate::ports::{PeerInbox, ServerFailure, ShardMessage};
 
 /// An event that is produced outside the shard's loop.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ pub enum ShardEvent {
     /// The disk is full, so the flush set was not written. The flush job retries until there is space.
     DiskFull,
     /// The store failed; the shard cannot continue.
-    Failed(String),
+    Failed(ServerFailure),
 }
 
 /// Delivers messages of other servers to a shard, whether or not it has a replica on this server.

@@ -15,7 +15,7 @@ use super::{
     job_sender::{self, JobSender},
     limits,
 };
-use crate::ports::{BackgroundJob, JobSpawner, NextRun, Store};
+use crate::ports::{BackgroundJob, JobSpawner, NextRun, ServerFailure, Store};
 
 /// Stored values by key; `None` if the store has no such key.
 pub type FetchReply = Vec<(Vec<u8>, Option<Vec<u8>>)>;
@@ -110,7 +110,7 @@ impl FetchJob {
     fn reply(&self, results: io::Result<Vec<(u64, FetchReply)>>) -> bool {
         let event = match results {
             Ok(results) => ShardEvent::Fetched(results),
-            Err(error) => ShardEvent::Failed(format!("store: reading failed: {error}")),
+            Err(error) => ShardEvent::Failed(ServerFailure::of_io_error("store: reading failed", &error)),
         };
         self.events.send(event).is_ok()
     }

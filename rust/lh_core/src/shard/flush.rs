@@ -17,7 +17,9 @@ use super::{
     job_sender::{self, JobSender},
     limits,
 };
-use crate::ports::{BackgroundJob, DiskSpace, JobSpawner, NextRun, SharedDiskSpace, Store, is_disk_full};
+use crate::ports::{
+    BackgroundJob, DiskSpace, JobSpawner, NextRun, ServerFailure, SharedDiskSpace, Store, is_disk_full,
+};
 
 struct FlushRequest {
     set: Arc<FlushSet>,
@@ -79,7 +81,7 @@ impl BackgroundJob for FlushJob {
                     }
                     return NextRun::OnWakeOrAfter(Duration::from_millis(limits::FLUSH_RETRY_MS));
                 }
-                Err(error) => ShardEvent::Failed(format!("store: writing failed: {error}")),
+                Err(error) => ShardEvent::Failed(ServerFailure::of_io_error("store: writing failed", &error)),
                 Ok(()) => ShardEvent::Flushed,
             };
             if self.events.send(event).is_err() {

@@ -72,8 +72,8 @@ use self::{
     shard_host::ShardHost,
 };
 use crate::ports::{
-    ClaimSource, ClusterMachineVersion, DiskSpace, EffectExecutor, Environment, PeerInbox, PeerNetwork, ServerMetrics,
-    ShardError, ShardHandle, ShardMessage, ShardMetrics, SharedDiskSpace, Store,
+    ClaimSource, ClusterMachineVersion, DiskSpace, EffectExecutor, Environment, FailureHandler, PeerInbox, PeerNetwork,
+    ServerFailure, ServerMetrics, ShardError, ShardHandle, ShardMessage, ShardMetrics, SharedDiskSpace, Store,
 };
 
 /// Settings of all shards of a server.
@@ -99,7 +99,7 @@ pub struct ShardsConfig {
     pub replication: ReplicationConfig,
     /// Called with a sentence when the server cannot continue (log or store failed, a bug in the machine). Nothing is
     /// acknowledged after it; the process should end.
-    pub failure: Arc<dyn Fn(String) + Send + Sync>,
+    pub failure: FailureHandler,
     /// Metrics that the shards update.
     pub metrics: Arc<ServerMetrics>,
 }
@@ -157,7 +157,7 @@ pub struct Shards<C = Raft> {
     added_hosts: mpsc::UnboundedReceiver<ShardHost<C>>,
     log: LogHandle,
     disk_space: SharedDiskSpace,
-    failure: Arc<dyn Fn(String) + Send + Sync>,
+    failure: FailureHandler,
 }
 
 /// Opens log and stores. `stores` has those of the run shards by number, then that of the metadata group; `None` = other
@@ -311,7 +311,7 @@ impl<C: Consensus + Send + 'static> Shards<C> {
                 Some(host) = added_hosts.recv() => spawn(&mut tasks, host),
                 ended = tasks.join_next() => match ended {
                     Some(Ok(())) => {}
-                    Some(Err(error)) => failure(format!("a shard has panicked: {error}")),
+                    Some(Err(error)) => failure(ServerFailure::other(format!("a shard has panicked: {error}"))),
                     None => break,
                 },
             }
@@ -320,7 +320,7 @@ impl<C: Consensus + Send + 'static> Shards<C> {
         // disk it may wait for ever, so it is not joined then.
         let log = log.close();
         if disk_space.get() < DiskSpace::Full && !log.join() {
-            failure("the log has panicked".to_owned());
+            failure(ServerFailure::other("the log has panicked"));
         }
     }
 }

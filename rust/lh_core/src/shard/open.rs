@@ -15,7 +15,7 @@ use super::{
     log::{ClusterId, LogError, RecoveredShard},
     replica_core::applied_entry,
 };
-use crate::ports::{Store, shard_name};
+use crate::ports::{FailureKind, ServerFailure, Store, shard_name};
 use crate::shard::replication::{
     compatibility::{UnsupportedVersion, check_entries, check_version},
     consensus::{ConsensusError, EntryId},
@@ -130,6 +130,23 @@ impl OpenError {
     /// Returns whether retrying is useless until an operator changes something.
     pub fn is_permanent(&self) -> bool {
         !matches!(self, Self::Log(LogError::Io { .. }) | Self::Store { .. } | Self::Thread(_))
+    }
+
+    /// Returns what can be done about it.
+    pub fn failure_kind(&self) -> FailureKind {
+        match self {
+            Self::Log(error) => error.failure_kind(),
+            Self::Store { source, .. } => FailureKind::of(source),
+            Self::Damaged { .. } | Self::StoreAhead { .. } | Self::StoreBehind { .. } | Self::TermMismatch { .. } => {
+                FailureKind::Damage
+            }
+            _ => FailureKind::Other,
+        }
+    }
+
+    /// Converts it to an I/O error that keeps its [`FailureKind`].
+    pub fn into_io_error(self, kind: io::ErrorKind) -> io::Error {
+        io::Error::new(kind, ServerFailure::new(self.failure_kind(), self.to_string()))
     }
 }
 

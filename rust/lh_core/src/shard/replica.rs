@@ -33,7 +33,7 @@ use super::{
     replica_opener::FormerReplica,
 };
 use crate::shard::replication::{
-    consensus::{CommittedEntry, Consensus, EntryId, EntryPayload},
+    consensus::{CommittedEntry, Consensus, ConsensusError, EntryId, EntryPayload},
     disk_watch::DiskWatch,
     membership,
     raft::HEARTBEAT_TICKS,
@@ -330,7 +330,7 @@ impl<C: Consensus> Replica<C> {
             ShardEvent::Persisted(ready) => self.core.on_persist_ready(ready),
             ShardEvent::RaftMessage(message) => match self.core.parts.consensus.step(&message) {
                 Ok(()) => {}
-                Err(error) if error.is_fatal() => self.core.fail(&error.0),
+                Err(ConsensusError::Fatal(failure)) => self.core.fail_as(failure.kind, &failure.message),
                 Err(error) => {
                     let shard = shard_name(self.core.parts.shard);
                     warn(format_args!("shard {shard}: refused a message from another server: {error}"));
@@ -346,7 +346,7 @@ impl<C: Consensus> Replica<C> {
             ShardEvent::Fetched(results) => self.fetched.extend(results),
             ShardEvent::Flushed => self.core.flushes.on_flushed(),
             ShardEvent::DiskFull => self.core.flushes.fail_waiters(),
-            ShardEvent::Failed(message) => self.core.fail(&message),
+            ShardEvent::Failed(failure) => self.core.fail_as(failure.kind, &failure.message),
         }
     }
 

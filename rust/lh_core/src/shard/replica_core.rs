@@ -30,8 +30,9 @@ use super::{
     log::{HardState, LogHandle},
 };
 use crate::ports::{
-    ClaimSource, Clock, ClusterMachineVersion, EffectExecutor, Entropy, NewRunGate, PeerNetwork, RunMemoryShare,
-    ShardMessage, ShardMetrics, SharedDiskSpace, SharedLeader, TimerPrecision, shard_name,
+    ClaimSource, Clock, ClusterMachineVersion, EffectExecutor, Entropy, FailureHandler, FailureKind, NewRunGate,
+    PeerNetwork, RunMemoryShare, ServerFailure, ShardMessage, ShardMetrics, SharedDiskSpace, SharedLeader,
+    TimerPrecision, shard_name,
 };
 use crate::shard::{
     batching::chunks::ChunkAssembler,
@@ -82,7 +83,7 @@ pub struct ReplicaParts<C> {
     /// See [`super::ReplicationConfig::machine_version`].
     pub machine_version: ClusterMachineVersion,
     /// Called with a sentence when the shard cannot continue.
-    pub failure: Arc<dyn Fn(String) + Send + Sync>,
+    pub failure: FailureHandler,
     /// Messages to this shard.
     pub inbox: UnboundedReceiver<ShardMessage>,
     /// Tells the frontend whether new runs would be refused.
@@ -162,8 +163,16 @@ impl<C> ReplicaCore<C> {
 
     /// Fails the shard: a bug, or a disk that cannot be trusted. Nothing is acknowledged after it.
     pub(super) fn fail(&mut self, message: &str) {
+        self.fail_as(FailureKind::Other, message);
+    }
+
+    /// Does the same for a failure that needs special treatment.
+    pub(super) fn fail_as(&mut self, kind: FailureKind, message: &str) {
         if !std::mem::replace(&mut self.has_failed, true) {
-            (self.parts.failure)(format!("shard {}: {message}", shard_name(self.parts.shard)));
+            (self.parts.failure)(ServerFailure::new(
+                kind,
+                format!("shard {}: {message}", shard_name(self.parts.shard)),
+            ));
         }
     }
 
@@ -214,8 +223,7 @@ impl<C> ReplicaCore<C> {
         let text = text.or_else(|| panic.downcast_ref::<String>().cloned());
         let kind = command.kind.as_ref().map_or("an empty command", |kind| properties(kind).name);
         let (entry, text) = (self.parts.state.applied().index + 1, text.as_deref().unwrap_or("no message"));
-        // `server/storage/panics.py` recognises these words.
-        self.fail(&format!("the machine panicked at log entry {entry} ({kind}): {text}"));
+        self.fail_as(FailureKind::MachinePanic, &format!("the machine panicked at log entry {entry} ({kind}): {text}"));
         None
     }
 }

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     environment::warn,
-    ports::{ShardError, ShardHandle, ShardMessage, shard_name},
+    ports::{ServerFailure, ShardError, ShardHandle, ShardMessage, shard_name},
 };
 
 /// One shard of a server.
@@ -154,7 +154,7 @@ async fn open<C: Consensus>(
             // The channels are lost with the replica, so the shard cannot continue.
             let message = format!("shard {}: {error}", shard_name(handle.shard));
             warn(format_args!("{message}"));
-            (opener.config.failure)(message);
+            (opener.config.failure)(ServerFailure::new(error.failure_kind(), message));
             std::future::pending().await
         }
     }

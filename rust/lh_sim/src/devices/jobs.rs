@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use lh_core::ports::{BackgroundJob, JobHandle, JobSpawner, NextRun};
+use lh_core::ports::{BackgroundJob, FailureHandler, JobHandle, JobSpawner, NextRun, ServerFailure};
 
 use super::process_faults::ProcessFaults;
 use crate::random::{Random, SharedRandom};
@@ -36,7 +36,7 @@ pub struct SimulatedSpawner {
     faults: Arc<ProcessFaults>,
     delays: JobDelays,
     random: Arc<SharedRandom>,
-    failure: Arc<dyn Fn(String) + Send + Sync>,
+    failure: FailureHandler,
     /// Called when a caller blocks on a job that could not do its work. Without free disk space the caller would never
     /// return.
     free_disk_space: Arc<dyn Fn() + Send + Sync>,
@@ -49,7 +49,7 @@ impl SimulatedSpawner {
         faults: Arc<ProcessFaults>,
         delays: JobDelays,
         random: Random,
-        failure: Arc<dyn Fn(String) + Send + Sync>,
+        failure: FailureHandler,
         free_disk_space: Arc<dyn Fn() + Send + Sync>,
     ) -> Self {
         Self { faults, delays, random: Arc::new(SharedRandom::new(random)), failure, free_disk_space }
@@ -88,7 +88,7 @@ struct SimulatedJob {
     usual_ms: u64,
     delays: JobDelays,
     random: Arc<SharedRandom>,
-    failure: Arc<dyn Fn(String) + Send + Sync>,
+    failure: FailureHandler,
     free_disk_space: Arc<dyn Fn() + Send + Sync>,
 }
 
@@ -140,7 +140,7 @@ impl SimulatedJob {
             Err(panic) => {
                 *slot = None;
                 let text = panic.downcast_ref::<String>().cloned().unwrap_or_default();
-                (self.failure)(format!("{} has panicked: {text}", self.name));
+                (self.failure)(ServerFailure::other(format!("{} has panicked: {text}", self.name)));
             }
         }
     }

@@ -14,7 +14,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 from littlehorse.connection.admin.admin_pb2 import ClusterStatusRequest
 from littlehorse.server.cluster.membership.discovery import Answer, Member, ask
-from littlehorse.server.errors import RpcError
+from littlehorse.server.errors import EngineStopped, RpcError
 from littlehorse.server.internal.cluster_pb2 import ServerEntry
 
 logger = logging.getLogger(__name__)
@@ -72,7 +72,7 @@ class PeerFinder:
         while not self._stopping.wait(FIND_SECONDS):
             try:
                 self.find(time.monotonic())
-            except RuntimeError:  # the engine is stopping
+            except EngineStopped:
                 return
             except RpcError as error:  # a busy shard; the next round tries again
                 logger.debug("cannot look for silent servers: %s", error)

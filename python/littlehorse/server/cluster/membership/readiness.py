@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from littlehorse.server.cluster.membership.group_plan import METADATA_VOTERS, VOTERS_MIN, PlannedReplicas
 from littlehorse.server.cluster.membership.groups import GroupStatus
 from littlehorse.server.engine_port import METADATA_SHARD
-from littlehorse.server.errors import RpcError
+from littlehorse.server.errors import EngineStopped, RpcError
 
 logger = logging.getLogger(__name__)
 
@@ -58,7 +58,7 @@ class Readiness:
         while not self._stopping.wait(CHECK_SECONDS if self.obstacle else READY_CHECK_SECONDS):
             try:
                 self.check()
-            except RuntimeError:  # the engine is stopping
+            except EngineStopped:
                 return
             except RpcError as error:
                 # A busy shard. If servers under full load became unready, the others would get their load, too.

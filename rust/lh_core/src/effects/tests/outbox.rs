@@ -32,7 +32,7 @@ impl Bench {
         let failures = Arc::new(Mutex::new(Vec::new()));
         let sink = failures.clone();
         let outbox = {
-            let on_undeliverable = Arc::new(move |reason| sink.lock().unwrap().push(reason));
+            let on_undeliverable = Arc::new(move |failure: ServerFailure| sink.lock().unwrap().push(failure.message));
             Arc::new(Outbox::new(shards.clone(), on_undeliverable, ClusterMachineVersion::default()))
         };
         let handles = Some(ShardHandles { run: vec![zero, one].into(), meta: meta_handle });

@@ -27,13 +27,15 @@ use super::{
     log::{ClusterId, LastWrite, LogError, LogInspection, RecoveredShards, all_entries, inspect},
     open::{self, OpenError},
 };
-use crate::ports::{Disk, Store};
+use crate::ports::{Disk, FailureKind, Store};
 
 /// Result of one check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     /// Whether the part has no problem.
     pub is_sound: bool,
+    /// Whether the problem is [`FailureKind::Damage`].
+    pub is_damage: bool,
     /// Examined part, e.g. "shard 0".
     pub part: String,
     /// Description of the result.
@@ -42,11 +44,15 @@ pub struct Finding {
 
 impl Finding {
     fn sound(part: &str, text: impl Into<String>) -> Self {
-        Self { is_sound: true, part: part.to_owned(), text: text.into() }
+        Self { is_sound: true, is_damage: false, part: part.to_owned(), text: text.into() }
     }
 
     fn problem(part: &str, text: impl Into<String>) -> Self {
-        Self { is_sound: false, part: part.to_owned(), text: text.into() }
+        Self::failure(part, FailureKind::Other, text)
+    }
+
+    fn failure(part: &str, kind: FailureKind, text: impl Into<String>) -> Self {
+        Self { is_sound: false, is_damage: kind == FailureKind::Damage, part: part.to_owned(), text: text.into() }
     }
 }
 
@@ -87,14 +93,14 @@ pub fn examine(input: &ExaminationInput) -> Vec<Finding> {
             Some(inspection.shards)
         }
         Err(error) => {
-            findings.push(Finding::problem("log", log_error(&error)));
+            findings.push(Finding::failure("log", error.failure_kind(), log_error(&error)));
             None
         }
     };
     let full_log = match input.full_log.as_ref().map(|disk| all_entries(disk, &input.cluster)).transpose() {
         Ok(full_log) => full_log,
         Err(error) => {
-            findings.push(Finding::problem("whole log", log_error(&error)));
+            findings.push(Finding::failure("whole log", error.failure_kind(), log_error(&error)));
             None
         }
     };
@@ -165,7 +171,7 @@ fn examine_shard(
     let mut state = match open::load(config, store) {
         Ok(state) => state,
         Err(error) => {
-            findings.push(Finding::problem(&part, error.to_string()));
+            findings.push(Finding::failure(&part, error.failure_kind(), error.to_string()));
             return None;
         }
     };
@@ -181,7 +187,7 @@ fn examine_shard(
     findings.extend(report.findings(&part, &position));
     let before = findings.len();
     if let Err(error) = open::check(shard, super::replica_core::applied_entry(&state), &log) {
-        findings.push(Finding::problem(&part, error.to_string()));
+        findings.push(Finding::failure(&part, error.failure_kind(), error.to_string()));
         return None;
     }
     findings.extend(entries::check(&part, &log));

@@ -8,7 +8,7 @@ use std::{
 
 use super::{Log, LogRecord, SegmentPins};
 use crate::{
-    ports::{BackgroundJob, DiskSpace, JobHandle, JobSpawner, NextRun, ServerMetrics},
+    ports::{BackgroundJob, DiskSpace, FailureHandler, JobHandle, JobSpawner, NextRun, ServerFailure, ServerMetrics},
     shard::job_sender::{self, JobSender},
 };
 
@@ -83,7 +83,7 @@ pub fn spawn(
     jobs: &dyn JobSpawner,
     log: Log,
     metrics: Arc<ServerMetrics>,
-    failure: Arc<dyn Fn(String) + Send + Sync>,
+    failure: FailureHandler,
 ) -> io::Result<LogHandle> {
     let lagging = Arc::new(Mutex::new(LaggingShards::from_log(&log)));
     let (shared_lagging, segment_pins) = (lagging.clone(), log.segment_pins());
@@ -103,7 +103,7 @@ struct LogWriteJob {
     requests: mpsc::Receiver<AppendRequest>,
     lagging: Arc<Mutex<LaggingShards>>,
     metrics: Arc<ServerMetrics>,
-    failure: Arc<dyn Fn(String) + Send + Sync>,
+    failure: FailureHandler,
 }
 
 impl BackgroundJob for LogWriteJob {
@@ -127,7 +127,8 @@ impl BackgroundJob for LogWriteJob {
             result = result.and_then(|()| self.log.expire(expiry_callers));
         }
         if let Err(error) = result {
-            (self.failure)(format!("{error}. The server acknowledges nothing any more"));
+            let message = format!("{error}. The server acknowledges nothing any more");
+            (self.failure)(ServerFailure::new(error.failure_kind(), message));
             return NextRun::Never;
         }
         self.metrics.log_writes.finish();

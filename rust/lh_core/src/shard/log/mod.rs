@@ -31,7 +31,7 @@ pub use segment_pins::{SegmentPin, SegmentPins, SyncedExtent};
 pub use writer::Log;
 
 use super::limits;
-use crate::ports::Disk;
+use crate::ports::{Disk, FailureKind};
 
 /// Identity of a cluster, in the header of every segment: a log of another cluster is refused.
 pub type ClusterId = [u8; 16];
@@ -262,6 +262,15 @@ pub enum LogError {
 }
 
 impl LogError {
+    /// Returns what can be done about it.
+    pub fn failure_kind(&self) -> FailureKind {
+        match self {
+            Self::Io { source, .. } => FailureKind::of(source),
+            Self::Damaged { .. } | Self::Missing { .. } => FailureKind::Damage,
+            Self::Shortened | Self::WrongCluster { .. } => FailureKind::Other,
+        }
+    }
+
     fn io(file: &str) -> impl FnOnce(io::Error) -> Self + '_ {
         move |source| Self::Io { file: file.to_owned(), source }
     }

@@ -12,7 +12,10 @@ use std::{
 
 use super::{format, segment_pins::ExpiryCaller};
 use crate::{
-    ports::{BackgroundJob, Disk, DiskFile, DiskSpace, JobSpawner, NextRun, SharedDiskSpace, is_disk_full},
+    ports::{
+        BackgroundJob, Disk, DiskFile, DiskSpace, FailureHandler, JobSpawner, NextRun, ServerFailure, SharedDiskSpace,
+        is_disk_full,
+    },
     shard::{
         job_sender::{self, JobSender},
         limits,
@@ -140,7 +143,7 @@ impl PreparedSegments {
         pool: SegmentPool,
         next: u64,
         disk_space: SharedDiskSpace,
-        failure: Arc<dyn Fn(String) + Send + Sync>,
+        failure: FailureHandler,
     ) -> io::Result<Self> {
         let (outbox, prepared_segments) = mpsc::channel();
         let requests = JobSender::start(jobs, "log-prepare", |inbox| SegmentPrepareJob {
@@ -195,7 +198,7 @@ impl SegmentSource for PreparedSegments {
 struct SegmentPrepareJob {
     pool: SegmentPool,
     disk_space: SharedDiskSpace,
-    failure: Arc<dyn Fn(String) + Send + Sync>,
+    failure: FailureHandler,
     has_failed: bool,
     requested_segment: Option<u64>,
     inbox: mpsc::Receiver<SegmentRequest>,
@@ -253,7 +256,7 @@ impl SegmentPrepareJob {
 
     fn fail(&mut self, error: &io::Error) {
         if !std::mem::replace(&mut self.has_failed, true) {
-            (self.failure)(format!("log directory: {error}"));
+            (self.failure)(ServerFailure::of_io_error("log directory", error));
         }
     }
 }

@@ -9,7 +9,7 @@ use std::{
 use super::{format::RECORD_HEADER, segment_pool::SegmentPool, *};
 use crate::{
     environment::{SystemClock, ThreadSpawner},
-    ports::{Disk, DiskSpace, ServerMetrics, SharedDiskSpace},
+    ports::{Disk, DiskSpace, FailureHandler, ServerFailure, ServerMetrics, SharedDiskSpace},
     shard::testing::MemoryDisk,
 };
 
@@ -377,13 +377,16 @@ fn an_entry_replaces_those_from_its_index_on() {
 
 struct FailureRecorder {
     failures: Arc<Mutex<Vec<String>>>,
-    hook: Arc<dyn Fn(String) + Send + Sync>,
+    hook: FailureHandler,
 }
 
 fn failure_recorder() -> FailureRecorder {
     let failures = Arc::new(Mutex::new(Vec::new()));
     let seen = failures.clone();
-    FailureRecorder { failures, hook: Arc::new(move |message| seen.lock().unwrap().push(message)) }
+    FailureRecorder {
+        failures,
+        hook: Arc::new(move |failure: ServerFailure| seen.lock().unwrap().push(failure.message)),
+    }
 }
 
 /// Fault 8 (fsyncgate), I1, I2: after a failed sync nothing is ever acknowledged, and the sync is not retried.

@@ -15,7 +15,7 @@ use super::{
     segment_pins::{ExpiryCaller, PinState},
     segment_pool::{self, PreparedSegments, SegmentPool, SegmentSource},
 };
-use crate::ports::{Disk, DiskFile, JobSpawner, SharedDiskSpace};
+use crate::ports::{Disk, DiskFile, FailureHandler, JobSpawner, SharedDiskSpace};
 
 /// An open log.
 pub struct Log {
@@ -62,7 +62,7 @@ impl Log {
         jobs: &dyn JobSpawner,
         config: LogConfig,
         disk_space: &SharedDiskSpace,
-        failure: &Arc<dyn Fn(String) + Send + Sync>,
+        failure: &FailureHandler,
     ) -> Result<(Self, RecoveredShards), LogError> {
         segment_pool::check_disk_space(disk_space, disk.as_ref()).map_err(LogError::io("directory"))?;
         Self::open_with(&disk, config, |pool, next| {

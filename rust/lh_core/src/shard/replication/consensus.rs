@@ -6,8 +6,8 @@
 //!   on_persist_ready, advance_apply_to
 //! ```
 
-use crate::ports::GroupStatus;
 pub use crate::ports::MemberChange;
+use crate::ports::{GroupStatus, ServerFailure};
 use crate::shard::log::{HardState, LogEntry};
 
 /// Index and term of an entry.
@@ -19,22 +19,15 @@ pub struct EntryId {
     pub term: u64,
 }
 
-/// Reason why a request was not executed. It had no effect, and may be retried, possibly at another server.
+/// Reason why a request was not executed. It had no effect.
 #[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct ConsensusError(pub String);
-
-/// End of the error of a peer that has lost entries. `server/storage/damage.py` recognises it, too.
-pub const OLDER_COPY: &str = "its data directory is an older copy or has lost files";
-
-/// End of the error of a peer whose group has lost committed entries. `server/storage/damage.py` recognises it, too.
-pub const LOST_WRITES: &str = "the cluster has lost acknowledged writes";
-
-impl ConsensusError {
-    /// Returns whether this peer or its group has lost confirmed entries, so that it must never vote again.
-    pub fn is_fatal(&self) -> bool {
-        self.0.ends_with(OLDER_COPY) || self.0.ends_with(LOST_WRITES)
-    }
+pub enum ConsensusError {
+    /// The request may be retried, possibly at another server.
+    #[error("{0}")]
+    Refused(String),
+    /// This peer or its group has lost confirmed entries, so that it must never vote again.
+    #[error(transparent)]
+    Fatal(ServerFailure),
 }
 
 /// Result of a read-index request.

@@ -13,10 +13,11 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
     compatibility::stamp_of,
-    consensus::{ConsensusError, EntryId, LOST_WRITES},
+    consensus::{ConsensusError, EntryId},
     peer_id::server_of,
     raft_storage::RaftStorage,
 };
+use crate::ports::{FailureKind, ServerFailure};
 
 /// Low bits of a term, which elections count up. `lh cluster recover-shards` raises the others (decision 049).
 const ELECTION_BITS: u32 = 21;
@@ -57,11 +58,12 @@ pub fn lost_writes(log: &RaftLog<RaftStorage>, leader: u64) -> ConsensusError {
     let latest = (log.first_index()..=log.committed).rev().find_map(stamp);
     let time = latest.map(|stamp| prost_types::Timestamp { seconds: stamp.now_ms / 1000, nanos: 0 });
     let until = time.map(|time| format!(" (the latest is from {time})")).unwrap_or_default();
-    ConsensusError(format!(
+    let text = format!(
         "this server has writes{until} that the leader, server {}, lacks. A server was probably started from an older \
-         copy of its disk, and {LOST_WRITES}",
+         copy of its disk, and the cluster has lost acknowledged writes",
         server_of(leader)
-    ))
+    );
+    ConsensusError::Fatal(ServerFailure::new(FailureKind::LostWrites, text))
 }
 
 /// Returns the first conflict between a message and `log`.

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use lh_machine::key;
 
-use crate::ports::{GroupRequest, ShardError};
+use crate::ports::{FailureKind, GroupRequest, ShardError};
 use crate::shard::{
     limits,
     replica_core::ReplicaCore,
@@ -18,7 +18,7 @@ pub fn handle_request<C: Consensus>(core: &mut ReplicaCore<C>, request: GroupReq
         GroupRequest::Status { reply } => drop(reply.send(Ok(consensus.status()))),
         GroupRequest::Metadata { reply } => drop(reply.send(Ok(core.parts.state.meta().clone()))),
         GroupRequest::ChangeMembers { changes, reply } => {
-            let to_shard_error = |ConsensusError(reason)| ShardError::Unavailable(reason);
+            let to_shard_error = |error: ConsensusError| ShardError::Unavailable(error.to_string());
             drop(reply.send(consensus.change_members(&changes).map(drop).map_err(to_shard_error)));
         }
         GroupRequest::Transfer { to, reply } => {
@@ -57,7 +57,7 @@ pub fn on_membership_changed<C>(core: &mut ReplicaCore<C>, members: Vec<u8>) {
     loop {
         match core.parts.fetcher.scan(&start, &end, limits::SCAN_ENTRIES) {
             Ok(page) => stored.extend(page.into_iter().map(|(key, _)| key)),
-            Err(error) => return core.fail(&format!("store: reading failed: {error}")),
+            Err(error) => return core.fail_as(FailureKind::of(&error), &format!("store: reading failed: {error}")),
         }
         match stored.last() {
             // The smallest key after the last one.

@@ -15,13 +15,13 @@ use raft_prost::Message as _;
 use slog::{Discard, Logger, o};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::ports::{GroupStatus, PeerProgress};
+use crate::ports::{FailureKind, GroupStatus, PeerProgress, ServerFailure};
 use crate::shard::{
     limits,
     log::{ClusterId, HardState, LogEntry},
     replication::{
         consensus::{
-            CommittedEntry, Consensus, ConsensusError, EntryId, EntryPayload, MemberChange, OLDER_COPY, RaftMessage,
+            CommittedEntry, Consensus, ConsensusError, EntryId, EntryPayload, MemberChange, RaftMessage,
             ReadIndexOutcome, Ready,
         },
         divergence::{Conflict, confirms_unknown_entries, find_conflict, lost_writes, with_fingerprint},
@@ -98,7 +98,7 @@ impl Raft {
             }
             None => ConfState { voters: settings.initial_voters, ..ConfState::default() },
             Some(bytes) => {
-                ConfState::decode(bytes).map_err(|error| ConsensusError(format!("stored members: {error}")))?
+                ConfState::decode(bytes).map_err(|error| ConsensusError::Refused(format!("stored members: {error}")))?
             }
         };
         let peer = peer_on(&members, settings.server).unwrap_or(settings.server);
@@ -236,8 +236,8 @@ impl Raft {
         let id = EntryId { index: entry.index, term: entry.term };
         let payload = match EntryType::from_i32(entry.entry_type) {
             Some(EntryType::EntryConfChangeV2) => {
-                let change =
-                    ConfChangeV2::decode(entry.data.as_slice()).map_err(|error| ConsensusError(error.to_string()))?;
+                let change = ConfChangeV2::decode(entry.data.as_slice())
+                    .map_err(|error| ConsensusError::Refused(error.to_string()))?;
                 let members = self.node.apply_conf_change(&change).map_err(consensus_error)?;
                 // This peer may have become the leader while its own removal was being committed. The library would let
                 // it continue, and panic at the next reply of a member.
@@ -264,14 +264,14 @@ impl Consensus for Raft {
     fn propose(&mut self, payload: Vec<u8>) -> Result<EntryId, ConsensusError> {
         // A follower would forward the proposal to the leader, and the returned id would be that of another entry.
         if !self.is_leader() {
-            return Err(ConsensusError("this server does not lead the shard".to_owned()));
+            return Err(ConsensusError::Refused("this server does not lead the shard".to_owned()));
         }
         self.node.propose(Vec::new(), payload).map_err(consensus_error)?;
         Ok(self.last())
     }
 
     fn step(&mut self, message: &[u8]) -> Result<(), ConsensusError> {
-        let message = Message::decode(message).map_err(|error| ConsensusError(error.to_string()))?;
+        let message = Message::decode(message).map_err(|error| ConsensusError::Refused(error.to_string()))?;
         let log = &self.node.raft.raft_log;
         match find_conflict(log, &message) {
             Some(Conflict { is_committed: true }) => return Err(lost_writes(log, message.from)),
@@ -299,10 +299,12 @@ impl Consensus for Raft {
         let last = self.node.raft.raft_log.last_index();
         let is_heartbeat = message.msg_type == MessageType::MsgHeartbeat as i32 && message.term >= self.term();
         if is_heartbeat && message.commit > last {
-            return Err(ConsensusError(format!(
-                "the log ends at entry {last}, but this server has confirmed entry {} to the others: {OLDER_COPY}",
+            let text = format!(
+                "the log ends at entry {last}, but this server has confirmed entry {} to the others: its data \
+                 directory is an older copy or has lost files",
                 message.commit
-            )));
+            );
+            return Err(ConsensusError::Fatal(ServerFailure::new(FailureKind::OlderCopy, text)));
         }
         let (is_read, queued) = (message.msg_type == MessageType::MsgReadIndex as i32, self.node.raft.msgs.len());
         let result = self.node.step(message);
@@ -385,10 +387,10 @@ impl Consensus for Raft {
     fn change_members(&mut self, changes: &[MemberChange]) -> Result<EntryId, ConsensusError> {
         // The library would replace the change by an empty entry, which marks a new leader.
         if self.status().is_changing {
-            return Err(ConsensusError("another change of the shard's members is in progress".to_owned()));
+            return Err(ConsensusError::Refused("another change of the shard's members is in progress".to_owned()));
         }
         if !self.is_leader() {
-            return Err(ConsensusError("this server does not lead the shard".to_owned()));
+            return Err(ConsensusError::Refused("this server does not lead the shard".to_owned()));
         }
         let changes = changes.iter().map(|change| self.to_conf_change(change)).collect();
         let change = ConfChangeV2 { changes, ..ConfChangeV2::default() };
@@ -517,7 +519,7 @@ impl Consensus for Raft {
 }
 
 fn consensus_error(error: raft::Error) -> ConsensusError {
-    ConsensusError(error.to_string())
+    ConsensusError::Refused(error.to_string())
 }
 
 fn to_raft_entry(entry: LogEntry) -> Entry {

@@ -23,7 +23,7 @@ use crate::{
     environment::ThreadSpawner,
     ports::{
         ClaimSource, Clock, EffectExecutor, Entropy, Environment, ForwardedPoll, MetaSnapshot, PeerNetwork, PollDemand,
-        ServerMetrics, ShardError, ShardHandle, ShardMessage, Store, TaskBacklog, TimerPrecision,
+        ServerFailure, ServerMetrics, ShardError, ShardHandle, ShardMessage, Store, TaskBacklog, TimerPrecision,
     },
     shard::{
         OpenError, ReplicationConfig, ShardsConfig,
@@ -372,8 +372,8 @@ impl Setup {
             flush_after: crate::shard::limits::FLUSH_AFTER,
             chunk_bytes: CHUNK_BYTES,
             segment_bytes: self.log.segment_bytes,
-            failure: Arc::new(move |message| {
-                failures.lock().unwrap().push(message);
+            failure: Arc::new(move |failure: ServerFailure| {
+                failures.lock().unwrap().push(failure.message);
                 changed.changed.notify_waiters();
             }),
         };
