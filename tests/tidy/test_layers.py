@@ -37,6 +37,25 @@ LAYERS: dict[str, Sequence[str]] = {
         "logs exceptions compat cgroups startup",
         "model",
     ),
+    "durable.": (
+        "deploying",
+        "serving",
+        "migration",
+        "compiler activation",
+        "compat library state",
+        "machine",
+        "definitions primitives",
+        "options direct",
+        "limit values format",
+    ),
+    "durable.compiler.": (
+        "pipeline",
+        "bundling shortcuts masking",
+        "frozen_workflow",
+        "spec",
+        "freezing lowering",
+        "syntax refusal",
+    ),
     "runs.": ("display versions titles", "calls", "story", "fallback"),
     "values.": ("compiled", "readers", "schemas", "passing", "notes", "registry", "converter"),
     "web.": (
@@ -79,6 +98,20 @@ LAYERS: dict[str, Sequence[str]] = {
 }
 # Programs that nothing imports, and that assemble layers above their folder.
 PROGRAMS = ("web.dashboard.__main__",)
+# Packages whose `__init__.py` exports names of their parts.
+FACADES = ("durable.__init__", "durable.compiler.__init__")
+# Imports that may point up, because what users hold has methods that the higher layers implement.
+UPWARD = {
+    "durable.definitions": {
+        "durable.compiler.__init__",
+        "durable.serving.worker",
+        "durable.deploying.deployment",
+        "durable.deploying.job_options",
+    },
+    "durable.primitives": {"durable.library.primitives"},
+    "durable.direct": {"durable.machine.scope"},
+    "durable.limit": {"durable.definitions"},
+}
 
 Imports = Mapping[str, set[str]]
 
@@ -105,6 +138,15 @@ def package_imports() -> Imports:
         for module, source in sources.items()
         if module not in PROGRAMS
     }
+
+
+def ordered_imports() -> Imports:
+    """Returns the imports that must point down."""
+    imports = {module: others - UPWARD.get(module, set()) for module, others in package_imports().items()}
+    for facade in FACADES:
+        folder = facade.removesuffix("__init__")
+        imports[facade] = {other for other in imports[facade] if not other.startswith(folder)}
+    return imports
 
 
 def violations(imports: Imports, layers: Mapping[str, Sequence[str]]) -> Iterator[str]:
@@ -137,11 +179,18 @@ def test_python_imports_point_down() -> None:
     imports = package_imports()
     assert "server.rpc.table" in imports["server.server"]
     assert "connection.admin.__init__" in imports["runs.story.run_data"]
-    assert list(violations(imports, LAYERS)) == []
+    assert list(violations(ordered_imports(), LAYERS)) == []
+    assert all(others <= imports[module] for module, others in UPWARD.items()), "an exception is needless"
 
 
-def test_the_modules_of_the_server_have_no_cycle() -> None:
-    assert cycle({module: others for module, others in package_imports().items() if module.startswith("server.")}) == []
+@pytest.mark.parametrize(
+    "folder", ["server.", *(f"durable.{name}." for name in ("compiler", "format", "activation", "migration"))]
+)
+def test_the_modules_of_a_folder_have_no_cycle(folder: str) -> None:
+    assert cycle({module: others for module, others in ordered_imports().items() if module.startswith(folder)}) == []
+
+
+def test_a_cycle_is_found() -> None:
     assert cycle({"a": {"b"}, "b": {"a"}, "c": {"a"}}) == ["a", "b"]
 
 

@@ -9,6 +9,7 @@ import types
 import typing
 from collections.abc import Iterator, Sequence
 from pathlib import Path
+from typing import get_args
 
 import pytest
 
@@ -16,9 +17,10 @@ from littlehorse.durable import format, library
 from littlehorse.durable.deploying.deployment import Deployment
 from littlehorse.durable.format import host, rows
 from littlehorse.durable.format.bundle import Bundle, Code, Lines
+from littlehorse.durable.format.nodes import WAIT, NodeKind
 from littlehorse.durable.format.notes import Notes
 from littlehorse.durable.format.trees import tree_of
-from littlehorse.durable.machine import runtime
+from littlehorse.durable.machine import operations, runtime
 from littlehorse.durable.machine.scope import Host
 from littlehorse.durable.state.table import Table
 from littlehorse.model import VariableValue
@@ -177,3 +179,9 @@ def test_the_page_shows_what_its_workflow_becomes(tmp_path: Path) -> None:
     _, stored_rows = json.loads(run.fleet.changes[0].rows[1:])
     stored = [without_numbers(row) for row in stored_rows.values()]
     assert [row for row in shown_rows.values() if not any(without_numbers(row) <= parts for parts in stored)] == []
+
+
+def test_the_machine_has_the_declared_kinds_of_operations() -> None:
+    """`library/` takes them from `operations.py`, and frozen code has their values."""
+    declared = {kind.upper(): kind for kind in get_args(NodeKind) if kind != WAIT}
+    assert {name: vars(operations).get(name) for name in declared} == declared

@@ -2,7 +2,7 @@
 
 A new kind of wait needs:
 
-1. its name here,
+1. its name here and in `machine/operations.py`,
 2. a function in `primitives.py` for direct calls, and one with the same name in `library/` that awaits a `Call`,
 3. a row in `compiler/spec/places.py`, which recognises its calls, and its node in `compiler/spec/graph.py`, and
 4. its arguments and its outcome in `activation/`.

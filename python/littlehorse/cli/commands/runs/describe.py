@@ -151,7 +151,7 @@ def _notes(story: Story, history: WfRunHistory, about_steps: list[str]) -> list[
     notes += [sentence for correction in history.corrections for sentence in describe_tasks(correction)]
     notes += [f"It was rerun as {run_name(id)}" for id in history.reruns]
     for handler in history.failed_handlers[-_HANDLERS_SHOWN:]:
-        advice = advice_for(run_name(data.run.id), handler.is_held)
+        advice = advice_for(run_name(story.id), handler.is_held)
         notes.append(f"The handler of the event {handler.event} has failed with {one_line(handler.message)}. {advice}")
     if history.HasField("scheduled"):
         notes.append(origin_text(history.scheduled))
