@@ -49,6 +49,12 @@ class <<Sale||Purchase>>:
         "[*held[:2], held[2].model_dump(exclude_unset=True), held[3].start, held[4].name, sale]",
         "[Line(amount=1, log=[]), Fee(amount=2), {'amount': 3}, 'a', 'FAST', Purchase(cents=4)]",
     ),
+    "generic-model": (
+        "T = typing.TypeVar('T')\nclass Page(BaseModel, typing.Generic[T]):\n    item: T\n    <<||size: int = 1>>",
+        "held = Page[int](item=3)",
+        "[held.item, held.size, type(held).__name__]",
+        "[3, 1, 'Page[int]']",
+    ),
     "other-literals": ("", "held = <<3||5>>\n<<||most = 3>>\nleast = <<5||7>>", "held", "3"),
     "exception-alias": (
         "class <<Declined||Refused>>(Exception): pass\n<<||Declined = Refused>>\n" + FAILING.format("Refused"),

@@ -60,7 +60,7 @@ UNDISTURBED_SECONDS_MAX = 10
 """Time in which no heartbeat, task or request times out. A slower execution may have suffered from a busy machine."""
 TRIES = 3
 
-_LOAD_CHECK = "littlehorse.durable.deploying.deployment._Registration.check"
+_LOAD_CHECK = "littlehorse.durable.deploying.registration.Registration.check"
 """Loads the stored code a second time, which has nothing to do with repairs. `--server` does it."""
 
 Call = tuple[str, int]

@@ -1,1 +1,14 @@
-"""Registers workflows and tasks with everything that they use, and checks what that does to open runs."""
+"""Registers workflows and tasks with everything that they use, and checks what that does to open runs.
+
+| File | Contents |
+|---|---|
+| `deployment.py` | collects the workflows and tasks of a program, and registers them in their order: begin there |
+| `registration.py`, `stored_code.py` | register one workflow with its bundle |
+| `events.py` | registers the events and forms of a workflow |
+| `task_schemas.py` | registers one task with its schemas |
+| `job_workflow.py`, `job_options.py` | the workflow that executes a task as a job |
+| `check/`, `review.py` | find what a deployment would do to open runs |
+"""
+
+CALL_SECONDS = 30
+"""Deadline of each request."""

@@ -11,7 +11,6 @@ import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import astuple, dataclass, replace
 from functools import partial
-from typing import Any
 
 import grpc
 
@@ -85,7 +84,8 @@ class _Branch:
         """Value of the variable OPTIONS that selects the branch; empty for the default options."""
         if self == _DEFAULT_BRANCH:
             return ""
-        words = [f"retries={self.retries}", f"timeout={self.timeout_seconds}s", *(f"{n}=None" for n in self.nulls)]
+        words = [f"retries={self.retries}", f"timeout={self.timeout_seconds}s"]
+        words += [f"{name}=None" for name in self.nulls]
         if self.backoff != DEFAULT_BACKOFF:
             words.append(f"backoff={self.backoff.initial}s*{self.backoff.multiplier}..{self.backoff.maximum}s")
         if self.backoff.jitter:
@@ -107,23 +107,29 @@ def _new_branch(retries: int, timeout_seconds: int | None, backoff: Backoff, nul
 def _branch_for(
     job: Job, variables: Iterable[VariableDef], branches: Sequence[_Branch], own: _Branch, backoff: Backoff
 ) -> _Branch:
-    """Returns the branch that a job needs, which may not be one of `branches` yet. The last two are the task's."""
+    """Returns the branch that a job needs, which may not be one of `branches` yet.
+
+    `own` and `backoff` have the options of the task.
+    """
     null = VariableValue()
-    nulls = tuple(each.name for each in variables if each.default_value != null and job.inputs.get(each.name) == null)
+    with_default = [variable.name for variable in variables if variable.default_value != null]
+    nulls = tuple(name for name in with_default if job.inputs.get(name) == null)
     retries = own.retries if job.retries is None else job.retries
     branch = _new_branch(retries, job.timeout_seconds or own.timeout_seconds, job.backoff or backoff, nulls)
     is_usual = branch.timeout_seconds in (TIMEOUT_SECONDS_DEFAULT, own.timeout_seconds)
     if branch in branches or len(branches) < EXACT_BRANCHES_MAX or is_usual:
         return branch
-    return replace(branch, timeout_seconds=1 << (branch.timeout_seconds - 1).bit_length())
+    power_of_two = 1 << (branch.timeout_seconds - 1).bit_length()
+    return replace(branch, timeout_seconds=power_of_two)
 
 
-def stored_options(options: TaskOptions) -> dict[str, Any]:
+def stored_options(options: TaskOptions) -> dict[str, object]:
     """Returns what a deployment adds to the schemas of a task, for a workflow `task-NAME` that is registered later."""
     own = _new_branch(options.retries, options.timeout_seconds, options.backoff)
     backoff = Backoff.from_message(options.backoff.to_message())  # a job may add retries
-    stored = {"retries": own.retries, "timeout": own.timeout_seconds, "backoff": astuple(backoff)}
-    return {} if (own, backoff) == (_DEFAULT_BRANCH, DEFAULT_BACKOFF) else {"options": stored}
+    if own == _DEFAULT_BRANCH and backoff == DEFAULT_BACKOFF:
+        return {}
+    return {"options": {"retries": own.retries, "timeout": own.timeout_seconds, "backoff": astuple(backoff)}}
 
 
 def _deployed_options(call: Call, task_def: TaskDef) -> TaskOptions | None:
@@ -147,7 +153,7 @@ class JobWorkflow:
         self._variables = {variable.var_def.name: variable.var_def for variable in thread.variable_defs}
         self.branches = _branches_of(thread)
         label = self._variables.get(OPTIONS, VariableDef()).default_value.str
-        self.own = next((each for each in self.branches if each.label == label), _DEFAULT_BRANCH)
+        self.own = next((branch for branch in self.branches if branch.label == label), _DEFAULT_BRANCH)
         """The branch with the options of the task, which runs take by default."""
         self.backoff = self.own.backoff
         """That of the task. A branch without retries lacks it."""
@@ -157,9 +163,8 @@ class JobWorkflow:
     def request(self, job: Job) -> RunWfRequest | None:
         """Returns the request that starts a job, without its id; None if this version lacks its options or inputs."""
         branch = _branch_for(job, self._variables.values(), self.branches, self.own, self.backoff)
-        defaults = {
-            each.name: each.default_value for each in self.task_def.input_vars if each.HasField("default_value")
-        }
+        optional = [variable for variable in self.task_def.input_vars if variable.HasField("default_value")]
+        defaults = {variable.name: variable.default_value for variable in optional}
         # A version from before the TaskDef got an optional input serves the jobs that leave it at its default.
         variables = {
             name: value for name, value in job.inputs.items() if name in self._variables or value != defaults.get(name)
@@ -209,10 +214,13 @@ def _register(
     call: Call, task_def: TaskDef, wanted_job: Job | None, options: TaskOptions, latest: JobWorkflow | None
 ) -> tuple[JobWorkflow, RunWfRequest]:
     """Registers a version with the branches of the latest one, that of the task, and that of the job, if any."""
-    name, job = f"task-{task_def.id.name}", wanted_job or Job({})
+    name = f"task-{task_def.id.name}"
+    job = wanted_job or Job({})
     own = _new_branch(options.retries, options.timeout_seconds, options.backoff)
-    branches = list(dict.fromkeys([_DEFAULT_BRANCH, *([] if latest is None else latest.branches), own]))
-    if (branch := _branch_for(job, task_def.input_vars, branches, own, options.backoff)) not in branches:
+    earlier = [] if latest is None else latest.branches
+    branches = list(dict.fromkeys([_DEFAULT_BRANCH, *earlier, own]))
+    branch = _branch_for(job, task_def.input_vars, branches, own, options.backoff)
+    if branch not in branches:
         branches.append(branch)
     has_expiry = bool(job.expiry_seconds) or (latest is not None and latest.has_expiry)
     wanted = _compile(name, task_def, branches, own, has_expiry)
@@ -222,7 +230,8 @@ def _register(
     if latest is None or latest.branches != branches or _interface(latest.wf_spec) != _interface(wanted):
         try:
             registered = JobWorkflow(task_def, call("PutWfSpec", wanted))
-            registered.backoff, candidates = options.backoff, [registered]
+            registered.backoff = options.backoff
+            candidates = [registered]
         except grpc.RpcError as error:
             if refusal_reason(error).code == "FROZEN_VARIABLE":  # 02/V-6
                 raise TaskDefDiffers(
@@ -233,7 +242,8 @@ def _register(
             if error.code() is not grpc.StatusCode.PERMISSION_DENIED or wanted_job is None:
                 raise
             # A caller that may only start runs needs a version that another one has registered, in any release.
-            candidates.append(_find_latest(call, task_def, f"{name}-{job.retries}-retries") if job.retries else None)
+            if job.retries:
+                candidates.append(_find_latest(call, task_def, f"{name}-{job.retries}-retries"))
             if not any(workflow is not None and workflow.request(job) for workflow in candidates):
                 raise
     for workflow in filter(None, candidates):
@@ -248,12 +258,15 @@ def register_if_missing(call: Call, workflow: str, *, creates: bool = True) -> N
     Does nothing if there is no such task, or the caller may not read it: the start of the workflow reports that.
     Without `creates`, it only replaces an outdated version.
     """
-    if not (task := named_task(workflow)):
+    task = named_task(workflow)
+    if not task:
         return
     with ignoring(NOT_FOUND, PERMISSION_DENIED):
         task_def = call("GetTaskDef", TaskDefId(name=task))
         latest = _find_latest(call, task_def, workflow)
-        if creates if latest is None else task_of_jobs(latest.wf_spec):
+        if latest is None and not creates:
+            return
+        if latest is None or task_of_jobs(latest.wf_spec):  # otherwise a workflow of the user has this name
             register_job_workflow(call, task_def, Job({}))
 
 
@@ -277,7 +290,8 @@ def _interface(spec: WfSpec | PutWfSpecRequest) -> tuple[list[VariableDef], bool
 
 def _branches_of(thread: ThreadSpec) -> list[_Branch]:
     """Returns the branches in the order of their nodes, whose names differ only in the number at their start."""
-    names = sorted((name for name, node in thread.nodes.items() if node.HasField("task")), key=lambda n: (len(n), n))
+    names = [name for name, node in thread.nodes.items() if node.HasField("task")]
+    names.sort(key=lambda name: (len(name), name))
     branches = []
     for task in (thread.nodes[name].task for name in names):
         inputs = zip(thread.variable_defs, task.variables, strict=False)
@@ -315,10 +329,10 @@ def _compile(
             execute(branches[0], inputs, thread)
             return
         options = thread.declare_str(OPTIONS, own.label)
-        choice: Any = None
-        for branch in branches:
-            add = thread.do_if if choice is None else choice.do_else_if
-            choice = add(options.is_equal_to(branch.label), partial(execute, branch, inputs))
+        first, *others = branches
+        choice = thread.do_if(options.is_equal_to(first.label), partial(execute, first, inputs))
+        for branch in others:
+            choice = choice.do_else_if(options.is_equal_to(branch.label), partial(execute, branch, inputs))
         thread.fail("unknown-options", f"This version has no step for the value of {OPTIONS}: use lh run-task")
 
     request = Workflow(name, entrypoint).compile()

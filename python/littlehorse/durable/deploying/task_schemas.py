@@ -14,9 +14,10 @@ from littlehorse.connection.admin.client import rpc_on
 from littlehorse.connection.admin.task_schema_pb2 import PutTaskDefWithSchemaRequest, TaskDefSchema
 from littlehorse.connection.reads import UNIMPLEMENTED, ignoring
 from littlehorse.definitions.spec_extensions import stable_module_name
-from littlehorse.durable.definitions import TaskDefinition
+from littlehorse.durable.definitions import AnyTask
 from littlehorse.durable.deploying.job_workflow import stored_options
 from littlehorse.model import TaskDefId
+from littlehorse.values.converter.json_schema import Schema
 from littlehorse.values.schemas.comparison import Kind, differences
 from littlehorse.worker.task_registration import TaskDefDiffers, put_task_def
 
@@ -26,13 +27,13 @@ FOR_ALL_WORKERS = "+"
 """End of an id that no worker has, so that the server hands the schemas to all of them."""
 
 
-def function_path(task: TaskDefinition[..., Any]) -> str:
+def function_path(task: AnyTask) -> str:
     """Returns the name of the function of a task with its module."""
     return f"{stable_module_name(str(task.__module__))}.{getattr(task, '__qualname__', task.name)}"
 
 
 def put_with_schemas(
-    task: TaskDefinition[..., Any], config: LHConfig, timeout: float, release: int | None, may_replace: bool = False
+    task: AnyTask, config: LHConfig, timeout: float, release: int | None, may_replace: bool = False
 ) -> bool:
     """Registers the TaskDef; without its schemas while a server runs an earlier release. Raises as `put_task_def`.
 
@@ -40,10 +41,13 @@ def put_with_schemas(
     `may_replace`, it replaces a TaskDef that has another signature (02/E-2440).
     """
     stored = stored_schemas(task.name, config, timeout)
-    if release is not None and (in_force := stored.get("release", -1)) > release:
+    in_force = stored.get("release", -1)
+    if release is not None and in_force > release:
         _log.warning("Task %s: that of release %s stays in force, because %s is older", task.name, in_force, release)
         return False
-    known = {"function": function_path(task)} | ({} if release is None else {"release": release})
+    known: dict[str, object] = {"function": function_path(task)}
+    if release is not None:
+        known["release"] = release
     known |= stored_options(task.declared_options)
     try:
         _put(task, _with_earlier(task.schemas(), stored) | known, config, timeout, replaces=False)
@@ -54,9 +58,7 @@ def put_with_schemas(
     return True
 
 
-def _put(
-    task: TaskDefinition[..., Any], schemas: Mapping[str, Any], config: LHConfig, timeout: float, replaces: bool
-) -> None:
+def _put(task: AnyTask, schemas: Mapping[str, Any], config: LHConfig, timeout: float, replaces: bool) -> None:
     schema = TaskDefSchema(json=json.dumps(schemas))
 
     def call(rpc: str, request: Any) -> Any:
@@ -76,12 +78,15 @@ def function_id(stored: Mapping[str, Any]) -> str:
 
 def _with_earlier(schemas: dict[str, Any], stored: Mapping[str, Any]) -> dict[str, Any]:
     """Adds the inputs of earlier deployments that had further fields, which jobs may still bring (04/E-1405)."""
-    earlier = [
-        inputs
-        for inputs in filter(None, (stored.get("inputs"), *stored.get("earlier", ())))
-        if any(it.kind is Kind.DROPPED and it.path[1:] for it in differences(inputs, schemas["inputs"]))
-    ]
-    return schemas | {"earlier": earlier, "id": schemas["id"] + FOR_ALL_WORKERS} if earlier else schemas
+    deployed = filter(None, (stored.get("inputs"), *stored.get("earlier", ())))
+    earlier = [inputs for inputs in deployed if _has_further_fields(inputs, schemas["inputs"])]
+    if not earlier:
+        return schemas
+    return schemas | {"earlier": earlier, "id": schemas["id"] + FOR_ALL_WORKERS}
+
+
+def _has_further_fields(old: Schema, new: Schema) -> bool:
+    return any(found.kind is Kind.DROPPED and len(found.path) > 1 for found in differences(old, new))
 
 
 def stored_schemas(name: str, config: LHConfig, timeout: float) -> dict[str, Any]:

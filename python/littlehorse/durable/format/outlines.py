@@ -1,6 +1,8 @@
 """Describes annotations by the names of their classes, for those of helpers, which frozen code lacks (03/E-1391).
 
 An outline maps each class that a value may have to the outline of its items. An empty one allows any value.
+
+    list[int | None]        {"list": {"int": {}, "NoneType": {}}}
 """
 
 from __future__ import annotations
@@ -8,7 +10,7 @@ from __future__ import annotations
 import types
 import typing
 from collections.abc import Iterable, Iterator
-from typing import Any, Final, get_args, get_origin
+from typing import Any, Final, Protocol, TypeGuard, get_args, get_origin
 
 Outline = dict[str, "Outline"]
 
@@ -21,50 +23,73 @@ _DEPTH_MAX = 8
 
 
 def _union(outlines: Iterable[Outline]) -> Outline:
-    found: Outline = {}
+    merged: Outline = {}
     for outline in outlines:
         if not outline:
             return {}
-        found |= outline | {name: _union([found[name], outline[name]]) for name in found.keys() & outline.keys()}
-    return found
+        for name, items in outline.items():
+            merged[name] = _union([merged[name], items]) if name in merged else items
+    return merged
 
 
-def outline_of(annotation: Any, depth: int = 0) -> Outline:
+def outline_of(annotation: object, depth: int = 0) -> Outline:
     """Returns the outline of an annotation."""
-    origin, arguments = get_origin(annotation), get_args(annotation)
-    cls = type(None) if annotation is None else origin or annotation
+    origin = get_origin(annotation)
+    arguments = get_args(annotation)
     if origin in (typing.Annotated, typing.Final):
         return outline_of(arguments[0], depth)
     if origin in (typing.Union, types.UnionType):
-        return _union(outline_of(each, depth) for each in arguments)
+        return _union(outline_of(member, depth) for member in arguments)
     if origin is typing.Literal:
-        return {type(each).__name__: {} for each in arguments}
+        return {type(value).__name__: {} for value in arguments}
     if isinstance(annotation, typing.NewType):
         return outline_of(annotation.__supertype__, depth)
-    if type(annotation).__name__ == "TypeAliasType" and depth < _DEPTH_MAX:
+    if is_type_alias(annotation) and depth < _DEPTH_MAX:
         return outline_of(annotation.__value__, depth + 1)
+    cls = type(None) if annotation is None else origin or annotation
     if not isinstance(cls, type) or cls in (Any, object) or getattr(cls, "_is_protocol", False):
         return {}
     if typing.is_typeddict(cls):
         return {"dict": {}}
-    items = _union(outline_of(each, depth + 1) for each in arguments if each is not ...)
-    if cls.__module__ != "collections.abc":
-        return {each.__name__: items for each in ((cls, int) if cls is float else (cls,))}
-    return {each.__name__: items for each in (*_CONTAINERS, str) if issubclass(each, cls)}
+    items = _union(outline_of(argument, depth + 1) for argument in arguments if argument is not ...)
+    return {allowed.__name__: items for allowed in _classes_for(cls)}
 
 
-def _items(value: Any) -> list[Any]:
-    return [*value, *(value.values() if isinstance(value, dict) else ())] if isinstance(value, _CONTAINERS) else []
+class TypeAlias(Protocol):
+    """The object of a `type` statement, whose class Python 3.11 lacks."""
+
+    __value__: object
 
 
-def has_outline(value: Any, outline: Outline) -> bool:
+def is_type_alias(annotation: object) -> TypeGuard[TypeAlias]:
+    """Returns whether an annotation is such an object."""
+    return type(annotation).__name__ == "TypeAliasType"
+
+
+def _classes_for(cls: type) -> list[type]:
+    """Returns the classes whose instances a type checker accepts for a class, apart from its subclasses."""
+    if cls.__module__ == "collections.abc":
+        return [concrete for concrete in (*_CONTAINERS, str) if issubclass(concrete, cls)]
+    return [float, int] if cls is float else [cls]
+
+
+def _items(value: object) -> list[object]:
+    if isinstance(value, dict):
+        return [*value, *value.values()]
+    return list(value) if isinstance(value, _CONTAINERS) else []
+
+
+def has_outline(value: object, outline: Outline) -> bool:
     """Returns whether a value has one of the classes, and its items have theirs."""
-    allowed = (outline[each.__name__] for each in type(value).__mro__ if each.__name__ in outline)
-    return not outline or any(all(has_outline(it, items) for it in _items(value)) for items in allowed)
+    if not outline:
+        return True
+    allowed = [outline[cls.__name__] for cls in type(value).__mro__ if cls.__name__ in outline]
+    return any(all(has_outline(item, of_items) for item in _items(value)) for of_items in allowed)
 
 
-def with_items(value: Any, depth: int = 0) -> Iterator[Any]:
+def with_items(value: object, depth: int = 0) -> Iterator[object]:
     """Yields a value, and those in its containers."""
     yield value
-    for each in _items(value) if depth < _DEPTH_MAX else ():
-        yield from with_items(each, depth + 1)
+    if depth < _DEPTH_MAX:
+        for item in _items(value):
+            yield from with_items(item, depth + 1)

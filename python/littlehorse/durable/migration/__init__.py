@@ -1,5 +1,12 @@
 """Moves a run to another version of its workflow (03/E-1156).
 
-`pairs.py` finds what corresponds in two bundles, for workers and for the plans that people read. `rows.py` rewrites the
-state of a run. `objects.py` fits its instances to their new classes, and `annotations.py` tests the types of values.
+| File | Contents |
+|---|---|
+| `rows.py` | answers the request for a migration: begin there |
+| `translation.py` | writes the state of a run with the names of the new version |
+| `objects.py`, `annotations.py` | fit instances to their new classes, and test the types of values |
+| `new_handlers.py`, `listeners.py` | find and register the handlers that the new version has on earlier lines |
+| `pairs.py` | finds what corresponds in two versions, for workers and for the plans that people read |
+| `origins.py` | describes how a version computes the arguments of an operation |
+| `versions.py`, `blocks.py` | read the functions, awaits and blocks of a bundle |
 """

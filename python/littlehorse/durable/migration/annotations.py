@@ -6,17 +6,19 @@ import inspect
 import sys
 import types
 import typing
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Set
 from typing import Any, get_args, get_origin
+
+from littlehorse.durable.format.outlines import is_type_alias
 
 _WRAPPERS = (typing.Annotated, typing.Final, typing.Required, typing.NotRequired)
 _DEPTH_MAX = 32
 """Number of levels of containers that are tested. A container can contain itself."""
 
 
-def field_annotations(cls: type) -> dict[str, Any]:
+def field_annotations(cls: type) -> dict[str, object]:
     """Returns the annotations of a class and its bases. One that only a type checker can resolve is Any."""
-    found: dict[str, Any] = {}
+    found: dict[str, object] = {}
     for owner in reversed(cls.__mro__):
         names = getattr(sys.modules.get(owner.__module__), "__dict__", {})
         for name, annotation in inspect.get_annotations(owner).items():
@@ -28,45 +30,51 @@ def field_annotations(cls: type) -> dict[str, Any]:
     return found
 
 
-def fits(value: Any, annotation: Any, depth: int = 0) -> bool:
+def fits(value: object, annotation: object, depth: int = 0) -> bool:
     """Returns False if a value is certainly not what an annotation says. The fields of an instance are not tested."""
-    origin, arguments = get_origin(annotation), get_args(annotation)
     if depth > _DEPTH_MAX or annotation is inspect.Parameter.empty or annotation is Any:
         return True
+    origin = get_origin(annotation)
+    arguments = get_args(annotation)
     if origin in _WRAPPERS:
         return fits(value, arguments[0], depth)
     if isinstance(annotation, typing.NewType):
         return fits(value, annotation.__supertype__, depth)
-    if type(annotation).__name__ == "TypeAliasType":
+    if is_type_alias(annotation):
         return fits(value, annotation.__value__, depth + 1)
     if origin in (typing.Union, types.UnionType):
-        return any(fits(value, it, depth) for it in arguments)
+        return any(fits(value, member, depth) for member in arguments)
     if origin is typing.Literal:
-        return any(isinstance(value, type(it)) and value == it for it in arguments)
+        return any(isinstance(value, type(literal)) and value == literal for literal in arguments)
     cls = origin or annotation
     if not isinstance(cls, type) or getattr(cls, "_is_protocol", False):
         return True
-    if hasattr(cls, "__required_keys__"):
-        return isinstance(value, dict) and _fits_keys(value, cls, depth + 1)
+    if hasattr(cls, "__required_keys__"):  # a TypedDict
+        return isinstance(value, dict) and _fits_keys(value, field_annotations(cls), cls.__required_keys__, depth + 1)
     if not isinstance(value, (int, float) if cls is float else cls):
         return False
     return not arguments or _fits_items(value, cls, arguments, depth + 1)
 
 
-def _fits_keys(value: dict[Any, Any], cls: Any, depth: int) -> bool:
-    """Tests a TypedDict. An unknown key may be the former name of one that is missing."""
-    annotations = field_annotations(cls)
+def _fits_keys(value: Mapping[str, object], annotations: Mapping[str, object], required: Set[str], depth: int) -> bool:
     missing = annotations.keys() - value.keys()
-    if missing & cls.__required_keys__ or (missing and value.keys() - annotations.keys()):
+    unknown = value.keys() - annotations.keys()
+    if missing & required:
         return False
-    return all(fits(it, annotations.get(key), depth) for key, it in value.items())
+    if missing and unknown:  # a key may have been renamed
+        return False
+    return all(fits(item, annotations.get(key), depth) for key, item in value.items())
 
 
-def _fits_items(value: Any, cls: type, arguments: tuple[Any, ...], depth: int) -> bool:
+def _fits_items(value: object, cls: type, arguments: tuple[object, ...], depth: int) -> bool:
     if cls.__module__ not in ("builtins", "collections", "collections.abc") or not isinstance(value, Collection):
         return True
     if cls is tuple and arguments[-1] is not ...:
-        return len(value) == len(arguments) and all(fits(*it, depth) for it in zip(value, arguments, strict=True))
-    if isinstance(value, Mapping) and arguments[1:] and not all(fits(it, arguments[1], depth) for it in value.values()):
-        return False
-    return all(fits(it, arguments[0], depth) for it in value)
+        if len(value) != len(arguments):
+            return False
+        return all(fits(item, annotation, depth) for item, annotation in zip(value, arguments, strict=True))
+    if isinstance(value, Mapping) and len(arguments) > 1:
+        has_fitting_values = all(fits(item, arguments[1], depth) for item in value.values())
+        if not has_fitting_values:
+            return False
+    return all(fits(item, arguments[0], depth) for item in value)

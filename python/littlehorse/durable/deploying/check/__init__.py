@@ -1,12 +1,14 @@
 """Finds what a deployment would do to open runs and schedules (decision 060).
 
-| File | Job |
+| File | Contents |
 |---|---|
-| `comparison.py` | applies the others to every version that is in use: begin there |
-| `findings.py` | has the result |
-| `borders.py` | compares schemas |
+| `comparison.py` | applies the other modules to every version that is in use: begin there |
+| `findings.py` | the result |
+| `borders.py` | compares the schemas of tasks, children, events, forms and schedules |
+| `task_defs.py` | compares the tasks with their TaskDefs |
+| `frozen_code.py` | finds whether the new workers can execute the stored code of a version |
 | `names.py` | looks for what frozen code takes from a worker's program by name |
 | `defaults.py` | finds the new fields that a task never sets |
 | `arguments.py` | finds the parameters that a version never passes |
-| `passed_tasks.py` | finds the tasks that all its runs have passed |
+| `passed_tasks.py` | finds the tasks that the runs of a version have passed |
 """

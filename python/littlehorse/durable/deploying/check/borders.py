@@ -1,21 +1,36 @@
-"""Compares the schemas of a version with those of a new program: tasks, children, events, forms and schedules."""
+"""Compares the schemas of a version with those of a new program: tasks, children, events, forms and schedules.
+
+A *border* is where a value passes between an open run, which keeps its old classes, and new code. `differences(written,
+read)` says what happens to each field there: it is refused, dropped, renamed or given its default.
+
+A dropped field is harmless by itself. But if the new `charge` returns `Receipt.tax`, and the run passes the receipt on
+to the new `book`, then `book` gets the default of `tax` instead of its value. So a field is *lost* if it is dropped at
+one border and defaulted at another.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any
 
 from littlehorse.definitions.compatibility import call_problems
 from littlehorse.definitions.spec_extensions import DETACHED, RENEWING, SENDING
 from littlehorse.durable.deploying.check.defaults import Path
 from littlehorse.durable.deploying.check.findings import OF_LOST_FIELD, Problem
-from littlehorse.model import PutWfSpecRequest, WfSpec
+from littlehorse.model import Node, PutWfSpecRequest, WfSpec
 from littlehorse.runs.versions import Version
 from littlehorse.values.converter.json_schema import ALIASES, OWN_DEFAULTS, Schema
 from littlehorse.values.schemas.comparison import Difference, Kind, differences
 from littlehorse.worker.calling.expected_schemas import is_optional_parameter, result_differences
 
 Schemas = Mapping[str, Any]
+"""The JSON Schemas of a task or a workflow, as `definitions/spec_schemas.py` describes them."""
+
+Defaulted = dict[str, str]
+"""The new fields that would get their defaults, each with a description of what reads it."""
+
+_ADAPTED = (Kind.DEFAULTED, Kind.RENAMED)
+"""What a reader corrects by itself."""
 
 _OF_TASK = (
     "Keep the old form, give a renamed field its old name as an alias, or give the changed task a new name and keep "
@@ -24,67 +39,45 @@ _OF_TASK = (
 _OF_CONTENT = "Keep the old form, or use a new name for the changed one"
 
 
-def defaulted_fields(expected: Mapping[str, Schemas], new: Mapping[str, Schemas]) -> dict[str, str]:
-    """Returns the new fields that a version does not pass to some functions, each with the name of one of these."""
-    pairs = ((name, differences(it["inputs"], new[name]["inputs"])) for name, it in expected.items() if name in new)
-    return {it.path[-1]: name for name, found in pairs for it in found if it.kind is Kind.DEFAULTED and it.path[1:]}
+def _of_kind(kind: Kind, found: Iterable[Difference]) -> list[Difference]:
+    return [difference for difference in found if difference.kind is kind]
 
 
-def defaulted_in(found: list[Difference], reader: str) -> dict[str, str]:
+def _marks(node: Node) -> set[str]:
+    return {handler.specific_failure for handler in node.failure_handlers}
+
+
+def _of_result(difference: Difference) -> str:
+    return difference.sentence("result", "the new code", "the run")
+
+
+def defaulted_fields(expected: Mapping[str, Schemas], new: Mapping[str, Schemas]) -> Defaulted:
+    """Returns the new fields that a version does not pass to some functions, which are given by their names."""
+    defaulted: Defaulted = {}
+    for name, schemas in expected.items():
+        if name in new:
+            found = differences(schemas["inputs"], new[name]["inputs"])
+            defaulted |= defaulted_in([difference for difference in found if len(difference.path) > 1], name)
+    return defaulted
+
+
+def defaulted_in(found: list[Difference], reader: str) -> Defaulted:
     """Returns the same for a value that a version returns or sends."""
-    return {each.path[-1]: reader for each in found if each.kind is Kind.DEFAULTED}
+    return {difference.path[-1]: reader for difference in _of_kind(Kind.DEFAULTED, found)}
 
 
-def sent_events(spec: WfSpec | PutWfSpecRequest) -> set[str]:
-    """Returns the names of the events that a version sends to other runs."""
-    nodes = (node for thread in spec.thread_specs.values() for node in thread.nodes.values())
-    sending = (it for it in nodes if any(each.specific_failure == SENDING for each in it.failure_handlers))
-    return {node.throw_event.event_def_id.name for node in sending}
-
-
-def sent_differences(old: Schema, new: Schema) -> list[Difference]:
-    """Compares an event as its receiver has read it so far, which stands for what is sent, with how it will read it."""
-    return differences(_without_aliases(old), new)
-
-
-def sent_problems(name: str, receiver: str, found: list[Difference]) -> Iterator[Problem]:
-    """Yields what a new receiver would refuse or lose of an event that a version sends."""
-    for each in found:
-        if each.kind not in (Kind.DEFAULTED, Kind.RENAMED):
-            yield Problem(f"event {name}", each.sentence("", "the run", f"the new {receiver}"), _OF_CONTENT)
-
-
-def stored_event_problems(name: str, old: Schema, new: Schema) -> Iterator[Problem]:
-    """Yields what a new receiver would refuse or misread of an event that was accepted for the old one."""
-    found = sent_differences(old, new)
-    gains = {each.path[:-1] for each in found if each.kind is Kind.DEFAULTED}
-    advice = (
-        "Keep the old form, give a renamed field its old name as an alias, or delete the events that "
-        f"`lh correlated-events search {name} --reached no` lists"
-    )
-    for each in found:
-        if each.kind is Kind.REFUSED or (each.kind is Kind.DROPPED and each.path[:-1] in gains):
-            yield Problem(f"event {name}", each.sentence("", "the stored event", "the new code"), advice)
-
-
-def newly_validated(old: Schema, new: Schema) -> list[str]:
-    """Returns the models that have got their first validator. What it refuses is in no schema."""
-    plain = {name for name, each in old.get("$defs", {}).items() if not each.get(OWN_DEFAULTS)}
-    return [each["title"] for name, each in new.get("$defs", {}).items() if each.get(OWN_DEFAULTS) and name in plain]
-
-
-def _lost(found: list[Difference], whole: str, defaulted: Mapping[str, str]) -> Iterator[str]:
+def _lost(found: list[Difference], whole: str, defaulted: Defaulted) -> Iterator[str]:
     """Yields the new fields that a run would drop from a value which it may pass on to another function."""
-    for each in found:
-        if each.kind is Kind.DROPPED and (receiver := defaulted.get(each.path[-1])):
-            yield f"{each.sentence(whole, 'the new code', 'the run')}, so {receiver} would get its default instead"
+    for dropped in _of_kind(Kind.DROPPED, found):
+        if reader := defaulted.get(dropped.path[-1]):
+            yield f"{dropped.sentence(whole, 'the new code', 'the run')}, so {reader} would get its default instead"
 
 
 def task_problems(
     name: str,
     expected: Schemas,
     new: Schemas,
-    defaulted: Mapping[str, str],
+    defaulted: Defaulted,
     keeps_default: Callable[[Path, list[Path]], bool] = lambda *_: False,
     renames_result: bool = True,
     is_harmless: Callable[[Difference], bool] = lambda _: False,
@@ -95,54 +88,106 @@ def task_problems(
     the result has its default, given the fields of the inputs that have theirs. `is_harmless` excuses a parameter that
     is dropped, or a new choice in the result.
     """
-    inputs, result = differences(expected["inputs"], new["inputs"]), result_differences(new, expected)
-    unfit = (each for each in inputs if each.kind not in (Kind.DEFAULTED, Kind.RENAMED))
-    misread = (it for it in result if it.kind is not Kind.DROPPED and not (renames_result and it.kind is Kind.RENAMED))
-    unfit = (each for each in unfit if not (is_optional_parameter(each, expected["inputs"]) and is_harmless(each)))
-    misread = (each for each in misread if each.new_choice is None or not is_harmless(each))
-    texts = [each.sentence("", "the run", "the new code") for each in unfit]
-    texts += (each.sentence("result", "the new code", "the run") for each in misread)
-    yield from (Problem(f"task {name}", text, _OF_TASK) for text in texts)
-    unsent = [each.path for each in inputs if each.kind is Kind.DEFAULTED]
-    passed_on = (each for each in result if each.kind is Kind.DROPPED and each.path[-1] in defaulted)
-    texts = [*_lost([each for each in passed_on if not keeps_default(each.path, unsent)], "result", defaulted)]
-    yield from (Problem(f"task {name}", text, OF_LOST_FIELD) for text in texts)
+    subject = f"task {name}"
+    of_inputs = differences(expected["inputs"], new["inputs"])
+    for difference in of_inputs:
+        if difference.kind in _ADAPTED:
+            continue
+        if not (is_optional_parameter(difference, expected["inputs"]) and is_harmless(difference)):
+            yield Problem(subject, difference.sentence("", "the run", "the new code"), _OF_TASK)
+    of_result = result_differences(new, expected)
+    for difference in of_result:
+        if difference.kind is Kind.DROPPED or (renames_result and difference.kind is Kind.RENAMED):
+            continue
+        if difference.new_choice is None or not is_harmless(difference):
+            yield Problem(subject, _of_result(difference), _OF_TASK)
+    unsent = [difference.path for difference in _of_kind(Kind.DEFAULTED, of_inputs)]
+    passed_on = [dropped for dropped in _of_kind(Kind.DROPPED, of_result) if dropped.path[-1] in defaulted]
+    may_be_set = [dropped for dropped in passed_on if not keeps_default(dropped.path, unsent)]
+    for text in _lost(may_be_set, "result", defaulted):
+        yield Problem(subject, text, OF_LOST_FIELD)
 
 
-def passed_on_problems(
-    name: str, expected: Schemas, stored: Schemas, defaulted: Mapping[str, str]
-) -> Iterator[Problem]:
+def passed_on_problems(name: str, expected: Schemas, stored: Schemas, defaulted: Defaulted) -> Iterator[Problem]:
     """Yields the new fields in the result of a task that another program has deployed, if a run would lose them."""
-    texts = _lost(result_differences(stored, expected), "result", defaulted)
-    return (Problem(f"task {name}", text, OF_LOST_FIELD) for text in texts)
+    for text in _lost(result_differences(stored, expected), "result", defaulted):
+        yield Problem(f"task {name}", text, OF_LOST_FIELD)
 
 
-def _without_aliases(schema: Any) -> Any:
-    if isinstance(schema, dict):
-        return {keyword: _without_aliases(each) for keyword, each in schema.items() if keyword != ALIASES}
-    return list(map(_without_aliases, schema)) if isinstance(schema, list) else schema
-
-
-def content_problems(old: Schemas, new: Schemas, defaulted: Mapping[str, str]) -> Iterator[Problem]:
-    """Yields the events and forms for which senders with the new types would not reach a run, or mislead it.
-
-    A type may get wider, because the server refuses a value that is new to its sender. Aliases do not help, since no
-    sender knows the version of a run.
-    """
-    for part, noun in (("events", "event"), ("forms", "form")):
-        for name in sorted(old.get(part, {}).keys() & new.get(part, {}).keys()):
-            ours, theirs = old[part][name], _without_aliases(new[part][name])
-            found = differences(theirs, ours)
-            is_wider = all(each.kind in (Kind.DEFAULTED, Kind.RENAMED) for each in differences(ours, theirs))
-            harmful = [it for it in found if not is_wider and it.kind not in (Kind.DROPPED, Kind.RENAMED)]
-            harmful += (it for it in differences(new[part][name], ours) if it.is_misread and it not in harmful)
-            texts = [*(it.sentence("", "the new code", "the run") for it in harmful), *_lost(found, "", defaulted)]
-            yield from (Problem(f"{noun} {name}", text, _OF_CONTENT) for text in texts)
+def newly_validated(old: Schema, new: Schema) -> list[str]:
+    """Returns the models that have got their first validator. What it refuses is in no schema."""
+    plain = {name for name, model in old.get("$defs", {}).items() if not model.get(OWN_DEFAULTS)}
+    return [model["title"] for name, model in new.get("$defs", {}).items() if model.get(OWN_DEFAULTS) and name in plain]
 
 
 def received_events(schemas: Schemas) -> set[str]:
     """Returns the names of the events that a version receives."""
     return set(schemas.get("events", ()))
+
+
+def sent_events(spec: WfSpec | PutWfSpecRequest) -> set[str]:
+    """Returns the names of the events that a version sends to other runs."""
+    nodes = [node for thread in spec.thread_specs.values() for node in thread.nodes.values()]
+    return {node.throw_event.event_def_id.name for node in nodes if SENDING in _marks(node)}
+
+
+def sent_differences(old: Schema, new: Schema) -> list[Difference]:
+    """Compares an event as its receiver has read it so far, which stands for what is sent, with how it will read it."""
+    return differences(_without_aliases(old), new)
+
+
+def sent_problems(name: str, receiver: str, found: list[Difference]) -> Iterator[Problem]:
+    """Yields what a new receiver would refuse or lose of an event that a version sends."""
+    for difference in found:
+        if difference.kind not in _ADAPTED:
+            yield Problem(f"event {name}", difference.sentence("", "the run", f"the new {receiver}"), _OF_CONTENT)
+
+
+def stored_event_problems(name: str, old: Schema, new: Schema) -> Iterator[Problem]:
+    """Yields what a new receiver would refuse or misread of an event that was accepted for the old one."""
+    found = sent_differences(old, new)
+    extended_records = {difference.path[:-1] for difference in _of_kind(Kind.DEFAULTED, found)}
+    advice = (
+        "Keep the old form, give a renamed field its old name as an alias, or delete the events that "
+        f"`lh correlated-events search {name} --reached no` lists"
+    )
+    for difference in found:
+        may_be_renamed = difference.kind is Kind.DROPPED and difference.path[:-1] in extended_records
+        if difference.kind is Kind.REFUSED or may_be_renamed:
+            yield Problem(f"event {name}", difference.sentence("", "the stored event", "the new code"), advice)
+
+
+def _without_aliases(schema: Schema) -> Schema:
+    def stripped(part: object) -> object:
+        if isinstance(part, list):
+            return list(map(stripped, part))
+        return _without_aliases(part) if isinstance(part, dict) else part
+
+    return {keyword: stripped(part) for keyword, part in schema.items() if keyword != ALIASES}
+
+
+def content_problems(old: Schemas, new: Schemas, defaulted: Defaulted) -> Iterator[Problem]:
+    """Yields the events and forms for which senders with the new types would not reach a run, or mislead it."""
+    for part, noun in (("events", "event"), ("forms", "form")):
+        for name in sorted(old.get(part, {}).keys() & new.get(part, {}).keys()):
+            for text in _content_texts(old[part][name], new[part][name], defaulted):
+                yield Problem(f"{noun} {name}", text, _OF_CONTENT)
+
+
+def _content_texts(old: Schema, new: Schema, defaulted: Defaulted) -> Iterator[str]:
+    """A type may get wider, because the server refuses a value that is new to its sender."""
+    sent = _without_aliases(new)  # no sender knows the version of a run
+    found = differences(sent, old)
+    is_wider = all(difference.kind in _ADAPTED for difference in differences(old, sent))
+    harmful: list[Difference] = []
+    if not is_wider:
+        harmful = [difference for difference in found if difference.kind not in (Kind.DROPPED, Kind.RENAMED)]
+    for difference in differences(new, old):
+        if difference.is_misread and difference not in harmful:
+            harmful.append(difference)
+    for difference in harmful:
+        yield difference.sentence("", "the new code", "the run")
+    yield from _lost(found, "", defaulted)
 
 
 def unsent_problems(where: str, given: Collection[str], required: Collection[str]) -> Iterator[Problem]:
@@ -156,44 +201,44 @@ def restart_problems(
     version: Version, new: Mapping[str, Schemas], required: Mapping[str, set[str]]
 ) -> Iterator[Problem]:
     """Yields the problems with workflows of which a version starts the latest one: itself, or one of its ancestors."""
-    reads_result: dict[str, bool] = {}
-    for node in version.nodes:
-        if (name := node.run_child_wf.wf_spec_var.literal_value.str) in new:
-            marks = {each.specific_failure for each in node.failure_handlers}
-            reads_result[name] = reads_result.get(name, False) or marks.isdisjoint((DETACHED, RENEWING))
-    for name in sorted(reads_result.keys() & version.schemas.get("children", {}).keys()):
-        for text in call_problems(version.schemas["children"][name], new[name], reads_result[name]):
-            yield Problem(f"it starts the latest version of {name}", text, _OF_CONTENT)
-        given = version.schemas["children"][name]["inputs"]["properties"]
-        yield from unsent_problems(f"it starts the latest version of {name}", given, required[name])
+    children = version.schemas.get("children", {})
+    for name in sorted(children.keys() & new.keys()):
+        starts = [node for node in version.nodes if node.run_child_wf.wf_spec_var.literal_value.str == name]
+        if not starts:
+            continue
+        subject = f"it starts the latest version of {name}"
+        reads_result = any(_marks(node).isdisjoint((DETACHED, RENEWING)) for node in starts)
+        for text in call_problems(children[name], new[name], reads_result):
+            yield Problem(subject, text, _OF_CONTENT)
+        yield from unsent_problems(subject, children[name]["inputs"]["properties"], required[name])
 
 
 def renews(version: Version) -> bool:
     """Returns whether the runs of a version may continue as new."""
-    return any(each.specific_failure == RENEWING for node in version.nodes for each in node.failure_handlers)
+    return any(RENEWING in _marks(node) for node in version.nodes)
 
 
 def renewed_child_problems(
-    version: Version, renewing: Collection[Version], new: Mapping[str, Schemas], defaulted: Mapping[str, str]
+    version: Version, renewing: Collection[Version], new: Mapping[str, Schemas], defaulted: Defaulted
 ) -> Iterator[Problem]:
     """Yields what a version would misread of its children, if these continue as new with the new code (03/E-1409)."""
     for node in version.nodes:
-        child, marks = node.run_child_wf, {each.specific_failure for each in node.failure_handlers}
-        name, major = child.wf_spec_name, child.major_version
-        may_renew = any(it.workflow == name and major in (-1, it.spec.id.major_version) for it in renewing)
+        name = node.run_child_wf.wf_spec_name
+        majors = {child.spec.id.major_version for child in renewing if child.workflow == name}
+        may_renew = majors and node.run_child_wf.major_version in (-1, *majors)
         expected = version.schemas.get("children", {}).get(name)
-        if may_renew and expected and new.get(name) and DETACHED not in marks:
+        if may_renew and expected and new.get(name) and DETACHED not in _marks(node):
             found = result_differences(new[name], expected)
-            texts = [it.sentence("result", "the new code", "the run") for it in found if it.kind is not Kind.DROPPED]
+            texts = [_of_result(difference) for difference in found if difference.kind is not Kind.DROPPED]
             for text in (*texts, *_lost(found, "result", defaulted)):
                 yield Problem(f"its child {name} may continue as new", text, _OF_CONTENT)
 
 
-def schedule_problems(id: str, given: Collection[str], old: Schema | None, new: Schema) -> Iterator[Problem]:
+def schedule_problems(id: str, given: Collection[str], old: Schema, new: Schema) -> Iterator[Problem]:
     """Yields why the inputs that a schedule has got for the `old` parameters do not fit the `new` ones."""
-    properties = {name: (old or {}).get("properties", {}).get(name, {}) for name in given}
-    written = (old or {}) | {"type": "object", "properties": properties, "required": list(given)}
-    for each in differences(written, new):
-        if each.kind in (Kind.REFUSED, Kind.DROPPED):
-            text = each.sentence("", "the schedule", "the new code")
+    properties = {name: old.get("properties", {}).get(name, {}) for name in given}
+    written = old | {"type": "object", "properties": properties, "required": list(given)}
+    for difference in differences(written, new):
+        if difference.kind in (Kind.REFUSED, Kind.DROPPED):
+            text = difference.sentence("", "the schedule", "the new code")
             yield Problem(f"schedule {id}", text, "Delete the schedule, and create it again after the deployment")

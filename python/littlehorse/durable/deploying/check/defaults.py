@@ -1,100 +1,138 @@
 """Proves from its source that a task leaves a new field of its result at the default (03/E-1390).
 
 A run that does not know the field then loses nothing. Whatever is not understood counts as setting the field.
+
+    async def charge(order: Order) -> Receipt:
+        receipt = Receipt(number=order.id)      # keeps the default of the new field `note`,
+        send(receipt)                           # but `send` might set it, so this line defeats the proof
+        return receipt
+
+The proof has two parts. `holds` follows each returned value back to the calls that make it. `is_confined` then checks
+that the variables on that way are used for nothing that could change them.
 """
 
 from __future__ import annotations
 
 import ast
+import builtins
 import dataclasses
 import inspect
 import json
 from collections.abc import Collection, Iterable
-from typing import Any
+from types import FunctionType
 
 from littlehorse.durable.compiler.freezing.sources import Project, attribute
+from littlehorse.durable.compiler.syntax.names import Function
 from littlehorse.durable.compiler.syntax.trees import path_of
+from littlehorse.durable.definitions import AnyTask
 from littlehorse.values.converter.json_schema import OWN_DEFAULTS, UNCHECKED, Schema
 from littlehorse.values.schemas import record_schema_of
 
 Path = tuple[str, ...]
+"""Leads to a field: the names of fields, the indexes of tuples, and ANY_ITEM."""
+
+ANY_ITEM = "*"
 
 _HOOKS = ("__new__", "__init__", "__post_init__", "model_post_init", "__setattr__", "__getattribute__")
 _READERS = (print, len, str, repr, bool, isinstance, dataclasses.asdict)
 """Functions that neither change their arguments nor return a part of them."""
 
 
-def _fields(cls: Any) -> Collection[str]:
-    return [*getattr(cls, "__pydantic_fields__", ()), *getattr(cls, "__dataclass_fields__", ())]
+def _fields(cls: type) -> set[str]:
+    return {*getattr(cls, "__pydantic_fields__", ()), *getattr(cls, "__dataclass_fields__", ())}
 
 
 def _is_plain(cls: type, project: Project) -> bool:
     """Returns whether no code of the user runs when an instance is made."""
-    hooks: Iterable[Any] = (vars(each).get(name) for each in cls.__mro__ for name in _HOOKS)
-    written = (it for it in hooks if project.has_function(it) and not it.__code__.co_filename.startswith("<"))
-    return not any(written) and not record_schema_of(cls).keys() & {OWN_DEFAULTS, UNCHECKED}
+    hooks = [vars(owner)[name] for owner in cls.__mro__ for name in _HOOKS if name in vars(owner)]
+    for hook in filter(project.has_function, hooks):
+        is_generated = hook.__code__.co_filename.startswith("<")
+        if not is_generated:
+            return False
+    return not record_schema_of(cls).keys() & {OWN_DEFAULTS, UNCHECKED}
 
 
 def _contains_itself(schema: Schema) -> bool:
-    left = {name: json.dumps(each) for name, each in schema.get("$defs", {}).items()}
-    while leaves := [name for name, text in left.items() if not any(f'/{it}"' in text for it in left)]:
+    """Returns whether definitions are left after those that refer to no other have been removed again and again."""
+    left = {name: json.dumps(definition) for name, definition in schema.get("$defs", {}).items()}
+    while leaves := [name for name, text in left.items() if not any(f'/{other}"' in text for other in left)]:
         left = {name: text for name, text in left.items() if name not in leaves}
     return bool(left)
 
 
-def keeps_default(task: Any, path: Path, defaulted: Collection[Path], classes: Iterable[type]) -> bool:
+def _common_default(field: str, records: Iterable[type]) -> tuple[object] | None:
+    """Returns the default, as JSON data, that all records with a field give it; None if there is no such value."""
+    owners = [record_schema_of(record) for record in records if field in _fields(record)]
+    schemas = [owner.get("properties", {}).get(field, {}) for owner in owners]
+    if not schemas or not all("default" in schema for schema in schemas):
+        return None
+    if len({repr(schema["default"]) for schema in schemas}) > 1:  # 1, 1.0 and True are different defaults
+        return None
+    return (schemas[0]["default"],)
+
+
+def keeps_default(task: AnyTask, path: Path, defaulted: Collection[Path], classes: Iterable[type]) -> bool:
     """Returns True only if a field in the result of a task always has the default that all `classes` give it.
 
     `defaulted` are the paths in the inputs at which a run sends nothing.
     """
     function = getattr(task.function, "__func__", task.function)
     project = Project(str(function.__module__).partition(".")[0])
-    found = project.function_source(function) if project.has_function(function) else None
-    if found is None or _contains_itself(task.schemas()["result"]):
+    if not (isinstance(function, FunctionType) and project.has_function(function)):
         return False
-    records = [each for each in classes if _fields(each)]
-    owners = (record_schema_of(each) for each in records if path[-1] in _fields(each))
-    defaults = {repr(each.get("properties", {}).get(path[-1], {}).get("default", ...)) for each in owners}
-    if len(defaults) != 1 or repr(...) in defaults:
+    source = project.function_source(function)
+    if source is None or _contains_itself(task.schemas()["result"]):
         return False
-    plain = [each for each in records if _is_plain(each, project)]
-    proof = _Proof(found[1], function, plain, defaulted)
-    returned = (it.value for it in ast.walk(found[1]) if isinstance(it, ast.Return) and it.value)
-    if not all(proof.holds(each, path) for each in returned):
+    records = [cls for cls in classes if _fields(cls)]
+    default = _common_default(path[-1], records)
+    if default is None:
         return False
-    if any(each not in plain and proof.steps & set(_fields(each)) for each in records):
+    plain = [record for record in records if _is_plain(record, project)]
+    proof = _Proof(source.tree, function, plain, defaulted)
+    returned = [node.value for node in ast.walk(source.tree) if isinstance(node, ast.Return) and node.value]
+    if not all(proof.holds(value, path) for value in returned):
         return False
-    harmless = {name for each in records for name in _fields(each)} - proof.steps
-    harmless -= {name for each in records for name in dir(each) if name not in _fields(each)}
-    return proof.is_confined(harmless, "" if defaults.pop()[0] in "[{" else path[-1])
+    if any(proof.steps & _fields(record) for record in records if record not in plain):
+        return False
+    fields = {name for record in records for name in _fields(record)}
+    other_attributes = {name for record in records for name in dir(record) if name not in _fields(record)}
+    is_mutable = isinstance(default[0], (list, dict))
+    return proof.is_confined(fields - proof.steps - other_attributes, readable=None if is_mutable else path[-1])
 
 
 class _Proof:
     """Follows the values that a function returns back to its parameters and to calls of `classes`."""
 
-    def __init__(self, tree: Any, function: Any, classes: list[type], defaulted: Collection[Path]) -> None:
-        self._tree, self._globals, self._classes, self._defaulted = tree, function.__globals__, classes, defaulted
+    def __init__(
+        self, tree: Function, function: FunctionType, classes: list[type], defaulted: Collection[Path]
+    ) -> None:
+        self._globals = function.__globals__
+        self._classes = classes
+        self._defaulted = defaulted
         self._parents = {child: node for node in ast.walk(tree) for child in ast.iter_child_nodes(node)}
-        self._names = [it for it in self._parents if isinstance(it, ast.Name)]
-        self._parameters = {it.arg for it in self._parents if isinstance(it, ast.arg)}
-        self._locals = {*function.__code__.co_freevars, *self._parameters}
-        self._locals |= {it.id for it in self._names if not isinstance(it.ctx, ast.Load)}
+        names = [node for node in self._parents if isinstance(node, ast.Name)]
+        self._reads = [name for name in names if isinstance(name.ctx, ast.Load)]
+        self._stores = [name for name in names if not isinstance(name.ctx, ast.Load)]
+        self._parameters = {node.arg for node in self._parents if isinstance(node, ast.arg)}
+        self._locals = {*function.__code__.co_freevars, *self._parameters, *(name.id for name in self._stores)}
         self._followed: set[ast.Name] = set()
         self._assumed: set[tuple[str, Path]] = set()
+        """The variables and paths whose proofs have begun. They count as proven, which ends cycles."""
         self.steps: set[str] = set()
         """The names in all paths so far."""
 
-    def _callee(self, node: ast.Call) -> Any:
-        first, *rest = path_of(node.func) or ("",)
-        found = None if first in self._locals else self._globals.get(first, __builtins__.get(first))  # type: ignore[attr-defined]
-        return attribute(found, *rest)
+    def _callee(self, call: ast.Call) -> object:
+        first, *attributes = path_of(call.func) or ("",)
+        found = None if first in self._locals else self._globals.get(first, vars(builtins).get(first))
+        return attribute(found, *attributes)
 
-    def holds(self, node: Any, path: Path) -> bool:
+    def holds(self, node: ast.expr | None, path: Path) -> bool:
         """Returns whether the value of an expression has the default at a path, or has nothing there."""
         self.steps.update(path)
+        is_endless = len(path) > len(self._parents)  # as in a loop with `node = node.next`
+        if not path or is_endless:
+            return False
         match node:
-            case _ if not path or len(path) > len(self._parents):
-                return False
             case ast.Constant(None):
                 return True
             case ast.Name():
@@ -104,71 +142,99 @@ class _Proof:
                 return self.holds(node.value, (node.attr, *path))
             case ast.IfExp():
                 return self.holds(node.body, path) and self.holds(node.orelse, path)
-            case ast.List() | ast.Tuple():
-                items = (it for at, it in enumerate(node.elts) if path[0] in ("*", str(at)))
-                is_spread = any(isinstance(it, ast.Starred) for it in node.elts)
-                return not is_spread and all(self.holds(it, path[1:]) for it in items)
-            case ast.ListComp() if path[0] == "*":
+            case ast.List(items) | ast.Tuple(items) if not _has_star(items):
+                chosen = [item for index, item in enumerate(items) if path[0] in (ANY_ITEM, str(index))]
+                return all(self.holds(item, path[1:]) for item in chosen)
+            case ast.ListComp() if path[0] == ANY_ITEM:
                 return self.holds(node.elt, path[1:])
-        return isinstance(node, ast.Call) and self._holds_in_call(node, path)
+            case ast.Call():
+                return self._holds_in_call(node, path)
+        return False
 
     def _holds_in_variable(self, name: str, path: Path) -> bool:
         if (name, path) in self._assumed:
             return True
         self._assumed.add((name, path))
-        stores = [self._parents[it] for it in self._names if it.id == name and not isinstance(it.ctx, ast.Load)]
-        for each in stores:
-            if isinstance(each, (ast.For, ast.comprehension)):
-                is_kept = self.holds(each.iter, ("*", *path))
-            else:
-                is_single = isinstance(each, ast.AnnAssign) or (isinstance(each, ast.Assign) and not each.targets[1:])
-                is_kept = is_single and self.holds(vars(each)["value"], path)
-            if not is_kept:
-                return False
+        assignments = [self._parents[store] for store in self._stores if store.id == name]
+        if not all(self._holds_in_assignment(assignment, path) for assignment in assignments):
+            return False
         if name in self._parameters:
             return (name, *path) in self._defaulted
-        return bool(stores) and name not in self._globals
+        return bool(assignments) and name not in self._globals
 
-    def _holds_in_call(self, node: ast.Call, path: Path) -> bool:
-        callee, given = self._callee(node), {it.arg: it.value for it in node.keywords}
-        if None in given or any(isinstance(it, ast.Starred) for it in node.args):
+    def _holds_in_assignment(self, node: ast.AST, path: Path) -> bool:
+        match node:
+            case ast.For() | ast.comprehension():
+                return self.holds(node.iter, (ANY_ITEM, *path))
+            case ast.AnnAssign(value=value) | ast.Assign([_], value):
+                return self.holds(value, path)
+        return False
+
+    def _holds_in_call(self, call: ast.Call, path: Path) -> bool:
+        """Proves it for `Record(...)`, `replace(record, ...)` and `record.model_copy(update={...})`."""
+        callee = self._callee(call)
+        given: dict[object, ast.expr] = {keyword.arg: keyword.value for keyword in call.keywords}
+        if None in given or _has_star(call.args):
             return False
-        original: ast.AST | None = None
-        if callee is dataclasses.replace and node.args:
-            original = node.args[0]
-        elif isinstance(node.func, ast.Attribute) and node.func.attr == "model_copy" and not node.args:
-            original, update = node.func.value, given.get("update", ast.Dict([], []))
-            if not (isinstance(update, ast.Dict) and all(isinstance(it, ast.Constant) for it in update.keys)):
+        original: ast.expr | None = None
+        if callee is dataclasses.replace and call.args:
+            original = call.args[0]
+        elif isinstance(call.func, ast.Attribute) and call.func.attr == "model_copy" and not call.args:
+            original = call.func.value
+            updated = _items_of_display(given.get("update", ast.Dict([], [])))
+            if updated is None:
                 return False
-            given = {vars(key)["value"]: it for key, it in zip(update.keys, update.values, strict=True)}
-        elif any(callee is each for each in self._classes):
-            names = inspect.signature(callee).parameters
-            given |= zip(names, node.args, strict=False)
-            if not {path[0], *given} <= names.keys() & _fields(callee):
+            given = updated
+        elif isinstance(callee, type) and callee in self._classes:
+            parameters = inspect.signature(callee).parameters
+            given.update(zip(parameters, call.args, strict=False))
+            if not {path[0], *given} <= parameters.keys() & _fields(callee):
                 return False
         else:
             return False
-        self._followed.update([original] if isinstance(original, ast.Name) else [])
+        if isinstance(original, ast.Name):
+            self._followed.add(original)
         if path[0] in given:
             return self.holds(given[path[0]], path[1:])
-        return self.holds(original, path) if original else not path[1:]
+        if original is not None:
+            return self.holds(original, path)
+        return len(path) == 1
 
-    def is_confined(self, other_fields: set[str], readable: str) -> bool:
-        """Returns whether nothing else can change the values that were followed."""
-        held = {name for name, _ in self._assumed}
+    def is_confined(self, other_fields: set[str], readable: str | None) -> bool:
+        """Returns whether nothing else can change the values that were followed.
+
+        The code may use their `other_fields` in any way, and read the field `readable`.
+        """
+        variables = {name for name, _ in self._assumed}
         for node in self._parents:
-            binds = {getattr(node, each, None) for each in ("name", "asname", "rest")}
-            if binds & held or isinstance(node, (ast.Lambda, ast.FunctionDef, ast.AsyncFunctionDef, ast.Global)):
+            if isinstance(node, (Function, ast.Global)):
                 return False
-        for node in (it for it in self._names if it.id in held and isinstance(it.ctx, ast.Load)):
-            match self._parents[node]:
-                case _ if node in self._followed:
-                    continue
-                case ast.Attribute(_, name, ctx) if name in other_fields or (name, type(ctx)) == (readable, ast.Load):
-                    continue
-                case ast.FormattedValue() | ast.Compare() | ast.If():
-                    continue
-                case ast.Call() as call if any(self._callee(call) is each for each in _READERS):
-                    continue
-            return False
-        return True
+            bound_without_name_node = {getattr(node, field, None) for field in ("name", "asname", "rest")}
+            if bound_without_name_node & variables:
+                return False
+        uses = [name for name in self._reads if name.id in variables and name not in self._followed]
+        return all(self._is_harmless(self._parents[name], other_fields, readable) for name in uses)
+
+    def _is_harmless(self, use: ast.AST, other_fields: set[str], readable: str | None) -> bool:
+        match use:
+            case ast.Attribute():
+                return use.attr in other_fields or (use.attr == readable and isinstance(use.ctx, ast.Load))
+            case ast.Call():
+                return any(self._callee(use) is reader for reader in _READERS)
+        return isinstance(use, (ast.FormattedValue, ast.Compare, ast.If))
+
+
+def _has_star(items: Iterable[ast.expr]) -> bool:
+    return any(isinstance(item, ast.Starred) for item in items)
+
+
+def _items_of_display(node: ast.expr) -> dict[object, ast.expr] | None:
+    """Returns the values of a dict display by their constant keys; None for any other expression."""
+    if not isinstance(node, ast.Dict):
+        return None
+    items: dict[object, ast.expr] = {}
+    for key, value in zip(node.keys, node.values, strict=True):
+        if not isinstance(key, ast.Constant):
+            return None
+        items[key.value] = value
+    return items

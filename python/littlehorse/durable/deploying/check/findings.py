@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from littlehorse.runs.versions import Version
+
 OF_LOST_FIELD = (
     "The task may set that field. Deploy the field first, move the open runs with --migrate, and let the task set it "
     "afterwards; or use --force if the default is right for these runs"
@@ -30,9 +32,14 @@ class Harm:
     problem: Problem
     failed_runs: int = 0
 
+    @property
+    def without_advice(self) -> str:
+        """The first sentence of its text."""
+        subject, text, _ = self.problem
+        return f"Version {self.version} of {self.workflow}, used by {self.use}: {subject}: {text}."
+
     def __str__(self) -> str:
-        subject, text, advice = self.problem
-        return f"Version {self.version} of {self.workflow}, used by {self.use}: {subject}: {text}. {advice}."
+        return f"{self.without_advice} {self.problem.advice}."
 
 
 @dataclass
@@ -46,6 +53,10 @@ class Findings:
     replaced_tasks: list[str] = field(default_factory=list)
     """The names of the tasks whose signature changes, and whose old one nothing needs (02/E-2440)."""
 
+    def note_on(self, version: Version, predicate: str) -> None:
+        """Adds a note that begins with a version."""
+        self.notes.append(f"Version {version.number} of {version.workflow}, used by {version.use}, {predicate}")
+
     @property
     def warnings(self) -> list[Harm | str]:
         """What a deployment logs."""
@@ -53,15 +64,15 @@ class Findings:
 
     def refusal(self, override: str) -> str:
         """Returns the lines of an error. `override` says how to deploy in spite of the harms."""
-        firsts = {each.problem.advice: each for each in reversed(self.harms)}.values()
-        lines = (str(it) if it in firsts else str(it).removesuffix(f" {it.problem.advice}.") for it in self.harms)
-        has_failed_runs = any(each.failed_runs for each in self.harms)
-        return "\n".join(
-            [
-                "This deployment would harm open runs or schedules, so nothing was registered.",
-                *lines,
-                *["Cancel the failed runs that you will not rescue: `lh runs cancel`."] * has_failed_runs,
-                f"You can also wait until these versions are unused (`lh workflows versions`), or {override}. Tasks "
-                "that do not fit the new workers then wait for a worker with the old code.",
-            ]
+        lines = ["This deployment would harm open runs or schedules, so nothing was registered."]
+        given_advice: set[str] = set()
+        for harm in self.harms:
+            lines.append(harm.without_advice if harm.problem.advice in given_advice else str(harm))
+            given_advice.add(harm.problem.advice)
+        if any(harm.failed_runs for harm in self.harms):
+            lines.append("Cancel the failed runs that you will not rescue: `lh runs cancel`.")
+        lines.append(
+            f"You can also wait until these versions are unused (`lh workflows versions`), or {override}. Tasks that "
+            "do not fit the new workers then wait for a worker with the old code."
         )
+        return "\n".join(lines)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.format.nodes import CHILD, TASK
-from littlehorse.durable.migration import pairs
+from littlehorse.durable.migration import versions
 from littlehorse.durable.migration.blocks import Blocks
 from littlehorse.runs.versions import Version
 
@@ -18,7 +18,7 @@ def remaining_calls(version: Version, bundle: Bundle) -> set[str] | None:
     main_step = bundle.code["main_step"]
     if version.failed_runs or version.schedules or version.parents or main_step is None:
         return None
-    step = pairs.Version(bundle).functions[main_step]
+    step = versions.Version(bundle).functions[main_step]
     nodes = bundle.code["nodes"]
     sites = [site for site in step.sites if site.is_operation]
     threads = {site: sum(version.threads[name] for name in _node_names(site, bundle)) for site in sites}
@@ -27,7 +27,7 @@ def remaining_calls(version: Version, bundle: Bundle) -> set[str] | None:
     blocks = Blocks(step.tree)
     ahead = set[int]()
     for site in (site for site, count in threads.items() if count):
-        handlers = [block for _, block in site.facts["handlers"]]
+        handlers = [block for _, block in site.stored["handlers"]]
         if None in handlers:  # a running handler continues wherever it has interrupted the function
             return None
         for block in (site.pc, *handlers):
@@ -37,7 +37,7 @@ def remaining_calls(version: Version, bundle: Bundle) -> set[str] | None:
     return {node["target"] or "" for node in calls}
 
 
-def _node_names(site: pairs.Site, bundle: Bundle) -> set[str]:
+def _node_names(site: versions.Site, bundle: Bundle) -> set[str]:
     """Returns the nodes of the operation that an await calls directly."""
     nodes = bundle.code["nodes"]
     own = [name for name in site.nodes if nodes[name]["place"] == nodes[site.nodes[0]]["place"]]

@@ -1,0 +1,97 @@
+"""Finds whether the workers of a deployment would trust the stored code of a version, and have what it needs."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator, Mapping
+
+import grpc
+
+from littlehorse.config import LHConfig
+from littlehorse.connection.admin.client import calls_on
+from littlehorse.connection.reads import find
+from littlehorse.definitions.spec_extensions import activation_header, needs_worker
+from littlehorse.durable.deploying import CALL_SECONDS
+from littlehorse.durable.deploying.check.findings import Findings, Problem
+from littlehorse.durable.deploying.check.names import ProgramNames
+from littlehorse.durable.deploying.stored_code import ExpectedWorkers
+from littlehorse.durable.format.bundle import Bundle, digests_in
+from littlehorse.durable.format.own_code import OwnCode
+from littlehorse.runs.versions import Version
+
+_log = logging.getLogger("littlehorse.workflow")
+
+
+class CodeCheck:
+    """Adds notes to `findings`. `own_codes` has the code of the deployment's workflows by their names."""
+
+    def __init__(
+        self, config: LHConfig, findings: Findings, own_codes: Mapping[str, OwnCode], names: ProgramNames
+    ) -> None:
+        self._config = config
+        self._call = calls_on(config.channel(), CALL_SECONDS)
+        self._findings = findings
+        self._own_codes = own_codes
+        self._names = names
+        self._workers: dict[str, ExpectedWorkers] = {}
+        self._last_read: dict[Version, Bundle | None] = {}
+        """Only one is kept, because versions are checked in turn."""
+
+    def _bundle(self, version: Version) -> Bundle | None:
+        """Returns the stored code of a version, if it has any. Raises grpc.RpcError and ValueError."""
+        if version not in self._last_read:
+            code = find(self._call, "GetWfSpecCode", version.spec.id)
+            self._last_read = {version: code and Bundle.from_bytes(code.bundle)}
+        return self._last_read[version]
+
+    def readable_bundle(self, version: Version) -> Bundle | None:
+        """Returns the stored code of a version; None if it has none, or this principal cannot read it."""
+        try:
+            return self._bundle(version)
+        except (grpc.RpcError, ValueError) as error:  # the code of other programs is often not readable
+            _log.debug("The code of %s was not read: %s", version.workflow, error)
+            return None
+
+    def problems(self, version: Version, defaulted: Mapping[str, str], gets_exceptions: bool) -> Iterator[Problem]:
+        """Yields the problems of a resumable version. Its runs may still get exceptions if `gets_exceptions`."""
+        if not needs_worker(version.spec):
+            return
+        code_digest, _ = digests_in(activation_header(version.spec))
+        own_code = self._own_codes.get(version.workflow)
+        own = own_code.form_with(code_digest).bundle if own_code else None
+        try:
+            yield from self._trust_problems(version, own)
+            # Even the same code may meet other exception classes, because no digest covers those that only tasks name.
+            bundle = self._bundle(version)
+            if bundle is not None:
+                if gets_exceptions:
+                    yield from self._names.exception_problems(bundle, defaulted)
+                yield from self._names.live_problems(bundle)
+        except (grpc.RpcError, ValueError) as error:
+            is_denied = isinstance(error, grpc.RpcError) and error.code() is grpc.StatusCode.PERMISSION_DENIED
+            if is_denied and own is not None and code_digest == own.code_digest:
+                return  # a program that deploys at each start would warn although nothing has changed
+            cause = error.details() if isinstance(error, grpc.RpcError) else error
+            where = f"version {version.number} of {version.workflow}"
+            self._findings.notes.append(f"The code of {where} cannot be read, so its check is partial: {cause}")
+
+    def _trust_problems(self, version: Version, own: Bundle | None) -> Iterator[Problem]:
+        """Yields why workers with the deployed code would not continue the runs of a version (03/E-2454)."""
+        code_digest, data_digest = digests_in(activation_header(version.spec))
+        has_own_code = own is not None and code_digest == own.code_digest
+        if has_own_code and own is not None and data_digest == own.data_digest:
+            return
+        if version.workflow not in self._workers:
+            self._workers[version.workflow] = ExpectedWorkers(self._config, version.workflow, CALL_SECONDS)
+        workers = self._workers[version.workflow]
+        if has_own_code and not workers.have_code_key:
+            return
+        listed = workers.find(version.spec.id)
+        if listed is None:
+            self._findings.note_on(version, "was registered without its code. Keep a worker of that version")
+            return
+        reason = workers.code_refusal(listed, is_former_child=own is None)
+        if reason is None and not has_own_code and (version.open_runs or version.failed_runs):
+            reason = workers.rows_refusal(listed)
+        if reason is not None:
+            yield Problem("its code", f"the new workers would not execute it, because {reason}", workers.advice)

@@ -1,0 +1,96 @@
+"""Compares the tasks of a deployment with their TaskDefs: a signature that changes, and a name that is taken."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+
+import grpc
+
+from littlehorse.config import LHConfig
+from littlehorse.connection.admin.client import calls_on
+from littlehorse.connection.reads import all_results, find
+from littlehorse.durable.definitions import AnyTask
+from littlehorse.durable.deploying import CALL_SECONDS
+from littlehorse.durable.deploying.check.borders import Schemas
+from littlehorse.durable.deploying.check.findings import Findings
+from littlehorse.durable.deploying.task_schemas import function_path, stored_schemas
+from littlehorse.model import GetLatestWfSpecRequest, SearchWfSpecRequest, TaskDef, TaskDefId
+from littlehorse.runs.fallback.names import is_job_workflow
+from littlehorse.runs.versions import Version
+from littlehorse.worker.task_registration import fixed_differences
+
+
+class TaskDefCheck:
+    """Adds to `findings`. `workflows` has the names of those in the deployment, and `release` is its number."""
+
+    def __init__(self, config: LHConfig, findings: Findings, workflows: Collection[str], release: int | None) -> None:
+        self._config = config
+        self._call = calls_on(config.channel(), CALL_SECONDS)
+        self._findings = findings
+        self._workflows = set(workflows)
+        self._release = release
+        self.task_defs: dict[str, TaskDef] = {}
+        self.schemas: dict[str, Schemas] = {}
+        """Those that are stored with the TaskDefs."""
+
+    def check(self, task: AnyTask, in_use: Sequence[Version], sees_all_runs: bool) -> None:
+        """Reads and compares the TaskDef of a task, if it has one. Raises grpc.RpcError."""
+        try:
+            task_def = find(self._call, "GetTaskDef", TaskDefId(name=task.name))
+            if task_def is None:
+                return
+            self.task_defs[task.name] = task_def
+            self.schemas[task.name] = stored_schemas(task.name, self._config, CALL_SECONDS)
+            if self.stays_in_force(task.name):
+                return
+            if changes := fixed_differences(task_def, task.implementation):
+                self._check_replacement(task.name, changes, in_use, sees_all_runs)
+            self._note_namesake(task)
+        except grpc.RpcError as error:  # without the right, registering the task fails, too
+            if error.code() not in (grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.PERMISSION_DENIED):
+                raise
+
+    def stays_in_force(self, name: str) -> bool:
+        """Returns whether a newer release of the program has registered a task that was checked."""
+        return self._release is not None and self.schemas.get(name, {}).get("release", -1) > self._release
+
+    def _note_namesake(self, task: AnyTask) -> None:
+        path = function_path(task)
+        stored_path = self.schemas[task.name].get("function", path)
+        if stored_path == path:
+            return
+        callers = self._call("SearchWfSpec", SearchWfSpecRequest(task_def_name=task.name)).results
+        others = [
+            name for name in {id.name for id in callers} - self._workflows if not is_job_workflow(name, task.name)
+        ]
+        if others:
+            self._findings.notes.append(
+                f"{path} and {stored_path}, which {min(others)} uses, are both named {task.name}, so workers get each "
+                "other's tasks. Unless the function has only moved, give it another name with name=..."
+            )
+
+    def _check_replacement(self, name: str, changes: list[str], in_use: Sequence[Version], sees_all_runs: bool) -> None:
+        """Lets a task have another signature under its name, unless something needs the old one (02/E-2440)."""
+        need = next(self._needs(name, in_use, sees_all_runs), None)
+        if need is None:
+            self._findings.replaced_tasks.append(name)
+            return
+        self._findings.conflicts.append(
+            f"The task {name} cannot change its signature, because {need}. {'; '.join(changes)}. Add parameters at "
+            "the end with a default, or give the changed task a new name and keep the old function for now."
+        )
+
+    def _needs(self, name: str, in_use: Sequence[Version], sees_all_runs: bool) -> Iterator[str]:
+        """Yields the reasons for which a TaskDef keeps its signature."""
+        for version in in_use:
+            if name in version.queues:
+                yield f"version {version.number} of {version.workflow}, used by {version.use}, calls it"
+        if "function" not in self.schemas[name]:
+            yield f"no deployment has registered it, so other programs may use it (see `lh task-defs delete {name}`)"
+        if not sees_all_runs:
+            yield "this principal may not count the runs of other workflows, which may call it"
+        callers = all_results(self._call, "SearchWfSpec", SearchWfSpecRequest(task_def_name=name))
+        for caller in sorted({id.name for id in callers} - self._workflows):
+            latest = find(self._call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=caller))
+            if latest and latest.id in callers and not is_job_workflow(caller, name):
+                yield f"the workflow {caller} calls it, and is not part of this deployment"

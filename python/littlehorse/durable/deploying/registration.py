@@ -1,0 +1,173 @@
+"""Registers one compiled workflow with its bundle."""
+
+from __future__ import annotations
+
+import inspect
+from functools import partial
+
+import grpc
+
+from littlehorse.config import LHConfig
+from littlehorse.connection.admin.client import calls_on
+from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, find, ignoring
+from littlehorse.connection.refusals import reason_of
+from littlehorse.definitions.spec_extensions import activation_header, is_resumable, needs_worker
+from littlehorse.definitions.spec_schemas import schemas_of, set_schemas
+from littlehorse.definitions.workflow_release import is_outdated, set_release
+from littlehorse.definitions.workflow_source import shown_path
+from littlehorse.durable.activation.masks import shown_values
+from littlehorse.durable.activation.program import Program
+from littlehorse.durable.compat import task_of_workflow
+from littlehorse.durable.compiler import CompiledWorkflow
+from littlehorse.durable.compiler.refusal import CompileError, Location
+from littlehorse.durable.definitions import AnyWorkflow
+from littlehorse.durable.deploying import CALL_SECONDS
+from littlehorse.durable.deploying.stored_code import ExpectedWorkers, put_with_code
+from littlehorse.durable.deploying.task_schemas import FOR_ALL_WORKERS
+from littlehorse.durable.format.bundle import Bundle, digests_in
+from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, WfSpec
+from littlehorse.worker.calling.activations import CannotExecute
+from littlehorse.worker.task_registration import ExplainedRefusal
+from littlehorse.workflow import Workflow, create_task_def, create_workflow_spec
+from littlehorse.workflow.registration import register_workflow
+
+
+class DeploymentError(ValueError):
+    """The definitions contradict each other, or those on the server."""
+
+
+class Registration(Workflow):
+    """A compiled function in the form that `create_workflow_spec` takes."""
+
+    def __init__(self, definition: AnyWorkflow, compiled: CompiledWorkflow) -> None:
+        super().__init__(definition.name, lambda thread: None, release=definition.options.release)
+        self.definition = definition
+        self.compiled = compiled
+        self.source = compiled.source
+        self.raised: dict[str, object] = {}
+        """What it needs of the exceptions of its tasks, by the names of these (04/E-1547)."""
+
+    def compile(self) -> PutWfSpecRequest:
+        """Returns the request with what only a deployment knows."""
+        request = PutWfSpecRequest()
+        request.CopyFrom(self.compiled.request)
+        seconds = self.definition.options.retention_seconds
+        if seconds is not None:
+            request.retention_policy.seconds_after_wf_termination = seconds
+        if self.release is not None:
+            set_release(request, self.release)
+        if self.raised:
+            schemas = schemas_of(request)
+            for name, needed in self.raised.items():
+                schemas["tasks"][name] |= {"raised": needed, "id": schemas["tasks"][name]["id"] + FOR_ALL_WORKERS}
+            set_schemas(request, schemas)
+        return request
+
+    def compile_repeatably(self) -> PutWfSpecRequest:
+        """Returns the same, because compiling is always repeatable."""
+        return self.compile()
+
+    def check(self, config: LHConfig) -> None:
+        """Raises CompileError unless a worker of a later version can load the code."""
+        code = self.compiled.code
+        if code is None:
+            return
+        self._check_awaits(code.bundle, config)
+        try:
+            Program(code.bundle, code, shares_classes=False)
+        except CannotExecute as error:
+            function = inspect.unwrap(self.definition.function).__code__
+            reason = f"workers of later versions could not continue the runs of this workflow. {error}"
+            raise CompileError(reason, Location(function.co_filename, function.co_firstlineno)) from error
+        place = self.compiled.worker_location
+        if place is None:
+            return
+        stored = self._stored(config)
+        if stored is not None and not needs_worker(stored):
+            self.warn(
+                f"Workflow {self.name} now needs a Python worker, because the server cannot execute "
+                f"{shown_path(place.file)}:{place.line} by itself. Its new runs wait until `lh work` serves it"
+            )
+
+    def _check_awaits(self, bundle: Bundle, config: LHConfig) -> None:
+        """Refuses a forgotten `await`. In code that is already deployed it is a warning, so that workers can start."""
+        if not self.compiled.forgotten_awaits:
+            return
+        first, *others = self.compiled.forgotten_awaits
+        stored = self._stored(config)
+        if stored is None or not is_resumable(stored) or digests_in(activation_header(stored))[0] != bundle.code_digest:
+            raise CompileError(first.reason, Location(first.file, first.line), others=others)
+        for error in self.compiled.forgotten_awaits:
+            self.warn(f"Workflow {self.name}: {error}")
+
+    def register(self, config: LHConfig) -> None:
+        """Registers the version with its code. Keeps the stored one while the servers or the rights are too old."""
+        try:
+            for name, function in self.compiled.steps.items():
+                create_task_def(function, name, config, CALL_SECONDS)
+        except grpc.RpcError as error:
+            advice = f"this principal and the workers need rights for the TaskDef {task_of_workflow(self.name)}"
+            if error.code() is grpc.StatusCode.PERMISSION_DENIED and self._keeps_earlier_release(config, advice):
+                return None
+            raise
+        code = self.compiled.code
+        if code is None:
+            return create_workflow_spec(self, config, CALL_SECONDS)
+        if names := sorted(setting.name for setting in self.compiled.stored_settings):
+            why = "it has no Python worker" if self.compiled.is_standalone else "its deployment needs them"
+            self.warn(f"Workflow {self.name} stores this machine's values of {', '.join(names)}, because {why}")
+        for text in (*shown_values(code.bundle, self.compiled.tasks, self.compiled.children), *self.compiled.warnings):
+            self.warn(f"Workflow {self.name}: {text}")
+        try:
+            put = partial(put_with_code, bundle=code.bundle, config=config, timeout=CALL_SECONDS)
+            register_workflow(self, config, CALL_SECONDS, put)
+        except grpc.RpcError as error:
+            if reason_of(error).code == "FROZEN_VARIABLE":
+                advice = "Give the parameter a new name, or upgrade the servers"
+                raise ExplainedRefusal(error, f"Workflow {self.name}: {error.details()}. {advice}") from error
+            if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
+                raise
+            advice = "a server runs an earlier release. Deploy again after all servers are upgraded"
+            if not self._keeps_earlier_release(config, advice):
+                raise DeploymentError(f"Workflow {self.name} cannot run yet, because {advice}") from error
+
+    def warn_if_untrusted(self, config: LHConfig, lacks_shared_key: bool) -> bool:
+        """Warns if the workers of the next release will not execute the latest version (03/E-2454); returns if it has.
+
+        `lacks_shared_key` says that the workers are unlikely to have the key of this process.
+        """
+        if self.compiled.code is None or not needs_worker(self.compiled.request):
+            return False
+        with ignoring(PERMISSION_DENIED, UNIMPLEMENTED):
+            workers = ExpectedWorkers(config, self.name, CALL_SECONDS)
+            for latest in workers.versions[-1:]:
+                reason = workers.code_refusal(latest)
+                if reason is None and lacks_shared_key and not (workers.have_reported or latest.code.deployer):
+                    reason = "only a key in the home folder of this machine has signed it"
+                if reason is not None:
+                    self.warn(
+                        f"Workflow {self.name}: workers with changed code will not continue the runs of this version, "
+                        f"because {reason}. {workers.advice}"
+                    )
+                    return True
+        return False
+
+    def is_outdated(self, config: LHConfig) -> bool:
+        """Returns whether the version of a newer release is known to be in force."""
+        with ignoring(PERMISSION_DENIED):
+            return self.release is not None and is_outdated(self.release, self._stored(config) or WfSpec())
+        return False
+
+    def _stored(self, config: LHConfig) -> WfSpec | None:
+        call = calls_on(config.channel(), CALL_SECONDS)
+        stored: WfSpec | None = find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=self.name))
+        return stored
+
+    def _keeps_earlier_release(self, config: LHConfig, reason: str) -> bool:
+        """Returns whether a version of an earlier release is in force, and warns if so."""
+        stored = self._stored(config)
+        if stored is None or is_resumable(stored):
+            return False
+        number = f"{stored.id.major_version}.{stored.id.revision}"
+        self.warn(f"Workflow {self.name}: version {number} stays in force, because {reason}")
+        return True

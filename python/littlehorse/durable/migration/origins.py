@@ -1,0 +1,96 @@
+"""Describes how a version computes the arguments of an operation, so that a migration notices a change.
+
+A run has already sent these arguments, or waits with this key. An *origin* is the text of the expression, together with
+the code of the plain functions and the values of the constants that it names. Two origins are only tested for equality.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Hashable, Mapping
+from typing import NamedTuple
+
+from littlehorse.durable.format.bundle import LIBRARY_FILE
+from littlehorse.durable.format.nodes import RECEIVE
+from littlehorse.durable.migration.versions import TEMPORARY, Site, Version
+
+_KEY = re.compile(r"\bkey=(.*)", re.DOTALL)
+_VARIABLE = re.compile(r"""'[^'{]*'|"[^"{]*"|\.?\w+""")
+"""A name. Plain texts and attributes match as a whole, so that they are not taken for one."""
+_SOURCES_DEPTH = 4
+"""Number of the assignments through which the key of an event is followed."""
+
+
+class Origin(NamedTuple):
+    """An expression, and what its names stand for."""
+
+    text: str
+    definitions: frozenset[tuple[str, Hashable]]
+
+
+def origin_of_arguments(version: Version, node: str) -> Origin | None:
+    """Returns the origin of the arguments of a node; None if the call was made before its await."""
+    site = next((site for site in version.sites if node in site.nodes), None)
+    if site is None:
+        return None
+    arguments = site.text.partition("(")[2] if site.is_operation else site.text
+    return _origin(version, site, arguments)
+
+
+def origin_of_key(version: Version, site: Site) -> Origin | None:
+    """Returns the origin of the key of the event that an await receives, whatever its variables are called."""
+    is_event = site.is_operation and version.nodes[site.nodes[0]]["kind"] == RECEIVE
+    key = _KEY.search(site.text) if is_event else None
+    if key is None:
+        return None
+    return _origin(version, site, _expanded(key[1], _sources_of_variables(version, site), ()))
+
+
+def _sources_of_variables(version: Version, site: Site) -> dict[str, set[str]]:
+    """Returns for each variable the texts of the values that it may have at an await."""
+    sources: defaultdict[str, set[str]] = defaultdict(set)
+    for (source, position), names in site.bindings.items():
+        text = source if isinstance(source, str) else [version.nodes[node]["target"] for node in source.nodes]
+        for name in names:
+            sources[name].add(f"{position}: {text}")
+    for literal, names in site.literals.items():
+        for name in names:
+            sources[name].add(literal)
+    return dict(sources)
+
+
+def _expanded(text: str, sources: Mapping[str, set[str]], outer_names: tuple[str, ...]) -> str:
+    """Replaces the variables in an expression by their sources."""
+
+    def replaced(found: re.Match[str]) -> str:
+        name = found[0]
+        if name not in sources or name in outer_names or len(outer_names) == _SOURCES_DEPTH:
+            return name
+        return str(sorted(_expanded(source, sources, (*outer_names, name)) for source in sources[name]))
+
+    return _VARIABLE.sub(replaced, TEMPORARY.sub("", text))
+
+
+def _origin(version: Version, site: Site, text: str) -> Origin:
+    files = version.bundle.lines["units"]
+    own = [function for function in version.functions.values() if files[function.unit]["file"] != LIBRARY_FILE]
+    steps = [function for function in own if function.sites]
+    coroutines = {*steps, *(step.parent for step in steps)}
+    definitions: dict[str, Hashable] = {}
+    pending = [(site.function.unit, text)]
+    while pending:
+        user, code = pending.pop()
+        global_names = version.names_of(user)
+        for name in sorted(set(re.findall(r"\w+", code)) - definitions.keys()):
+            entry = global_names.get(name, "")
+            functions = [function for function in own if function.unit == entry]
+            functions = functions or [function for function in own if function.name == name]  # a method
+            if coroutines.intersection(functions):
+                continue
+            if functions:
+                definitions[name] = tuple(function.text for function in functions)
+                pending += [(function.unit, function.text) for function in functions]
+            elif entry in version.units:
+                definitions[name] = version.unit_key(entry, with_module=False)
+    return Origin(text, frozenset(definitions.items()))
