@@ -12,7 +12,7 @@ use protox::prost_reflect::prost_types::{
 /// and a WfRun an `lhadmin.RunOutcome`. `lhadmin.EarlyActivation` describes the fields 1060, and
 /// `worker_fit.proto` the fields 1095. `retry_extensions.proto` describes the fields 1145 and 1146.
 /// The field 1163 is an `lhadmin.ScheduledTime`, and the field 1260 an `lhadmin.RunTitle`.
-const ADDED_FIELDS: [(&str, &str, i32, Type); 25] = [
+const ADDED_FIELDS: [(&str, &str, i32, Type); 26] = [
     ("ScheduledTask", "traceparent", 1000, Type::String),
     ("ScheduledTask", "tracestate", 1001, Type::String),
     ("ScheduledTask", "expected_schemas", 1095, Type::String),

@@ -17,7 +17,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
 if TYPE_CHECKING:
-    from littlehorse.durable.deploying.deployment import AnyDefinition
+    from littlehorse.durable.definitions import AnyDefinition
     from littlehorse.testing.workers import ReadyWorkers
     from littlehorse.worker.calling.hooks import Hook
     from littlehorse.worker.workers import Lifespan

@@ -101,6 +101,7 @@ fn operation(source: &mut Source<'_>) -> Kind {
             wf_run_id,
             thread_run_number: 0,
             skip_current_node: source.one_in(4),
+            ..Default::default()
         }),
         _ => Kind::PutExternalEvent(pb::PutExternalEventRequest {
             wf_run_id,

@@ -189,5 +189,5 @@ fn run_id() -> pb::WfRunId {
 }
 
 fn to_value(bytes: &[u8]) -> pb::VariableValue {
-    pb::VariableValue { value: Some(pb::variable_value::Value::Bytes(bytes.to_vec())) }
+    pb::VariableValue { value: Some(pb::variable_value::Value::Bytes(bytes.to_vec())), ..Default::default() }
 }

@@ -11,7 +11,7 @@ from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.connection.admin.workflow_code_pb2 import ListWfSpecCodeResponse, PutWorkerTrustRequest
 from littlehorse.durable.serving.trust import Trust
-from littlehorse.worker.task_worker import HEARTBEAT_CHANNEL
+from littlehorse.worker.transport import HEARTBEAT_CHANNEL
 
 _log = logging.getLogger("littlehorse.workflow")
 

@@ -267,7 +267,8 @@ fn a_correction_discards_the_activation_that_a_worker_has() {
 /// 03/E-1108: an invalid result changes nothing but its attempt.
 #[test]
 fn an_invalid_result_fails_its_attempt() {
-    let damages: [(fn(&mut ActivationResult), &str); 4] = [
+    type Damage = fn(&mut ActivationResult);
+    let damages: [(Damage, &str); 4] = [
         (|result| result.change.as_mut().unwrap().base = vec![1], "do not continue the state"),
         (|result| result.staged_parts = 1, "a part of its rows is missing"),
         (|result| result.variables[0].name = "other".to_owned(), "no variable other"),

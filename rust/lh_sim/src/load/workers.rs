@@ -208,7 +208,9 @@ impl TaskReporter {
         };
         let run = task.split('/').next().unwrap_or_default();
         let scripted = ScriptedAttempt { simulation: &self.simulation, task: &self.task, run, random };
-        let Some(report) = (if is_success { scripted.complete(report).await } else { Some(report) }) else { return };
+        let Some(report) = (if is_success { scripted.complete(report).await } else { Some(report) }) else {
+            return CallOutcome::Unknown;
+        };
         let kind = Kind::ReportTask(report);
         for _ in 0..ATTEMPTS_MAX {
             let server = self.simulation.wait_for_server().await;

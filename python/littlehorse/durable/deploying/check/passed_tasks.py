@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import ast
+
 from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.format.nodes import CHILD, TASK
 from littlehorse.durable.migration import versions
@@ -24,13 +26,14 @@ def remaining_calls(version: Version, bundle: Bundle) -> set[str] | None:
     threads = {site: sum(version.threads[name] for name in _node_names(site, bundle)) for site in sites}
     if sum(threads.values()) != version.open_runs:  # some wait elsewhere, or for an activation
         return None
+    assert isinstance(step.tree, ast.FunctionDef), "a lowered function is never a lambda"
     blocks = Blocks(step.tree)
     ahead = set[int]()
     for site in (site for site, count in threads.items() if count):
         handlers = [block for _, block in site.stored["handlers"]]
-        if None in handlers:  # a running handler continues wherever it has interrupted the function
-            return None
         for block in (site.pc, *handlers):
+            if block is None:  # a running handler continues wherever it has interrupted the function
+                return None
             ahead |= blocks.starting_with(block)
     passed = {name for site in sites if site.pc not in ahead for name in _node_names(site, bundle)}
     calls = (node for name, node in nodes.items() if node["kind"] in (TASK, CHILD) and name not in passed)

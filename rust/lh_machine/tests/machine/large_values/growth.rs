@@ -28,7 +28,7 @@ fn words(random: &mut Random, bytes: usize) -> String {
 }
 
 fn to_value(text: &str) -> pb::VariableValue {
-    pb::VariableValue { value: Some(Value::Str(text.to_owned())) }
+    pb::VariableValue { value: Some(Value::Str(text.to_owned())), ..Default::default() }
 }
 
 /// Returns the versions of a text, of which each is the result of `change`.
@@ -250,7 +250,8 @@ fn data_of_a_deleted_value_does_not_stay_for_a_similar_one() {
 /// A verification of the store reports the records that have borrowed from a lost or shortened one.
 #[test]
 fn verification_finds_lost_slices() {
-    let damages: [fn(&mut BTreeMap<Vec<u8>, Vec<u8>>, &Vec<u8>); 2] =
+    type Damage = fn(&mut BTreeMap<Vec<u8>, Vec<u8>>, &Vec<u8>);
+    let damages: [Damage; 2] =
         [|store, key| drop(store.remove(key)), |store, key| store.get_mut(key).unwrap().truncate(100)];
     for damage in damages {
         let mut world = World::with_versions(&appended(4, 40_000), None, World::flush_all);

@@ -126,7 +126,7 @@ impl ScriptScenario {
     }
 
     fn rescue(&mut self, at: usize, skip_current_node: bool) -> Result<bool, Violation> {
-        let request = |wf_run_id| pb::RescueThreadRunRequest { wf_run_id, thread_run_number: 0, skip_current_node };
+        let request = |wf_run_id| pb::RescueThreadRunRequest { wf_run_id, skip_current_node, ..Default::default() };
         self.control("rescue", at, |id| Kind::RescueThreadRun(request(id)))
     }
 
