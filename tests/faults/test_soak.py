@@ -140,7 +140,7 @@ TAMPERS: list[tuple[Callable[[Lines], None], str]] = [
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize(("tamper", "rule"), TAMPERS, ids=lambda what: getattr(what, "__name__", what))
 def test_a_tampered_history_is_found(soak: Outcome, tmp_path: Path, tamper: Callable[[Lines], None], rule: str) -> None:
-    """Each violation is reported by its rule (docs/operating/simulator.md)."""
+    """Each violation is reported by its rule (docs/contributing/simulator.md)."""
     lines = [json.loads(line) for line in soak.history.read_text().splitlines()]
     tamper(lines)
     tampered = tmp_path / "history.jsonl"

@@ -48,7 +48,7 @@ IRREGULAR = {
 }
 
 _RUNS = r"(?:an? |the |its |many |all )(?:failed |stopped )?runs?\b(?!'s)"
-# Each operation on a run has one name (docs/GLOSSARY.md). These are the phrases that it replaces.
+# Each operation on a run has one name (docs/contributing/glossary.md). These are the phrases that it replaces.
 OTHER_NAMES = {
     "rerun": rf're-run|Run again|[Rr]un(?:s|ning)? (?:\w+ ){{0,4}}again,? from|[Rr]epeats? {_RUNS}|Repeated as|"Repeat"'
     r"|Repeat (?:all|it|them|the other)\b",
@@ -64,7 +64,7 @@ USER_TEXTS = (
     "README.md", "docs/", "examples/", "rust/lh_machine/src/command/correction/",
     *(f"python/littlehorse/{it}/" for it in ("cli", "client", "mcp_server", "runs", "server/rpc", "web")),
 )  # fmt: skip
-NOT_USER_TEXTS = ("docs/GLOSSARY.md", "docs/decisions/", "docs/spec/")
+NOT_USER_TEXTS = ("docs/contributing/glossary.md", "docs/decisions/", "docs/spec/")
 
 _RUST_COMMENT = re.compile(
     r"""b?r(?P<hashes>\#*)".*?"(?P=hashes) | b?"(?:\\.|[^"\\])*" | b?'(?:\\(?:x..|u\{[^}]*\}|.)|[^'\\])'

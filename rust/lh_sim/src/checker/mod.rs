@@ -1,4 +1,4 @@
-//! Checks a history against the rules that docs/operating/simulator.md lists. The result depends on its lines only.
+//! Checks a history against the rules that docs/contributing/simulator.md lists. The result depends on its lines only.
 //!
 //! `limits` I23 · `starts` I1-I3 · `searches` I18 · `deletions` I1, I10 · `tasks` I4, I7, I9, I26 · `states` with `edges` I13 and times ·
 //! `threads` handlers, children and stopped runs · `events` I15 · `user_tasks` user tasks · `timers` I10, I11 ·
@@ -32,7 +32,7 @@ use crate::history::{Action, AttemptView, CallOutcome, HistoryEvent, HistoryReco
 /// An observation that breaks a rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The rule, as docs/operating/simulator.md names it.
+    /// The rule, as docs/contributing/simulator.md names it.
     pub rule: &'static str,
     /// Description of the observation, with ids.
     pub text: String,
