@@ -264,5 +264,5 @@ def test_a_whole_server(start: Start) -> None:
 
 
 def test_the_documentation_has_every_metric(repository: Path) -> None:
-    """docs/operating/service.md must contain the table as it is printed."""
-    assert markdown() in (repository / "docs" / "operating" / "service.md").read_text("utf-8")
+    """docs/operating/metrics.md must contain the table as it is printed."""
+    assert markdown() in (repository / "docs" / "operating" / "metrics.md").read_text("utf-8")

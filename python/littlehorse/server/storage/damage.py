@@ -47,7 +47,7 @@ def last_copy(directory: Path) -> str:
     """Returns the advice for lost writes."""
     return (
         f'{directory} may have their last copy: keep it until you have saved them (see "Lost writes" in '
-        "docs/operating/cluster.md)"
+        "docs/operating/cluster-failures.md)"
     )
 
 
