@@ -27,7 +27,7 @@ from littlehorse.model.service_pb2_grpc import LittleHorseStub
 
 T = TypeVar("T")
 # The server is down, stopping or starting, and it is unknown whether the call was executed. Or it is overloaded, for
-# example with a slow disk after a restart, and did not execute it (docs/operating/overload.md).
+# example with a slow disk after a restart, and did not execute it (docs/spec/10-servers-and-clusters.md).
 RETRYABLE = {
     grpc.StatusCode.UNAVAILABLE,
     grpc.StatusCode.CANCELLED,
