@@ -44,11 +44,15 @@ LAYERS: dict[str, Sequence[str]] = {
         "compiler activation",
         "compat library state",
         "machine",
+        "replacements",
+        "discovery",
         "definitions primitives",
+        "declarations task_defaults",
         "options direct",
-        "limit values format",
+        "limit values format awaited_calls signatures debugging",
     ),
     "durable.compiler.": (
+        "forms",
         "pipeline",
         "bundling shortcuts masking",
         "frozen_workflow",
@@ -110,7 +114,6 @@ UPWARD = {
     },
     "durable.primitives": {"durable.library.primitives"},
     "durable.direct": {"durable.machine.scope"},
-    "durable.limit": {"durable.definitions"},
 }
 
 Imports = Mapping[str, set[str]]

@@ -4,17 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass
-from typing import TYPE_CHECKING, Any, get_args
+from typing import Any, Protocol, get_args
 
 from littlehorse.connection.admin import admin_pb2 as admin
 from littlehorse.definitions.limit_numbers import WhenFull, has_numbers, parse_starts, starts_text, when_full
 from littlehorse.worker.task_definition import task_def_name
 
-if TYPE_CHECKING:
-    from littlehorse.durable.definitions import WorkflowDefinition
-    from littlehorse.workflow import Workflow
-
 __all__ = ["Limit", "WhenFull", "has_numbers", "parse_starts", "starts_text", "when_full"]
+
+
+class NamedWorkflow(Protocol):
+    """A function with `@workflow`, or a `Workflow` of the builder."""
+
+    @property
+    def name(self) -> str:
+        """The name of its WfSpec."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +52,7 @@ class Limit:
     name: str
     _: KW_ONLY
     task: str | Callable[..., Any] | None = None
-    workflow: str | Workflow | WorkflowDefinition[..., Any] | None = None
+    workflow: str | NamedWorkflow | None = None
     by: str | None = None
     running: int | None = None
     starts: str | None = None
