@@ -38,6 +38,15 @@ def test_describing_shows_the_tree_and_keeps_its_json(client: Client, lh: Lh) ->
     assert len(json.loads(lh(f"runs describe {run} --output json").out)["wfRun"]["threadRuns"]) > 0
 
 
+def test_a_supplied_result_is_not_shown_as_the_work_of_a_task(client: Client, lh: Lh) -> None:
+    """03/E-2231."""
+    run = ended(client.start(shapes.fan, 2, 1))
+    run.rescue(result=77)
+    lines = lh(f"runs describe {ended(run).id}").out.splitlines()
+    [marked] = [line for line in lines if "supplied by a rescue" in line]
+    assert "work(number=-1) → 77" in marked
+
+
 def test_open_user_tasks_are_listed_without_a_run_and_have_their_docstring(
     client: Client, browser: Browser, lh: Lh
 ) -> None:

@@ -91,6 +91,8 @@ def _children(parent: ShownRow, limits: Mapping[CallNode, int], needed: set[Call
 
 def summary(row: CallNode) -> str:
     """Returns what is in a row, e.g. `5 × fetch-page, 40 × sync-item, 2 failed`; nothing if that is evident."""
+    if row.is_supplied:
+        return "result supplied by a rescue"
     if row.kind == "step":
         return f"{len(row.children):,} attempts" if row.children else ""
     if row.kind in ("loop", "group"):

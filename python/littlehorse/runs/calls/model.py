@@ -41,6 +41,8 @@ class CallNode:
     error: str = ""
     is_handled: bool = True
     """False if its failure has ended the run."""
+    is_supplied: bool = False
+    """Whether its result comes from a rescue instead of a worker."""
     is_branch: bool = False
     """Whether it runs beside its caller."""
     is_current: bool = False

@@ -23,6 +23,9 @@ VALUE_LENGTH_MAX = 60
 """Number of characters that a row has of one value. Its details have the whole value."""
 ARGUMENTS_MAX = 8
 
+_SUPPLYING_WORKER = "rescue"
+"""The worker of an attempt whose result an operator has supplied (03/E-2231)."""
+
 _STATUSES = {number: name for name, number in LHStatus.items()}
 _TASK_STATUSES = {number: name for name, number in TaskStatus.items()}
 
@@ -94,6 +97,8 @@ class TaskRecord:
     arguments: str
     result: str
     attempts: tuple[AttemptRecord, ...]
+    is_supplied: bool
+    """Whether a rescue has given it its result, so that no worker has executed it."""
 
 
 @dataclass(slots=True)
@@ -203,6 +208,7 @@ def task_record(task: TaskRun) -> TaskRecord:
         arguments=arguments_text([(given.var_name, given.value) for given in task.input_variables]),
         result=short_text(last.output) if last.output.WhichOneof("value") else "",
         attempts=tuple(map(_attempt_record, task.attempts)),
+        is_supplied=last.task_worker_id == _SUPPLYING_WORKER,
     )
 
 

@@ -58,6 +58,7 @@ def set_failure(row: CallNode, failure: StepFailure, status: str = "") -> None:
 def _add_task(row: CallNode, task: TaskRecord) -> None:
     row.arguments = task.arguments
     row.result = task.result
+    row.is_supplied = task.is_supplied
     if row.status == "RUNNING" and task.status in ("TASK_SCHEDULED", "TASK_PENDING"):
         row.status = task.status
     if row.ended is None:
