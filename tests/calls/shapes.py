@@ -7,6 +7,7 @@ import logging
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from dataclasses import dataclass
+from datetime import datetime
 from decimal import Decimal
 
 from littlehorse.durable import ask, each, receive, task, workflow
@@ -182,7 +183,13 @@ async def offer(customer: str) -> bool:
     return (await ask(Upgrade, group="sales")).is_offered
 
 
+@workflow(masked="token")
+async def sign_in(token, at: datetime) -> None:  # type: ignore[no-untyped-def]  # any value fits, also None
+    await work(1)
+
+
 WORKFLOWS = (
+    sign_in,
     paged,
     fan,
     nested,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from datetime import UTC, datetime
 from typing import Any
 
 from littlehorse.client import Client, Run
@@ -41,3 +42,16 @@ def test_a_masked_input_stays_masked(client: Client, browser: Browser, lh: Lh) -
     run = waiting(client.start(shapes.review, "visa-4111"))
     assert input_of(browser, run) == {"card": "*****", "lines": 0, "fails": False}
     assert "4111" not in lh(f"runs describe {run.id} --all").out + str(browser.view("inputs", id=run.id))
+
+
+def test_another_run_needs_a_masked_input_again(client: Client, browser: Browser) -> None:
+    """It does not get None in its place."""
+    first = ended(client.start(shapes.sign_in, "s3cret", datetime(2026, 3, 1, 9, 30, tzinfo=UTC)))
+    headers = {"origin": f"http://{browser.host}", "content_type": "application/json", "x_littlehorse_dashboard": "1"}
+
+    def submit(texts: dict[str, str]) -> Any:
+        form = {"request": {"wfSpecName": shapes.sign_in.name}, "texts": texts, "like": first.id}
+        return browser.request("POST", "/api/form/RunWf", json.dumps(form).encode(), **headers)
+
+    assert submit({}).json.get("fields") == {"token": "This is needed."}
+    assert submit({"token": "s3cret"}).status == 200

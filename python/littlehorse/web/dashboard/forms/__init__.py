@@ -150,10 +150,18 @@ def _add_inputs(client: ServerClient, request: Any, given: FormInput) -> Reading
     else:
         spec = client.call("GetLatestWfSpec", GetLatestWfSpecRequest(name=request.wf_spec_name))
     workflow = fetch_workflow(client, spec)
-    reading = Reading(start_form(workflow), given, _earlier_inputs(client, given.like).values)
+    earlier = _earlier_inputs(client, given.like)
+    uncopied = [name for name in earlier.unknown if name not in given.texts]
+    reading = Reading(_without_null(start_form(workflow), uncopied), given, earlier.values)
     for name, value in workflow.completed(reading.values).items():
         request.variables[name].CopyFrom(value)
     return reading
+
+
+def _without_null(form: Form, names: Iterable[str]) -> Form:
+    """Returns a form in which these fields do not pass None if they are required and stay empty."""
+    changed = {name: replace(form.fields[name], is_nullable=False) for name in names if name in form.fields}
+    return replace(form, fields={**form.fields, **changed})
 
 
 def _post_event(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
