@@ -13,6 +13,7 @@ from anyio.from_thread import start_blocking_portal
 from littlehorse.client import Client, Run
 from littlehorse.durable import deploy
 from littlehorse.worker import Workers
+from tests.durable.activation import handler_programs
 from tests.durable.changes.company import PRELUDE, WORLD, Edits
 from tests.durable.changes.test_cleanup import TRAINING
 from tests.durable.changes.test_forced_rescue import PAYMENT, WRAPPED
@@ -115,3 +116,28 @@ def test_a_rerun_by_task_lists_what_it_would_repeat(open_page: OpenPage, program
         page.get_by_role("button", name="Try it with one").click()
         eventually(lambda: WORLD.subjects("mail")[2:] or None, "the run is rerun")
     assert WORLD.subjects("mail")[2:] == [("USD", 500)]
+
+
+@pytest.mark.usefixtures("program")
+def test_a_run_shows_its_failed_handlers_and_retries_them(open_page: OpenPage, monkeypatch: pytest.MonkeyPatch) -> None:
+    """03/E-2320, E-2321: the record of a handler that has ended stays until it is dismissed."""
+    account = handler_programs.account
+    monkeypatch.setattr(handler_programs, "is_down", True)
+    deploy(account)
+    with start_blocking_portal() as portal, portal.wrap_async_context_manager(Workers([account])), Client() as client:
+        run = client.start(account, [])
+        run.send_event("paid", "plain")
+        run.send_event("paid", "by a bug")
+        page = open_page(f"run?id={run.id}")
+        failures = page.get_by_role("region", name="Failed handlers of events")
+        held = failures.get_by_role("listitem").filter(has_text="the bank is down")
+        held.wait_for()
+        failures.get_by_text("ZeroDivisionError").wait_for()
+        handler_programs.is_down = False
+        failures.get_by_role("button", name="Retry 1 failed call").click()
+        held.wait_for(state="detached")
+        failures.get_by_role("button", name="Dismiss").click()
+        failures.get_by_role("group").get_by_role("button", name="Dismiss").click()
+        failures.wait_for(state="detached")
+        run.send_event("close", "finish")
+        assert run.result(timeout=DEADLINE_SECONDS) == ["book"]

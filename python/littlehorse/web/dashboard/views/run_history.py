@@ -11,13 +11,13 @@ from littlehorse.runs.fallback.names import is_generated, is_internal, node_titl
 from littlehorse.runs.story.corrections import describe_tasks, unreached
 from littlehorse.runs.story.program import variable_title
 from littlehorse.text.run_ids import run_name
-from littlehorse.web.dashboard.json_view import DETAIL_TEXT_MAX, LIST_TEXT_MAX, to_json_value
+from littlehorse.web.dashboard.json_view import DETAIL_TEXT_MAX, LIST_TEXT_MAX, to_json_value, truncate
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.server_client import ServerClient
 
 
 def run_history(client: ServerClient, wf_run_id: WfRunId) -> dict[str, Any]:
-    """Returns the corrections of a run, the oldest first, its origin if it is a rerun, its reruns and its trace."""
+    """Returns the corrections of a run, the oldest first, its origin, reruns, failed handlers and trace."""
     history: WfRunHistory = client.call_admin("GetWfRunHistory", wf_run_id)
     origin, latest = history.origin, history.corrections[-1:]
     kept = [sentence for it in latest for sentence in unreached(wf_run_id, it, client.call)]
@@ -39,6 +39,15 @@ def run_history(client: ServerClient, wf_run_id: WfRunId) -> dict[str, Any]:
         else None,
         "scheduled": origin_text(history.scheduled) if history.HasField("scheduled") else None,
         "reruns": [run_name(id) for id in history.reruns],
+        "failedHandlers": [
+            {
+                "event": handler.event.partition("/")[0],
+                "message": truncate(handler.message, LIST_TEXT_MAX),
+                "time": handler.failed_ms,
+                "isHeld": handler.is_held,
+            }
+            for handler in history.failed_handlers
+        ],
         "trace": {"id": history.trace_id, "url": history.trace_url or None} if history.trace_id else None,
     }
 

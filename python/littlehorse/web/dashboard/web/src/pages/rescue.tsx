@@ -3,7 +3,7 @@
 import { change } from "../address";
 import type { Draft } from "../drafts";
 import { Fields } from "../fields";
-import { Action } from "../parts";
+import { Action, Moment } from "../parts";
 import { isCancelled } from "../rows";
 import { runId, write } from "../server";
 import type { Repair, Run } from "../shapes";
@@ -27,6 +27,36 @@ export function RescueActions({ run }: { run: Run }) {
       {isOffered && <Action isMain={!force && !rescue.isOutdated} act={send({ force })} done={done} {...question}>{title}</Action>}
       {rescue.canSkip && <Action act={send({ skipCurrentNode: true })} ask={`Continue ${run.id} without ${failure?.subject ?? "this step"}?`}>Skip the step</Action>}
     </>
+  );
+}
+
+const HANDLERS_SHOWN = 5;
+
+/** The handlers of events that have failed while the run went on. A rescue retries those that wait at a failed call. */
+export function FailedHandlers({ run }: { run: Run }) {
+  const handlers = run.failedHandlers;
+  if (!handlers.length) return null;
+  const held = handlers.filter(({ isHeld }) => isHeld).length;
+  const send = (skipCurrentNode: boolean) => () => write("RescueThreadRun", { wfRunId: runId(run.id), skipCurrentNode });
+  return (
+    <section aria-label="Failed handlers of events">
+      <ul class="reasons">
+        {handlers.slice(-HANDLERS_SHOWN).map(({ event, message, time, isHeld }, index) => (
+          <li key={index}>
+            The handler of <bdi>{event}</bdi> has failed at <Moment at={time} /> with <bdi class="error">{message}</bdi>.{" "}
+            {isHeld ? "It waits at the failed call." : "It has ended, so its event may need to be sent again."}
+          </li>
+        ))}
+        {handlers.length > HANDLERS_SHOWN && <li>{count(handlers.length - HANDLERS_SHOWN, "earlier failure")}</li>}
+      </ul>
+      {/* The rescue of a failed run concerns its own failure. */}
+      {run.status !== "ERROR" && (
+        <div class="actions">
+          {held > 0 && <Action act={send(false)}>{`Retry ${count(held, "failed call")}`}</Action>}
+          <Action act={send(true)} ask={`Dismiss ${count(handlers.length, "failure")}? No handler will be retried.`}>Dismiss</Action>
+        </div>
+      )}
+    </section>
   );
 }
 

@@ -13,7 +13,7 @@ import { Fields } from "../fields";
 import { EventContent } from "../forms/event";
 import { Action, Ago, Blank, Moment, Section, Status, statusWord, tone, Trouble, Values, Waiting } from "../parts";
 import { Progress } from "../progress";
-import { Choice, RescueActions } from "./rescue";
+import { Choice, FailedHandlers, RescueActions } from "./rescue";
 import { isCancelled, sentence, shownStatus } from "../rows";
 import { apiAddress, runId, submit, useView, write } from "../server";
 import type { Run, WaitReason, Step, Thread, Value } from "../shapes";
@@ -53,6 +53,7 @@ export function RunPage({ fields }: { fields: URLSearchParams }) {
       <Reruns run={data} />
       {data.rescue?.refusal && <p><bdi>{data.rescue.refusal}</bdi></p>}
       <Actions run={data} />
+      <FailedHandlers run={data} />
       <p class="soft">
         Started <Moment at={data.started} />{data.ended === null ? <>, <Ago at={data.started} /></> : `, took ${duration(data.ended - data.started)}`}
         {" "}· version {data.workflow.version}
