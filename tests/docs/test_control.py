@@ -1,4 +1,4 @@
-"""The table of docs/control.md is correct: each command has the stated effect on a run in each status."""
+"""The specification's table of commands is correct: each has the stated effect on a run in each status."""
 
 from collections.abc import Callable
 from functools import partial
@@ -20,7 +20,7 @@ COMMANDS: dict[str, Callable[[Run], object]] = {
     "set variable": lambda run: run.set_variable("amount", 50),
     "rescue": Run.rescue,
     "rerun": lambda run: run.rerun("decided"),
-    "[migrate](migration.md)": Run.migrate,
+    "[migrate](../migration.md)": Run.migrate,
 }
 COLUMNS = ["`STARTING`", "`RUNNING`", "`HALTED`", "`ERROR`", "`EXCEPTION`", "`COMPLETED`", "cancelled"]
 
@@ -39,8 +39,9 @@ def longer_refund(thread: WorkflowThread) -> None:
 
 def documented(repository: Path) -> dict[str, dict[str, str]]:
     """Returns the cells of the table by column and command."""
-    section = (repository / "docs/control.md").read_text(encoding="utf-8").split("in each status\n\n")[1]
-    head, _, *rows = ([cell.strip() for cell in line[1:-1].split("|")] for line in section.split("\n\n")[0].split("\n"))
+    chapter = (repository / "docs/spec/03-execution.md").read_text(encoding="utf-8")
+    _introduction, table, *_ = chapter.split("### What each command does in each status\n\n")[1].split("\n\n")
+    head, _, *rows = ([cell.strip() for cell in line[1:-1].split("|")] for line in table.split("\n"))
     assert head[1:] == COLUMNS
     return {column: {row[0]: row[at] for row in rows} for at, column in enumerate(COLUMNS, 1)}
 

@@ -1,11 +1,10 @@
-"""The tutorial and the pages in docs/how-to are correct: their programs and commands work as described."""
+"""The tutorial is correct: its programs and commands work as described."""
 
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from tests.docs.pages import Block, Reader, all_blocks, blocks
+from tests.docs.pages import Reader, all_blocks, blocks
 
 
 @pytest.mark.timeout(400)
@@ -20,34 +19,6 @@ def test_the_tutorial_can_be_followed(repository: Path, tmp_path: Path) -> None:
         assert results == ["a cup of tea", "a cup of coffee", "a cup of cocoa at table 7"]
     finally:
         reader.leave()
-
-
-# The pages have dozens of commands, and each starts a Python process.
-@pytest.mark.slow
-@pytest.mark.timeout(600)
-def test_the_task_pages_can_be_followed(repository: Path, tmp_path: Path) -> None:
-    """They share a server, so `lh work --deploy` stands for their `lh dev`."""
-    reader = Reader(tmp_path)
-    try:
-        reader.follow(Block("", "sh", "lh server start"))
-        for page in sorted((repository / "docs/how-to").glob("*.md")):
-            for block in all_blocks(page):
-                reader.follow(replace(block, text=block.text.replace("lh dev", "lh work --deploy")))
-        with reader.client() as client:
-            results = [client.run(key).result(timeout=60) for key in ("march", "summer")]
-            assert results == [9.5, True]
-            assert client.run("monday").wait(timeout=60) == "COMPLETED"
-    finally:
-        reader.leave()
-
-
-@pytest.mark.slow
-def test_the_example_of_a_test_passes(repository: Path, tmp_path: Path) -> None:
-    """The first blocks of docs/testing.md; the others are for other languages."""
-    reader = Reader(tmp_path)
-    for block in all_blocks(repository / "docs/testing.md")[:2]:
-        reader.follow(block)
-    assert "1 passed" in reader.printed
 
 
 def test_a_wrong_page_is_noticed(tmp_path: Path) -> None:

@@ -48,13 +48,21 @@ def test_every_message_command_and_route_is_in_the_reference() -> None:
     assert [each.name for each in OPERATIONS if f"## `{each.method} /v1{each.path}`" not in page] == []
 
 
+def test_the_modules_of_the_reference_are_declared_public(repository: Path) -> None:
+    """And every module that the page names exists."""
+    declared = set(re.findall(r"`(littlehorse[\w.]*)`", text(repository / "docs/reference/modules.md")))
+    assert set(sdk.MODULES) - declared == set()
+    paths = {name: repository / "python" / name.replace(".", "/") for name in declared}
+    assert [name for name, path in paths.items() if not path.is_dir() and not path.with_suffix(".py").exists()] == []
+
+
 def test_every_setting_of_clients_is_described(repository: Path) -> None:
     """And no other."""
     assert set(re.findall(r"`(LH[CW]_\w+)`", text(repository / "docs/reference/client-settings.md"))) == NAMES
 
 
 def test_every_difference_from_littlehorse_is_listed(repository: Path) -> None:
-    """The page cites each rule in which the specification marks a limitation of LittleHorse."""
+    """The two lists cite each rule in which the specification marks a limitation of LittleHorse."""
     marked = set()
     for chapter in (repository / "docs/spec").glob("0*.md"):
         rule = ""
@@ -62,7 +70,8 @@ def test_every_difference_from_littlehorse_is_listed(repository: Path) -> None:
             rule = found[1] or rule
             if rule and not found[1]:
                 marked.add(f"{chapter.name[:2]}/{rule}")
-    cited = citations(" ".join(text(repository / "docs/coming-from/littlehorse.md").split()))
+    lists = text(repository / "docs/coming-from/littlehorse.md") + text(repository / "docs/spec/differences.md")
+    cited = citations(" ".join(lists.split()))
     assert len(marked) > 100
     assert marked - cited == set()
     assert cited - defined_rules() == set()

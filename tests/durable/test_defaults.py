@@ -1,4 +1,4 @@
-"""The defaults of a workflow's parameters apply as docs/workflows.md says."""
+"""The defaults of a workflow's parameters apply as docs/spec/03-execution.md says."""
 
 import asyncio
 

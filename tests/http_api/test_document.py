@@ -54,7 +54,8 @@ def test_each_record_has_a_name_of_its_own(api: httpx.Client) -> None:
 
 def test_the_manual_has_the_statuses_of_the_document(api: httpx.Client, repository: Path) -> None:
     """405 belongs to no operation."""
-    rows = re.findall(r"^\| ([0-9, ]+) \|", (repository / "docs/http-api.md").read_text("utf-8"), re.MULTILINE)
+    page = (repository / "docs/spec/11-interfaces.md").read_text("utf-8")
+    rows = re.findall(r"^\| ([0-9, ]+) \|", page, re.MULTILINE)
     responses = ok(api.get("/openapi.json"))["paths"]["/runs/{run}"]["get"]["responses"]
     assert set(", ".join(rows).split(", ")) - {"405"} == responses.keys() - {"200"}
 

@@ -20,6 +20,7 @@ Sections: TypeAlias = Mapping[str, Sequence[Page]]
 REFERENCE = "reference/README.md"
 """The page that stands for the generated ones in the repository."""
 
+_REFERENCE_INTRODUCTION = "These pages are generated from the code. They cover [the public modules](modules.md)."
 _LINE = re.compile(r"^(?:(?P<level>#{2,3}) (?P<heading>.+)|\* \[(?P<title>.+?)\]\((?P<path>.+?)\))", re.MULTILINE)
 
 
@@ -48,7 +49,7 @@ def build(generated: Sections) -> list[Entry]:
 
 def reference_index(generated: Sections) -> str:
     """Returns the page `REFERENCE` for the site, where it can link to the generated pages."""
-    lines = ["# SDK, `lh` and HTTP API", "", "These parts of the reference are generated from the code."]
+    lines = ["# SDK, `lh` and HTTP API", "", _REFERENCE_INTRODUCTION]
     for name, section in generated.items():
         lines += ["", f"## {name}", ""]
         lines += [f"* [{page.title}]({posixpath.relpath(page.path, 'reference')}): {page.summary}" for page in section]

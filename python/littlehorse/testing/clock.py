@@ -1,4 +1,4 @@
-"""Controls the clock of a server that was started with `--movable-clock`; docs/testing.md describes the service."""
+"""Controls the clock of a server that was started with `--movable-clock` (docs/spec/11-interfaces.md)."""
 
 from __future__ import annotations
 

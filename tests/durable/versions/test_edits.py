@@ -1,4 +1,4 @@
-"""Executes the table in "Deploy a new version": each edit is refused, or an open run keeps its result."""
+"""Executes the table in "Edits while runs are open": each edit is refused, or an open run keeps its result."""
 
 import re
 from pathlib import Path
@@ -13,7 +13,7 @@ from littlehorse.worker.step_workers import TaskFunctions
 from tests.durable.versions.releases import RESULT, Shop
 from tests.support.driver import DEADLINE_SECONDS
 
-PAGE = Path(__file__).parents[3] / "docs" / "how-to" / "new-versions.md"
+PAGE = Path(__file__).parents[3] / "docs" / "reference" / "edits.md"
 DECLINED = "class Declined(Exception):\n    pass\n"
 CURRENCY = {"    cents: int\n": '    cents: int\n    currency: str = "EUR"\n'}
 FLAGGED = "flagged: bool = False"

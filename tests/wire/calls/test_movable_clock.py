@@ -1,4 +1,4 @@
-"""The test clock as any gRPC client calls it: by path, with protobuf's standard messages (docs/testing.md)."""
+"""The test clock as any gRPC client calls it: by path, with standard messages (docs/spec/11-interfaces.md)."""
 
 from datetime import timedelta
 

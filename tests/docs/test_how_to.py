@@ -1,0 +1,36 @@
+"""The pages in docs/how-to and docs/testing.md are correct: their programs and commands work as described."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from tests.docs.pages import Block, Reader, all_blocks
+
+
+# The pages have dozens of commands, and each starts a Python process.
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_the_task_pages_can_be_followed(repository: Path, tmp_path: Path) -> None:
+    """They share a server, so `lh work --deploy` stands for their `lh dev`."""
+    reader = Reader(tmp_path)
+    try:
+        reader.follow(Block("", "sh", "lh server start"))
+        for page in sorted((repository / "docs/how-to").glob("*.md")):
+            for block in all_blocks(page):
+                reader.follow(replace(block, text=block.text.replace("lh dev", "lh work --deploy")))
+        with reader.client() as client:
+            results = [client.run(key).result(timeout=60) for key in ("march", "summer")]
+            assert results == [9.5, True]
+            assert client.run("monday").wait(timeout=60) == "COMPLETED"
+    finally:
+        reader.leave()
+
+
+@pytest.mark.slow
+def test_the_example_of_a_test_passes(repository: Path, tmp_path: Path) -> None:
+    """The first blocks of docs/testing.md."""
+    reader = Reader(tmp_path)
+    for block in all_blocks(repository / "docs/testing.md")[:2]:
+        reader.follow(block)
+    assert "1 passed" in reader.printed
