@@ -25,6 +25,8 @@ from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.deploying.stored_code import put_with_code
 from littlehorse.durable.format.bundle import Bundle
+from littlehorse.durable.format.own_code import OwnCode
+from littlehorse.durable.serving import versions
 from littlehorse.durable.serving.states import keep
 from littlehorse.durable.serving.trust import KEY_FILE, Trust
 from littlehorse.durable.serving.versions import Version
@@ -166,6 +168,31 @@ async def test_an_open_run_keeps_its_helpers_and_constants(
         assert [await finish(each, edited) for each in (run, new)] == [100, 606]
     assert (folder / KEY_FILE).stat().st_mode & 0o777 == 0o600
     assert "would not execute" not in caplog.text
+
+
+@pytest.mark.slow
+async def test_a_worker_loads_each_of_50_open_versions_once(load: Load, monkeypatch: pytest.MonkeyPatch) -> None:
+    """An activation then costs the same with many versions as with few."""
+    loaded: list[str] = []
+
+    def counted(bundle: Bundle, own: OwnCode) -> Program:
+        loaded.append(bundle.header)
+        return Program(bundle, own)
+
+    monkeypatch.setattr(versions, "Program", counted)
+    async with AsyncClient() as client:
+        runs = []
+        for divisor in range(1, 51):
+            program = load({"// 100": f"// {divisor}"})
+            deploy(program.bill, check=False)
+            runs.append(await client.start(program.bill))
+        async with Workers([program.bill]):
+            for activations in (1, 2):  # each round visits all versions
+                for run in runs:
+                    await pay(run, activations)
+            results = [await run.result(timeout=DEADLINE_SECONDS) for run in runs]
+    assert results == [(1000 // divisor + 990) * 10 // divisor for divisor in range(1, 51)]
+    assert len(loaded) == len(set(loaded)) == 50
 
 
 async def test_another_machine_needs_its_own_version(
