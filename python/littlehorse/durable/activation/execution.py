@@ -165,10 +165,10 @@ class _Activation:
             )
         if scope.entered and result.HasField("change"):  # the run is still inside these `with` statements
             scope.entered.clear()
+        # A rerun from a step of another branch repeats this activation.
         if scope.assignments and not (main is not None and isinstance(main.waiter, Operation)):
-            result.assignments.update(
-                scope.assignments
-            )  # a rerun from a step of another branch repeats this activation
+            for name, count in scope.assignments.items():
+                result.assignments[name] = count
         # A rescue needs a savepoint after a timeout, and after an event that the workflow could not read.
         if self.host.has_unreadable_event or (delivery.repairs is not None and delivery.repairs.has_timed_out):
             result.has_timed_out = True

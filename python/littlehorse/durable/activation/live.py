@@ -144,17 +144,25 @@ class LiveVariables:
         namespace, name = self._place(entry)
         namespace[name] = value
 
+    def _find_all(self) -> None:
+        for entry in self._units:
+            self._find(entry)
+        self._is_complete = True
+
     def _values(self) -> list[tuple[str, Any]]:
         if not self._is_complete:
-            for entry in self._units:
-                self._find(entry)
-            self._is_complete = True
+            self._find_all()
         places = list(self._places.items())
         return [(entry, namespace[name]) for entry, (namespace, name) in places if name in namespace]
 
     def _entry_of(self, value: Any) -> str | None:
         """Returns the entry of a variable that has this object, and that no function assigns."""
-        return next((at for at, it in self._values() if it is value and "is_rebound" not in self._units[at]), None)
+        if not self._is_complete:
+            self._find_all()
+        for entry, (namespace, name) in list(self._places.items()):
+            if name in namespace and namespace[name] is value and "is_rebound" not in self._units[entry]:
+                return entry
+        return None
 
     def _is_own(self, cls: type) -> bool:
         return id(cls) in self.classes or self._entry_of(cls) is not None
