@@ -3,11 +3,11 @@
 import asyncio
 from dataclasses import dataclass
 
-from examples.stage import open_form, report, working
 from littlehorse.durable import ask, task, workflow
 from littlehorse.exceptions import LHTaskException
 
 APPROVERS = ("legal", "finance", "boss")
+DAY_SECONDS = 24 * 60 * 60
 
 
 @dataclass
@@ -38,7 +38,7 @@ async def require_approval(number: str, user: str, deadline: int) -> None:
 
 
 @workflow(searchable=["number"])
-async def invoice(number: str, deadline: int = 1) -> str:
+async def invoice(number: str, deadline: int = DAY_SECONDS) -> str:
     """Asks all approvers at once; the first rejection cancels the other forms."""
     try:
         async with asyncio.TaskGroup() as group:
@@ -48,15 +48,3 @@ async def invoice(number: str, deadline: int = 1) -> str:
         await send_back(number)
         raise LHTaskException("rejected", "not everybody approved") from None
     return await pay(number)
-
-
-async def play() -> list[str]:
-    """Plays two invoices: the deputies approve the first one after the deadline; finance rejects the second."""
-    async with working(invoice) as client:
-        first = await client.start(invoice, "1", key="invoice-1")
-        second = await client.start(invoice, "2", 3600, key="invoice-2")
-        answers = [(first, f"{user}-deputy", True) for user in APPROVERS]
-        for run, user, approved in [*answers, (second, "legal", True), (second, "finance", False)]:
-            await (await open_form(run, user)).complete(user, {"approved": approved})
-            print(f"   {user} {'approves' if approved else 'rejects'} {run.id}")
-        return await report(first, second)

@@ -1,6 +1,5 @@
 """A document is indexed and waits to be signed; meanwhile events replace its text, or withdraw it."""
 
-from examples.stage import report, working
 from littlehorse.durable import on, task, until, workflow
 from littlehorse.exceptions import LHTaskException
 
@@ -13,9 +12,8 @@ async def index(name: str, version: int, text: str) -> str:
 
 @task
 async def archive(name: str, version: int, text: str, signature: str) -> str:
-    """Archives the signed document; finds the amount, the last number in its text."""
-    amount = [word for word in text.split() if word.isdigit()][-1]
-    return f"{name}, version {version}, over {amount}, signed by {signature}"
+    """Archives the signed version of a document."""
+    return f"{name}, version {version}, signed by {signature}: {text}"
 
 
 @task
@@ -27,7 +25,10 @@ async def shred(name: str) -> str:
 @workflow(searchable=["name"])
 async def document(name: str, text: str) -> str:
     """Handlers record events whenever they arrive. The loop indexes each version before the document is archived."""
-    texts, version, signature, is_withdrawn = [text], 0, "", False
+    texts = [text]
+    version = 0
+    signature = ""
+    is_withdrawn = False
 
     @on("replaced")
     def replace(new_text: str) -> None:
@@ -52,14 +53,3 @@ async def document(name: str, text: str) -> str:
         await until(lambda: version < len(texts) or signature != "" or is_withdrawn)  # noqa: B023
     await shred(name)
     raise LHTaskException("withdrawn", "the author withdrew the document")
-
-
-async def play() -> list[str]:
-    """Plays two documents: one is replaced twice, then signed; the other is withdrawn."""
-    async with working(document) as client:
-        first = await client.start(document, "contract", "We pay 100", key="document-1")
-        second = await client.start(document, "offer", "You get 5", key="document-2")
-        for event, content in (("replaced", "We pay 90"), ("replaced", "We pay 95"), ("signed", "Ada")):
-            await first.send_event(event, content)
-        await second.send_event("withdrawn")
-        return await report(first, second)

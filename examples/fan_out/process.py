@@ -2,11 +2,8 @@
 
 import asyncio
 
-from examples.stage import report, working
 from littlehorse.durable import task, workflow
 from littlehorse.exceptions import LHTaskException
-
-BOOK = ["Call me Ishmael", "I stuffed a shirt or two", "", "Entering that gable-ended inn"]
 
 
 @task
@@ -36,9 +33,3 @@ async def book(chapters: list[str]) -> dict[str, int]:
     """Starts all children at once, and adds up their results."""
     counts = await asyncio.gather(*(words_of(text) for text in chapters))
     return {"total": sum(counts), "unreadable": counts.count(0)}
-
-
-async def play() -> list[str]:
-    """Counts one book; returns the id of its run."""
-    async with working(book) as client:
-        return await report(await client.start(book, BOOK, key="book-1"))

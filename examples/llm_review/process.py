@@ -2,11 +2,7 @@
 
 from dataclasses import dataclass
 
-from examples.llm_review.model import OfflineModel, TextModel
-from examples.stage import open_form, report, working
 from littlehorse.durable import ask, task, workflow
-
-MODEL: TextModel = OfflineModel()
 
 
 @dataclass
@@ -14,13 +10,19 @@ class Review:
     """The form that an editor fills in."""
 
     approved: bool
-    feedback: str
+    feedback: str = ""
+
+
+async def call_model(topic: str, feedback: list[str]) -> str:
+    """Stands in for a language model. Call your provider's client here."""
+    remarks = [f"({remark})" for remark in feedback]
+    return " ".join([f"All about {topic}.", *remarks])
 
 
 @task(retries=5, timeout=120)
 async def write_draft(topic: str, feedback: list[str]) -> str:
-    """Calls the model."""
-    return await MODEL.write(topic, feedback)
+    """Asks the model for a draft. The server retries the task if the model is unavailable."""
+    return await call_model(topic, feedback)
 
 
 @task
@@ -36,18 +38,6 @@ async def article(topic: str) -> str:
     while True:
         draft = await write_draft(topic, feedback)
         review = await ask(Review, group="editors", notes=draft)
-        feedback.append(review.feedback)
         if review.approved:
             return await publish(draft)
-
-
-async def play() -> list[str]:
-    """Plays one article that is sent back once; returns the id of its run."""
-    async with working(article) as client:
-        run = await client.start(article, "horses", key="article-1")
-        for editor, approved, feedback in (("ada", False, "mention the little ones"), ("bob", True, "fine")):
-            form = await open_form(run)
-            await form.claim(editor)
-            await form.complete(editor, {"approved": approved, "feedback": feedback})
-            print(f"   {editor} {'approves' if approved else 'sends back'} {form.notes!r}: {feedback}")
-        return await report(run)
+        feedback.append(review.feedback)

@@ -1,4 +1,4 @@
-"""Runs the quickstart: starts a server and workers, runs two orders and prints their steps."""
+"""Runs the quickstart: starts a server and workers, runs two orders and prints the calls of each."""
 
 import asyncio
 import logging
@@ -76,16 +76,13 @@ def main() -> int:
     if not has_completed:
         return 1
     print(f"""
-== explore further: everything is on disk, so you can start a server on the same directory
-   .venv/bin/lh server start --data-dir {data}
+== explore further: both runs are on disk, so you can start the server and a worker again
+   .venv/bin/lh dev examples/quickstart/process.py --data-dir {data}
 Open http://127.0.0.1:8080/ in a browser: the dashboard shows both orders.
 In another terminal:
-   .venv/bin/lh runs search order
-   .venv/bin/lh runs rerun order-1 --from charge-card
-   .venv/bin/lh tasks list order-2
-   .venv/bin/lh variables get order-2 0 receipt
-   .venv/bin/lh workflows get order
-The process is in examples/quickstart/process.py: change it and type `make run` again.""")
+   .venv/bin/lh runs list
+   .venv/bin/lh runs start order --var order_id=3 --var item=coffee --var amount=7.5 --follow
+The tutorial in docs/guide.md shows how to write your own workflow.""")
     return 0
 
 

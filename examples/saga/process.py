@@ -1,6 +1,5 @@
 """A trip is a flight, a hotel and a car. If one is sold out, the earlier bookings are cancelled, the last one first."""
 
-from examples.stage import report, working
 from littlehorse.durable import task, workflow
 from littlehorse.exceptions import LHTaskException
 
@@ -53,9 +52,3 @@ async def trip(city: str) -> list[str]:
             await cancel(booking)
         raise
     return bookings
-
-
-async def play() -> list[str]:
-    """Books three trips; returns the ids of their runs."""
-    async with working(trip) as client:
-        return await report(*[await client.start(trip, city, key=city) for city in ("Rome", "Venice", "Nowhere")])

@@ -42,4 +42,5 @@ def test_the_commands_for_a_clone(repository: Path, tmp_path: Path) -> None:
     program.write_text(program.read_text().replace(usual, '"127.0.0.1:0"'))
     done = subprocess.run([sys.executable, program], capture_output=True, text=True, timeout=4 * DEADLINE_SECONDS)
     assert done.returncode == 0, done.stdout + done.stderr
-    assert "order-2" in done.stdout
+    assert "└─ ship(" in done.stdout
+    assert "└─ refund(" in done.stdout

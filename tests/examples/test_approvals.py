@@ -4,10 +4,21 @@ import asyncio
 
 import pytest
 
-from examples.approvals.process import APPROVERS, play
+from examples.approvals.process import APPROVERS, invoice
 from littlehorse.client import Client, Run, RunFailed
 from littlehorse.runs.story.model import Task, UserTask
-from tests.examples.conftest import details_of, tasks_of
+from tests.examples.conftest import details_of, ids_when_ended, open_form, tasks_of, working
+
+
+async def play() -> list[str]:
+    """Plays two invoices: the deputies approve the first one after the deadline; finance rejects the second."""
+    async with working(invoice) as client:
+        first = await client.start(invoice, "1", 1, key="invoice-1")
+        second = await client.start(invoice, "2", 3600, key="invoice-2")
+        answers = [(first, f"{user}-deputy", True) for user in APPROVERS]
+        for run, user, approved in [*answers, (second, "legal", True), (second, "finance", False)]:
+            await (await open_form(run, user)).complete(user, {"approved": approved})
+        return await ids_when_ended(first, second)
 
 
 def audit_logs(run: Run) -> list[list[str]]:

@@ -2,11 +2,19 @@
 
 import asyncio
 
-from examples.fan_out.process import BOOK, play
+from examples.fan_out.process import book
 from littlehorse.client import Client
 from littlehorse.runs.story.model import ChildRun
 from littlehorse.text.run_ids import run_name
-from tests.examples.conftest import details_of
+from tests.examples.conftest import details_of, ids_when_ended, working
+
+BOOK = ["Call me Ishmael", "I stuffed a shirt or two", "", "Entering that gable-ended inn"]
+
+
+async def play() -> list[str]:
+    """Counts one book; returns the id of its run."""
+    async with working(book) as client:
+        return await ids_when_ended(await client.start(book, BOOK, key="book-1"))
 
 
 def test_every_chapter_has_a_child(client: Client) -> None:

@@ -1,25 +1,36 @@
 """The example of reviewed text runs to its end."""
 
 import asyncio
+from unittest.mock import DEFAULT, AsyncMock
 
 import pytest
 
 from examples.llm_review import process
-from examples.llm_review.model import OfflineModel
 from littlehorse.client import Client
 from littlehorse.runs.story.model import Task, UserTask
-from tests.examples.conftest import details_of, tasks_of
+from tests.examples.conftest import details_of, ids_when_ended, open_form, tasks_of, working
+
+
+async def play() -> list[str]:
+    """Plays one article that is sent back once; returns the id of its run."""
+    async with working(process.article) as client:
+        run = await client.start(process.article, "horses", key="article-1")
+        for editor, approved, feedback in (("ada", False, "mention the little ones"), ("bob", True, "fine")):
+            form = await open_form(run)
+            await form.claim(editor)
+            await form.complete(editor, {"approved": approved, "feedback": feedback})
+        return await ids_when_ended(run)
 
 
 def test_a_text_is_written_until_it_is_approved(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     """Feedback reaches the model; a failed model call is retried; only the approved draft is published."""
-    model = OfflineModel()
-    monkeypatch.setattr(process, "MODEL", model)
-    [article] = map(client.run_by_id, asyncio.run(process.play()))
+    model = AsyncMock(wraps=process.call_model, side_effect=[ConnectionError("overloaded"), DEFAULT, DEFAULT])
+    monkeypatch.setattr(process, "call_model", model)
+    [article] = map(client.run_by_id, asyncio.run(play()))
     assert tasks_of(article) == ["write-draft", "write-draft", "publish"]
-    assert model.calls == 3
+    assert model.await_count == 3
 
-    assert article.variable("feedback") == ["mention the little ones", "fine"]
+    assert article.variable("feedback") == ["mention the little ones"]
     assert article.result() == "published: All about horses. (mention the little ones)"
 
     first, second = details_of(article, UserTask)

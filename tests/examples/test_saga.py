@@ -2,10 +2,18 @@
 
 import asyncio
 
-from examples.saga.process import play
+from examples.saga.process import trip
 from littlehorse.client import Client, Run
 from littlehorse.runs.story.model import Task
-from tests.examples.conftest import details_of, tasks_of
+from tests.examples.conftest import details_of, ids_when_ended, tasks_of, working
+
+
+async def play() -> list[str]:
+    """Books three trips; returns the ids of their runs."""
+    async with working(trip) as client:
+        return await ids_when_ended(
+            *[await client.start(trip, city, key=city) for city in ("Rome", "Venice", "Nowhere")]
+        )
 
 
 def cancelled(run: Run) -> list[str]:
