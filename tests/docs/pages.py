@@ -1,5 +1,6 @@
 """Executes a page: writes its programs, runs its commands, and compares their output."""
 
+import difflib
 import os
 import re
 import signal
@@ -17,6 +18,10 @@ from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
 # A code block with the paragraph above it.
 _BLOCK = re.compile(r"((?:[^\n]+\n)*)\n```(\w+)\n(.*?)\n```", re.DOTALL)
 _FILE = re.compile(r"\b(write|add to)\b[^`]*`(\w+\.py)`[^`]*:\n$", re.IGNORECASE)
+# The block is a new version of one line of the file.
+_CHANGE = re.compile(r"\bchange the line\b[^`]*`(\w+\.py)`:\n$", re.IGNORECASE)
+# The reader replaces this number with the one in the server's log.
+_KILL = "kill -9 12345"
 # Commands that run until they are stopped: the page has a separate terminal for each.
 _SERVER, _WORKER, _BOTH = "lh server start", "lh work", "lh dev"
 # The server of a test has a dashboard on any free port instead.
@@ -70,6 +75,8 @@ class Reader:
             self._stop(self._development())
             host, _, port = self.server.start().rpartition(":")
             self._environment |= {"LHC_API_HOST": host, "LHC_API_PORT": port}
+        elif block.text == _KILL:
+            self._kill_server()
         elif block.text.startswith(_WORKER):
             self._work(block.text)
         elif block.text.startswith(_BOTH):
@@ -95,6 +102,9 @@ class Reader:
         self.server.kill()
 
     def _write(self, block: Block) -> None:
+        if change := _CHANGE.search(block.above):
+            self._change_line(self.folder / change[1], block.text)
+            return
         match = _FILE.search(block.above)
         assert match, f"the page does not say which file this is: {block.above!r}"
         path = self.folder / match[2]
@@ -105,6 +115,19 @@ class Reader:
         path.write_text(f"{before}{block.text}\n")
         if must_reload:
             self._await_workers(development, starts)
+
+    def _change_line(self, path: Path, new_line: str) -> None:
+        """Replaces the line of a file that is most like the new line."""
+        program = path.read_text()
+        [old_line] = difflib.get_close_matches(new_line, program.splitlines(), n=1)
+        path.write_text(program.replace(old_line, new_line))
+
+    def _kill_server(self) -> None:
+        """Types the command with the process id that the server has logged, and waits until the server is dead."""
+        process_id = re.findall(r"process (\d+) is starting", self.server.log())[-1]
+        self.type(_KILL.replace("12345", process_id))
+        assert self.server.process.wait(timeout=DEADLINE_SECONDS) == -signal.SIGKILL
+        self.server.kill()  # closes its pipes
 
     def type(self, commands: str) -> None:
         """Runs commands in a shell, and keeps their output in `printed`."""

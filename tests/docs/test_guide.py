@@ -1,5 +1,6 @@
 """The tutorial is correct: its programs and commands work as described."""
 
+import re
 from pathlib import Path
 
 import pytest
@@ -9,14 +10,15 @@ from tests.docs.pages import Reader, all_blocks, blocks
 
 @pytest.mark.timeout(400)
 def test_the_tutorial_can_be_followed(repository: Path, tmp_path: Path) -> None:
-    """Every block, in order, from an empty directory."""
+    """Every block, in order, from an empty directory. The run survives `kill -9` and a bug, and repeats no step."""
     reader = Reader(tmp_path)
     try:
         for block in all_blocks(repository / "docs/guide.md"):
             reader.follow(block)
-        with reader.client() as client:
-            results = [client.run(key).result(timeout=60) for key in ("first", "by-curl", "second")]
-        assert results == ["a cup of tea", "a cup of coffee", "a cup of cocoa at table 7"]
+        assert reader.server.log().count(" is starting; ") == 2
+        reader.type("lh runs describe second")
+        calls = re.findall(r"^[├└]─ ([\w-]+)", reader.printed, re.MULTILINE)
+        assert calls == ["brew", "check", "raise", "charge"], reader.printed
     finally:
         reader.leave()
 
