@@ -63,7 +63,8 @@ def require_await(definition: Any, caller: FrameType) -> None:
         return
     # The frame may be calling something like `extend(map(task, items))` instead.
     called = _value_of(callee, ChainMap(dict(caller.f_locals), caller.f_globals))
-    if type(called).__module__ == type(definition).__module__:
+    is_task_or_workflow = type(called).__module__ == type(definition).__module__  # that module imports this one
+    if is_task_or_workflow:
         advice = f"Without `async def`, use asyncio.run({definition.__name__}(...))"
         text = explanation(definition.__name__)
         raise RuntimeError(f"{code.co_filename}:{caller.f_lineno}: {text}. {advice}")

@@ -1,6 +1,7 @@
 """Defines what workflows use besides asyncio: events, requests, conditions, forms and a bounded fan-out.
 
 Their bodies run only in direct calls. A deployed workflow gets those of `library/primitives.py`.
+`format/nodes.py` lists what a new kind of wait needs.
 """
 
 from __future__ import annotations

@@ -7,6 +7,8 @@
 | anything else, such as a client | as its place and the name of its class |
 
 A place is `live:` and a JSON list: the class, a digest or null, the entry of the variable, and the steps from there.
+The client in `SERVICES["bank"].client` may have the place `live:["Client", null, "u:7", "['bank']", ".client"]`.
+The next worker follows these steps from its own variable, and so finds its own client.
 """
 
 from __future__ import annotations
@@ -25,7 +27,7 @@ import sys
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping
 from types import MappingProxyType, MethodType, ModuleType, SimpleNamespace
-from typing import Any
+from typing import Any, NamedTuple
 
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE, stable_module_name
 from littlehorse.durable.machine.scope import Fault, scope
@@ -42,6 +44,28 @@ _SCALARS = (type(None), bool, int, float, str, bytes)
 _CACHE = type(functools.cache(len))
 _MEMBERS_MAX = 1_000
 """Number of the members of one variable, and of the results of one cache, that an activation looks at."""
+
+
+_Binding = tuple[Any, str]
+"""The namespace of a variable, and its name there."""
+
+
+class _InVariable(NamedTuple):
+    """An object that some steps lead to from a variable. It is kept here, so that its id stays valid."""
+
+    value: object
+    entry: str
+    steps: tuple[str, ...] = ()
+
+
+class _InCache(NamedTuple):
+    """An object that only the cache of a function has. No other worker can find it."""
+
+    value: object
+    function: str
+
+
+_Reachable = dict[int, _InVariable | _InCache]
 
 
 class MissingVariable(Fault):
@@ -71,8 +95,8 @@ def parameters_of(signature: inspect.Signature) -> list[list[str]]:
     return [positional, [name for name, kind in kinds.items() if kind is inspect.Parameter.KEYWORD_ONLY]]
 
 
-def older_functions(recorded: Mapping[str, list[list[str]]]) -> Iterator[str]:
-    """Yields why live functions of this process may not take the arguments of a later version (03/E-1541)."""
+def missing_parameters(recorded: Mapping[str, list[list[str]]]) -> Iterator[str]:
+    """Yields a reason for each live function that has fewer parameters than a deployment recorded (03/E-1541)."""
     for path, (positional, named) in recorded.items():
         module, _, name = path.rpartition(".")
         try:
@@ -91,6 +115,15 @@ def _first(items: Iterable[Any]) -> list[Any]:
     return list(itertools.islice(items, _MEMBERS_MAX))
 
 
+def _cached_results(function: object) -> Iterator[object]:
+    """Yields the results that `functools.cache` or `lru_cache` keeps, among other objects of the cache."""
+    for part in _first(gc.get_referents(function)):
+        if type(part) is dict:
+            yield from _first(part.values())
+        else:
+            yield part
+
+
 def _digest(value: Any) -> str:
     """Tells apart the instances that a variable or a position in a list may have."""
     simple = sorted(it for it in _first(getattr(value, "__dict__", {}).items()) if type(it[1]) in _SCALARS)
@@ -100,48 +133,49 @@ def _digest(value: Any) -> str:
 class LiveVariables:
     """The variables of the worker's own program that frozen code uses, as `_live_[entry]`."""
 
-    def __init__(self, units: list[dict[str, Any]], places: Mapping[str, tuple[Any, str]]) -> None:
+    def __init__(self, units: list[dict[str, Any]], bindings: Mapping[str, _Binding]) -> None:
         self._units = {f"u:{at}": unit for at, unit in enumerate(units) if unit["kind"] == "live"}
-        self._places, self._is_complete = dict(places), False
+        self._bindings = dict(bindings)
+        self._is_complete = False
         self._data = set(_DATA)
         self.classes: set[int] = set()
         """The ids of the frozen classes."""
         self.caches: list[Any] = []
         """The frozen functions under decorators, some of which keep their results."""
 
-    def _find(self, entry: str) -> tuple[Any, str] | None:
-        if entry not in self._places:
+    def _find(self, entry: str) -> _Binding | None:
+        if entry not in self._bindings:
             module, name = self._units[entry]["module"], self._units[entry]["name"]
             with contextlib.suppress(ImportError, ValueError):
                 if name in (namespace := vars(module_named(module))):
-                    self._places[entry] = namespace, name
+                    self._bindings[entry] = namespace, name
             if self._units[entry].get("is_logger"):
-                self._places.setdefault(entry, ({name: logging.getLogger(module)}, name))
-        return self._places.get(entry)
+                self._bindings.setdefault(entry, ({name: logging.getLogger(module)}, name))
+        return self._bindings.get(entry)
 
-    def _place(self, entry: str) -> tuple[Any, str]:
-        if (place := self._find(entry)) is None:
+    def _binding(self, entry: str) -> _Binding:
+        if (binding := self._find(entry)) is None:
             advice = "Keep it until the runs that use it have ended"
             raise MissingVariable(f"The worker's code has no {self._label(entry)}. {advice}")
-        return place
+        return binding
 
     def has_classes(self) -> bool:
         """Returns whether one of the variables holds a class."""
-        places = filter(None, map(self._find, self._units))
-        return any(isinstance(namespace.get(name), type) for namespace, name in places)
+        bindings = filter(None, map(self._find, self._units))
+        return any(isinstance(namespace.get(name), type) for namespace, name in bindings)
 
     def _label(self, entry: str) -> str:
         return "{module}.{name}".format_map(self._units[entry])
 
     def __getitem__(self, entry: str) -> Any:
-        namespace, name = self._place(entry)
+        namespace, name = self._binding(entry)
         try:
             return namespace[name]
         except KeyError:
             raise NameError(f"name {name!r} is not defined", name=name) from None
 
     def __setitem__(self, entry: str, value: Any) -> None:
-        namespace, name = self._place(entry)
+        namespace, name = self._binding(entry)
         namespace[name] = value
 
     def _find_all(self) -> None:
@@ -152,14 +186,14 @@ class LiveVariables:
     def _values(self) -> list[tuple[str, Any]]:
         if not self._is_complete:
             self._find_all()
-        places = list(self._places.items())
-        return [(entry, namespace[name]) for entry, (namespace, name) in places if name in namespace]
+        bindings = list(self._bindings.items())
+        return [(entry, namespace[name]) for entry, (namespace, name) in bindings if name in namespace]
 
     def _entry_of(self, value: Any) -> str | None:
         """Returns the entry of a variable that has this object, and that no function assigns."""
         if not self._is_complete:
             self._find_all()
-        for entry, (namespace, name) in list(self._places.items()):
+        for entry, (namespace, name) in list(self._bindings.items()):
             if name in namespace and namespace[name] is value and "is_rebound" not in self._units[entry]:
                 return entry
         return None
@@ -192,29 +226,40 @@ class LiveVariables:
             return {f".{name}": it for name, it in _first(getattr(owner, "__dict__", {}).items()) if name[:2] != "__"}
         return {}
 
-    def _paths(self) -> dict[int, tuple[Any, tuple[str, ...]]]:
+    def _reachable(self) -> _Reachable:
         """Returns the objects that the variables lead to, by their ids, as they are at the end of this activation."""
         if self not in scope.paths:
-            values = sorted(self._values(), key=lambda each: "is_rebound" in self._units[each[0]])
-            found = scope.paths[self] = {id(it): (it, (entry,)) for entry, it in reversed(values)}
-            for root in values:
-                pending = [found[id(root[1])]]
-                for owner, path in itertools.islice(pending, _MEMBERS_MAX):
-                    for step, member in self._members(owner).items():
-                        if type(member) not in _SCALARS and id(member) not in found:
-                            pending.append(found.setdefault(id(member), (member, (*path, step))))
-            for cache in (it for it in (*self.caches, *(it for _, it in values)) if type(it) is _CACHE):
-                parts = gc.get_referents(cache)
-                results = [
-                    it for part in _first(parts) for it in (_first(part.values()) if type(part) is dict else [part])
-                ]
-                for each in results:
-                    found.setdefault(id(each), (each, ("", cache.__name__)))
-        paths: dict[int, tuple[Any, tuple[str, ...]]] = scope.paths[self]
-        return paths
+            scope.paths[self] = self._search()
+        reachable: _Reachable = scope.paths[self]
+        return reachable
+
+    def _search(self) -> _Reachable:
+        # If two variables lead to an object, the variable that no function assigns is the better way.
+        variables = sorted(self._values(), key=lambda variable: "is_rebound" in self._units[variable[0]])
+        found = {id(value): _InVariable(value, entry) for entry, value in reversed(variables)}
+        for _, value in variables:
+            self._add_members(found[id(value)], found)
+        reachable: _Reachable = dict(found)
+        for function in (*self.caches, *(value for _, value in variables)):
+            if type(function) is _CACHE:
+                for result in _cached_results(function):
+                    reachable.setdefault(id(result), _InCache(result, function.__name__))
+        return reachable
+
+    def _add_members(self, root: _InVariable, found: dict[int, _InVariable]) -> None:
+        """Adds what an object contains, breadth first, so that each member gets its shortest path."""
+        pending = [root]
+        for owner in itertools.islice(pending, _MEMBERS_MAX):
+            for step, member in self._members(owner.value).items():
+                if type(member) not in _SCALARS and id(member) not in found:
+                    found[id(member)] = _InVariable(member, owner.entry, (*owner.steps, step))
+                    pending.append(found[id(member)])
 
     def name_of(self, value: Any) -> str | None:
-        """Returns the entry or the place of an object that is not stored by value."""
+        """Returns what a row stores instead of an object: the entry of a live class, or a place.
+
+        Returns None if the object is stored by value, or if no variable leads to it.
+        """
         cls = type(value)
         if cls is Absent:
             return str(value.name)
@@ -227,19 +272,24 @@ class LiveVariables:
         has_form = (cls in BY_CLASS and cls is not object) or issubclass(cls, BaseException)
         if has_form or (is_plain_instance(value) and self._is_own(cls)):
             return None
-        path = self._paths().get(id(value), (None, ("",)))[1]
-        return PLACE + json.dumps([cls.__name__, None, *path]) if path[0] else None
+        found = self._reachable().get(id(value))
+        if not isinstance(found, _InVariable):
+            return None
+        return PLACE + json.dumps([cls.__name__, None, found.entry, *found.steps])
 
     def original_of(self, value: Any) -> str | None:
         """Returns the place of an instance that is stored by value. Raises NotStorable for a result in a cache."""
         cls = type(value)
-        if cls.__eq__ is not object.__eq__ or (found := self._paths().get(id(value))) is None:  # type: ignore[comparison-overlap]
+        if cls.__eq__ is not object.__eq__:  # type: ignore[comparison-overlap]
             return None
-        entry, *steps = found[1]
-        if not entry:
-            raise NotStorable(f"{described(cls)} that the cache of {steps[0]}() has, and that equals only itself")
-        is_fixed = "is_rebound" not in self._units[entry] and not any(step[0] == "#" for step in steps)
-        return PLACE + json.dumps([cls.__name__, None if is_fixed else _digest(value), entry, *steps])
+        found = self._reachable().get(id(value))
+        if found is None:
+            return None
+        if isinstance(found, _InCache):
+            raise NotStorable(f"{described(cls)} that the cache of {found.function}() has, and that equals only itself")
+        may_be_replaced = "is_rebound" in self._units[found.entry] or any(step[0] == "#" for step in found.steps)
+        digest = _digest(value) if may_be_replaced else None
+        return PLACE + json.dumps([cls.__name__, digest, found.entry, *found.steps])
 
     def at(self, place: str) -> Any:
         """Returns the object at a place; an Absent if this worker has another kind there. Raises LookupError."""
@@ -248,6 +298,6 @@ class LiveVariables:
         value = namespace[name] if name in namespace else None  # noqa: SIM401  # a closure has only `[]`
         for step in steps:
             value = self._members(value).get(step)
-        if type(value).__name__ == kind and digest in (None, digest and _digest(value)):
+        if type(value).__name__ == kind and (digest is None or digest == _digest(value)):
             return value
         return Absent(place, f"the {kind} from {self._label(entry)}{''.join(steps)}")

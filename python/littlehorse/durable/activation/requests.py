@@ -1,7 +1,6 @@
 """Turns the calls of a workflow into the nodes that the server executes, with their arguments.
 
-`REQUESTS` has a function for each kind of operation. A new kind needs one here, a node in the compiler, and a case in
-`Delivery._settle` of `outcomes.py`.
+`REQUESTS` has a function for each kind of operation. `format/nodes.py` lists what a new kind needs.
 """
 
 from __future__ import annotations

@@ -30,8 +30,9 @@ class FreezingChoices:
     """What a compilation leaves to the worker. Earlier releases went by folders, and had no live settings."""
 
     live_settings: frozenset[VariableKey] = frozenset()
+    """The variables that a run reads from its worker, instead of from the bundle."""
     goes_by_folders: bool = False
-    """As in `Project`."""
+    """Whether to select the project's modules by their folders alone, to reproduce a bundle of an earlier release."""
 
 
 @dataclass(frozen=True)
@@ -67,10 +68,12 @@ def freeze(definition: AnyWorkflow, choices: FreezingChoices) -> FrozenWorkflow:
         workflow = _freeze_project(definition, project, revisions)
         if revisions.shared_packages == shared:
             return workflow
-        shared = frozenset(revisions.shared_packages)  # all earlier revisions took these packages for foreign
+        # The code has reached another shared package, which must be frozen too. So everything begins again.
+        shared = frozenset(revisions.shared_packages)
 
 
 def _freeze_project(definition: AnyWorkflow, project: Project, revisions: Revisions) -> FrozenWorkflow:
+    """Repeats the pass until it learns nothing new, such as that a variable which it has frozen must stay live."""
     while True:
         known_revisions = revisions.count()
         workflow = _freeze_once(definition, Freezer(definition.function, project, revisions))

@@ -183,50 +183,56 @@ class Origins:
                 is_literal = self._is_constant(source, False)
         return Origin.LITERAL if is_literal else Origin.COMPUTED
 
-    def _is_constant(self, variable: Global, is_used: bool) -> bool:
-        """Returns whether a variable follows from the source. If it `is_used`, so must whatever it computes."""
+    def _is_constant(self, variable: Global, is_evaluated: bool) -> bool:
+        """Returns whether a variable follows from the source.
+
+        A variable `is_evaluated` if the code calls it, iterates over it or reads from it, and does not merely hold it.
+        Then its results must follow from the source too.
+        """
         variable = self.defining(variable)
-        if (variable.key, is_used) in self._visited:
+        if (variable.key, is_evaluated) in self._visited:
             return True
-        self._visited.add((variable.key, is_used))
+        self._visited.add((variable.key, is_evaluated))
         if self._project.is_foreign(variable.namespace):
             is_pure = variable.module.partition(".")[0] in self._pure_modules and variable.name not in _VARYING
-            return is_pure or (callable(variable.value) and not is_used)
+            return is_pure or (callable(variable.value) and not is_evaluated)
         is_code = type(variable.value) is ModuleType or self._is_definition(variable)
-        if is_code and not is_used:
+        if is_code and not is_evaluated:
             return True
         if not is_code and self.changers(variable):
             return False
         statements = self.statements(variable)
-        return bool(statements) and all(self._is_literal(node, variable.namespace, is_used) for node in statements)
+        return bool(statements) and all(self._is_literal(node, variable.namespace, is_evaluated) for node in statements)
 
-    def _is_literal(self, node: ast.AST, namespace: Namespace, is_used: bool) -> bool:
+    def _is_literal(self, node: ast.AST, namespace: Namespace, is_evaluated: bool) -> bool:
         """Returns the same for a statement or an expression."""
-        parts = [(child, is_used) for child in children(node)]
+        parts = [(child, is_evaluated) for child in children(node)]
         match node:
             case ast.Name(ctx=ast.Load()) | ast.Attribute(ctx=ast.Load()) if path_of(node):
                 variable, rest = variable_at(namespace, path_of(node))
                 is_local = variable.name not in variable.namespace
-                return _VARYING.isdisjoint(rest) and (is_local or self._is_constant(variable, is_used or bool(rest)))
+                return _VARYING.isdisjoint(rest) and (
+                    is_local or self._is_constant(variable, is_evaluated or bool(rest))
+                )
             case ast.Import() | ast.ImportFrom() | ast.Global():
                 return False
-            case ast.Set() | ast.SetComp() if is_used:  # its order differs between processes
+            case ast.Set() | ast.SetComp() if is_evaluated:  # its order differs between processes
                 return False
-            case ast.Lambda() if not is_used:
+            case ast.Lambda() if not is_evaluated:
                 return True
             case ast.AsyncFunctionDef():
                 return True
             case ast.FunctionDef():
                 parts = [(part, True) for part in (*node.decorator_list, *node.args.defaults, *_executed(node))]
             case ast.AnnAssign():
-                parts = [(node.value, is_used)] if node.value else []
+                parts = [(node.value, is_evaluated)] if node.value else []
             case ast.Call():
                 path = path_of(node.func)
                 callee = variable_at(namespace, path)[0].value if path else None
-                if is_used and callee in (set, frozenset):
+                if is_evaluated and callee in (set, frozenset):
                     return False
                 only_holds = bool(path) and (path[-1] in _HOLDERS or is_record_class(callee))
-                parts = [(child, is_used or not only_holds or child is node.func) for child, _ in parts]
+                parts = [(child, is_evaluated or not only_holds or child is node.func) for child, _ in parts]
             case ast.Attribute() | ast.comprehension() | ast.For() | ast.Starred() | ast.FormattedValue():
                 parts = [(child, True) for child, _ in parts]
         return all(self._is_literal(part, namespace, is_part_used) for part, is_part_used in parts)

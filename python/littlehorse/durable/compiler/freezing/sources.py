@@ -1,4 +1,7 @@
-"""Finds the syntax trees of a project's functions and classes, and what its modules do with global variables."""
+"""Decides which modules belong to a project, and reads them.
+
+It finds the syntax trees of their functions and classes, and the statements that change global variables.
+"""
 
 from __future__ import annotations
 
@@ -111,7 +114,11 @@ def _imports_lazy_annotations(statement: ast.stmt) -> bool:
 
 
 def changed_path(node: ast.AST) -> Path:
-    """Returns `x, a` for `x.a = v`, and `x, a, ""` for `x.a[k] = v` and `x.a.append(v)`; nothing for other nodes."""
+    """Returns the path of what a node changes; an empty path if it changes nothing.
+
+    That is `("x", "a")` for `x.a = v`. A path ends with an empty name if the object is mutated instead of replaced, as
+    in `x.a[k] = v` and `x.a.append(v)`.
+    """
     if isinstance(node, ast.Call):
         if not (isinstance(node.func, ast.Attribute) and node.func.attr in _MUTATORS):
             return ()
