@@ -60,7 +60,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "freezing lowering",
         "syntax refusal",
     ),
-    "runs.": ("display versions titles", "calls", "story", "fallback"),
+    "runs.": ("display failed_handlers versions titles", "calls", "story", "fallback"),
     "values.": ("compiled", "readers", "schemas", "passing", "notes", "registry", "converter"),
     "web.": (
         "__main__ in_process arguments",

@@ -11,6 +11,7 @@ from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.steps import frames_of
 from littlehorse.durable.format.nodes import TASK
+from littlehorse.durable.machine.futures import Task
 from littlehorse.durable.machine.operations import Definition, Operation
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.migration.listeners import add_handlers
@@ -40,7 +41,7 @@ def migrate(state: RunState, request: ActivationRequest, program: Program, has_p
         if has_parent:
             _require_same_result(state.program, program)
         _require_readable_outcomes(state, program, request.migration.retried)
-        outdated = [number for number in request.migration.retried if _is_outdated(state, number, pairs)]
+        outdated = [number for number in request.migration.retried if _is_outdated(state, request, number, pairs)]
         translation = Translation(state, program, pairs)
         moved = _translated(state, program, translation)
         if translation.extended_frames:
@@ -120,14 +121,15 @@ def _require_readable_outcomes(state: RunState, new: Program, retried: Collectio
                 raise CannotMove(f"It waits for {old.name}, whose {text}. Migrate it after that step")
 
 
-def _is_outdated(state: RunState, number: int, pairs: Pairs) -> bool:
+def _is_outdated(state: RunState, request: ActivationRequest, number: int, pairs: Pairs) -> bool:
     """Returns whether the retry of a task needs new arguments (03/E-1204). Raises CannotMove if it cannot get them."""
     operation = state.loop.operations.get(number)
     if operation is None or operation.kind != TASK or operation.node not in pairs.plan:
         return False
     if origin_of_arguments(pairs.old, operation.node) == origin_of_arguments(pairs.new, pairs.plan[operation.node]):
         return False
-    if not _can_call_again(state, operation, pairs):
+    branch = state.loop.tasks.get(operation.branch) if number in request.held_operations else state.loop.main
+    if not _can_call_again(state, branch, operation, pairs):
         raise CannotMove(
             f"The new version computes the arguments of {operation.target.name} in another way, but the run has "
             "already made that call. Skip the step, or start a new run"
@@ -135,10 +137,9 @@ def _is_outdated(state: RunState, number: int, pairs: Pairs) -> bool:
     return True
 
 
-def _can_call_again(state: RunState, operation: Operation, pairs: Pairs) -> bool:
-    """Returns whether the main branch waits for an operation in a statement that both versions can repeat."""
-    main = state.loop.main
-    frames = frames_of(main) if main is not None and main.waiter is operation else []
+def _can_call_again(state: RunState, branch: Task | None, operation: Operation, pairs: Pairs) -> bool:
+    """Returns whether a branch waits for an operation in a statement that both versions can repeat."""
+    frames = frames_of(branch) if branch is not None and branch.waiter is operation else []
     if not frames:
         return False
     number = state.program.code_number(frames[-1].step.__code__)

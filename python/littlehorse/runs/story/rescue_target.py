@@ -6,10 +6,11 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
 from littlehorse.connection.admin.admin_pb2 import OutdatedRun, RescueOptions, RescuePlan, SuppliedResult, WfRunHistory
-from littlehorse.connection.reads import UNIMPLEMENTED, ignoring
+from littlehorse.connection.reads import ABSENT_CODES, UNIMPLEMENTED, find, ignoring
 from littlehorse.model import (
     ERROR,
     ApplyWorkflowMigrationPlanRequest,
+    GetLatestWfSpecRequest,
     RescueThreadRunRequest,
     TaskDef,
     TaskDefId,
@@ -33,10 +34,23 @@ _SUPPLIED_RESULT_TAG = b"\xa2\x4c"
 def rescue_plan(call: Call, wf_run_id: WfRunId, *, force: bool = False) -> RescuePlan:
     """Returns how a run is rescued, or why it must not be (03/E-1200). An older server gives no reasons."""
     with ignoring(UNIMPLEMENTED):
-        if (plan := plan_in(call("GetWfRunHistory", wf_run_id), force=force)) is not None:
+        history: WfRunHistory = call("GetWfRunHistory", wf_run_id)
+        if (plan := plan_in(history, force=force)) is not None:
             return plan
+        if any(handler.is_held for handler in history.failed_handlers):
+            return _plan_of_handlers(call, wf_run_id)
     run, thread = rescue_target(call, wf_run_id)
     return RescuePlan(wf_run_id=run, thread_run_number=thread, origin_wf_run_id=run, origin_thread_run_number=thread)
+
+
+def _plan_of_handlers(call: Call, wf_run_id: WfRunId) -> RescuePlan:
+    """Returns the plan for an open run whose handlers wait at failed calls (03/E-2325)."""
+    plan = RescuePlan(wf_run_id=wf_run_id, origin_wf_run_id=wf_run_id)
+    run: WfRun = call("GetWfRun", wf_run_id)
+    latest = find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=run.wf_spec_id.name), *ABSENT_CODES)
+    if latest is not None and latest.id != run.wf_spec_id and not run.HasField("workflow_migration_plan_id"):
+        plan.outdated.add(wf_run_id=wf_run_id, wf_spec_id=run.wf_spec_id, latest=latest.id, is_resumable=True)
+    return plan
 
 
 def plan_in(history: WfRunHistory, *, force: bool = False) -> RescuePlan | None:

@@ -26,9 +26,9 @@ from littlehorse.model import (
     TaskStatus,
     WfSpec,
 )
+from littlehorse.runs.failed_handlers import incidents_of
 from littlehorse.runs.fallback.names import node_title, queue_title
 from littlehorse.runs.story import RunData, describe_run, wait_reasons
-from littlehorse.runs.story.failed_handlers import incidents_of
 from littlehorse.server.cluster.cluster_status import cluster_status
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from littlehorse.connection.admin.admin_pb2 import RescuePlan, WfRunHistory
-from littlehorse.connection.reads import UNIMPLEMENTED, Call, ignoring
-from littlehorse.model import ERROR, WfRun
+from littlehorse.connection.reads import ABSENT_CODES, UNIMPLEMENTED, Call, ignoring
+from littlehorse.model import ERROR, WfRun, WfRunId
 from littlehorse.runs.story.rescue_target import plan_in, rescue_plan
 
 
@@ -36,3 +36,10 @@ def rescue_choices(call: Call, run: WfRun) -> RescueChoices | None:
     if plan is None:
         return RescueChoices(rescue_plan(call, run.id), None) if run.status == ERROR else None
     return RescueChoices(plan, history.forced_rescue if history.HasField("forced_rescue") else None)
+
+
+def is_outdated(call: Call, wf_run_id: WfRunId) -> bool:
+    """Returns whether a rescue could move a run to a later version."""
+    with ignoring(*ABSENT_CODES):
+        return bool(rescue_plan(call, wf_run_id).outdated)
+    return False

@@ -43,7 +43,7 @@ impl CommandBehavior for pb::RescueThreadRunRequest {
 
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         let found = self.wf_run_id.as_ref().and_then(|id| state.run(&key::run(tenant, id)));
-        if found.is_some_and(activation::failed_handlers::are_rescued) {
+        if found.is_some_and(|run| activation::failed_handlers::are_rescued(run, self.is_forced)) {
             return rescue_handlers(self, state, stamp, tenant, effects);
         }
         let is_forced = self.is_forced && MachineVersion::from_stamp(stamp).has_repair_choices();

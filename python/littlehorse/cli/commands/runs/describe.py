@@ -37,11 +37,11 @@ from littlehorse.runs.display.run_tree import RunTree, unclaimed_events
 from littlehorse.runs.display.spelling import is_current
 from littlehorse.runs.display.step_tree import short_value
 from littlehorse.runs.display.terminal import heading, one_line
+from littlehorse.runs.failed_handlers import advice_for
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.story import ARCHIVED_THREADS, RunData, Story, describe_run, fetch_run_data
 from littlehorse.runs.story.checkpoints import fetch_checkpoints
 from littlehorse.runs.story.corrections import describe_tasks
-from littlehorse.runs.story.failed_handlers import advice_for
 from littlehorse.runs.story.failure_trace import failure_traceback
 from littlehorse.runs.story.inputs import RunInputs, fetch_inputs
 from littlehorse.runs.story.outcome import root_failure

@@ -15,9 +15,9 @@ from littlehorse.connection.admin.admin_pb2 import (
 )
 from littlehorse.connection.reads import UNIMPLEMENTED, if_permitted, ignoring
 from littlehorse.model import ERROR, EXCEPTION, HALTED, RUNNING, LHStatus, SearchWfRunRequest, WfSpecId
+from littlehorse.runs import failed_handlers
 from littlehorse.runs.fallback.names import node_title
-from littlehorse.runs.story import failed_handlers
-from littlehorse.text.run_ids import run_name
+from littlehorse.text.run_ids import run_id_of, run_name
 from littlehorse.web.dashboard.gaps import first_of, note_gap, note_unexamined
 from littlehorse.web.dashboard.incidents import (
     Incident,
@@ -30,6 +30,7 @@ from littlehorse.web.dashboard.incidents import (
 )
 from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, version
 from littlehorse.web.dashboard.query import Query
+from littlehorse.web.dashboard.rescue_choices import is_outdated
 from littlehorse.web.dashboard.run_pages import fetch_page, first_day_ms
 from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.dashboard.views import repairs, servers
@@ -111,6 +112,7 @@ def _failed_handlers(client: ServerClient, first_day: int) -> list[dict[str, Any
             "workflow": incident.workflow,
             "event": incident.event,
             "isHeld": incident.is_held,
+            "isOutdated": incident.is_held and is_outdated(client.call, run_id_of(incident.runs[-1])),
             "text": incident.message,
             "count": incident.count,
             "last": incident.last_ms,

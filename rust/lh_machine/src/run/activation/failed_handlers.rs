@@ -4,7 +4,7 @@
 //! stays among the postponed outcomes, and the handler waits as if the task were still being retried. Any other failed
 //! handler has ended, and is only recorded.
 
-use super::{activations_mut, retries};
+use super::{activations_mut, forced::kept_steps, retries};
 use crate::{
     Rejection, RejectionCode,
     admin::{self, ActivationResult, HandlerFailure},
@@ -69,12 +69,19 @@ pub(super) fn on_committed(run: &mut Run, result: &ActivationResult, now_ms: i64
     handlers.retain(|handler| !is_outdated(handler));
     for HandlerFailure { event, message, operation } in result.handler_failures.iter().cloned() {
         let message = truncate_middle(&message, MESSAGE_BYTES_MAX).unwrap_or(message);
-        handlers.push(FailedHandler { event, message, operation, failed_ms: now_ms });
+        handlers.push(FailedHandler { event, message, operation, failed_ms: now_ms, is_outdated: false });
     }
     let ended = handlers.iter().filter(|handler| !is_held(&run.history, handler)).count();
     let forgotten = handlers.extract_if(.., |handler| !is_held(&run.history, handler));
     forgotten.take(ended.saturating_sub(ENDED_MAX)).for_each(drop);
     run.history.failed_handlers = handlers;
+}
+
+/// Records that the arguments of these operations are outdated, as far as their failures are held (03/E-2325).
+pub(super) fn on_migrated(run: &mut Run, outdated: &[u64]) {
+    for handler in &mut run.history.failed_handlers {
+        handler.is_outdated |= outdated.contains(&handler.operation);
+    }
 }
 
 /// Gives the next generation of a run the records of the earlier one, whose handlers have all ended.
@@ -83,9 +90,11 @@ pub(super) fn inherit(run: &mut Run, earlier: &RunHistory) {
     run.history.failed_handlers = ended.collect();
 }
 
-/// Returns whether a rescue of a run concerns its failed handlers, because the run itself needs none.
-pub(crate) fn are_rescued(run: &Run) -> bool {
-    !run.history.failed_handlers.is_empty() && run.wf_run.status() != LhStatus::Error
+/// Returns whether a rescue of a run concerns its failed handlers, because it does not continue the run itself.
+pub(crate) fn are_rescued(run: &Run, is_forced: bool) -> bool {
+    let status = run.wf_run.status();
+    let continues_run = status == LhStatus::Error || (is_forced && status == LhStatus::Exception);
+    !run.history.failed_handlers.is_empty() && !continues_run
 }
 
 /// Starts the operations of the held failures again.
@@ -99,11 +108,24 @@ pub(crate) fn retry(run: &mut Run) -> Result<(), Rejection> {
                     again under new ids if that is safe, and dismiss the failures with a rescue that skips.";
         return Err(Rejection::new(RejectionCode::FailedPrecondition, text));
     }
-    run.history.failed_handlers.retain(|handler| !operations.contains(&handler.operation));
+    let retried = run.history.failed_handlers.extract_if(.., |handler| operations.contains(&handler.operation));
+    let outdated: Vec<u64> = retried.filter(|handler| handler.is_outdated).map(|handler| handler.operation).collect();
     for pending in take_postponed(run, &operations) {
-        retries::retry_later(run, pending);
+        if outdated.contains(&operation_of(&pending)) {
+            call_again(run, pending);
+        } else {
+            retries::retry_later(run, pending);
+        }
     }
     Ok(())
+}
+
+/// Has a worker execute the statement of a held task again. The task keeps its key if its arguments stay the same.
+fn call_again(run: &mut Run, pending: PendingOutcome) {
+    activations_mut(run).kept_steps.extend(pending.retry.as_ref().map(kept_steps::of_retry));
+    if let Some(outcome) = pending.outcome {
+        retries::set_outdated(run, outcome);
+    }
 }
 
 /// Forgets all failed handlers. Those that wait get their failures, and so end.

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, mem::discriminant};
 
 use super::{
-    activations_mut, arguments, branch, branch_mut, commit,
+    activations_mut, arguments, branch, branch_mut, commit, failed_handlers,
     forced::{kept_steps, passed_savepoints},
     later_nodes, node_type, operation_mut, outcomes,
 };
@@ -95,7 +95,7 @@ pub(super) fn add_to(request: &mut ActivationRequest, run: &Run) {
         destination: Some(destination.id.clone()),
         header: header(destination).unwrap_or_default(),
         nodes: pairs.map(|(old, new)| (old.clone(), new.new_node_name.clone())).collect(),
-        retried: activations.uncancelled.clone(),
+        retried: [activations.uncancelled.as_slice(), &failed_handlers::held(&run.history)].concat(),
         shortcut: shortcut.map(|outcome| OperationOutcome { value: None, ..outcome }),
     });
 }
@@ -185,6 +185,7 @@ fn adopt(run: &mut Run, answer: &MigrationResult, context: &mut Context<'_>) {
     }
     let old_spec = run.spec.clone();
     whole::rebind(run, &answer.nodes, context);
+    failed_handlers::on_migrated(run, &answer.outdated);
     let spec = run.spec.clone();
     let activations = activations_mut(run);
     activations.savepoint = None;

@@ -40,7 +40,7 @@ export interface Now {
 }
 
 /** The failed handlers of one event of a workflow. A held handler waits at its failed call; another one has ended. */
-export interface FailedHandlers { workflow: string; event: string; isHeld: boolean; text: string; count: number; last: number; runs: string[] }
+export interface FailedHandlers { workflow: string; event: string; isHeld: boolean; isOutdated: boolean; text: string; count: number; last: number; runs: string[] }
 
 /** `parents`: the runs that have started before this page, but have children on it. */
 export interface Runs { rows: Row[]; parents: Row[]; next: string | null; until: number | null; lookedAt: number; total: number | null }

@@ -9,8 +9,8 @@ const RUNS_SHOWN = 5;
 
 export function FailedHandlersCard({ of }: { of: FailedHandlers }) {
   const runs = count(of.runs.length, "run");
-  const rescue = (skipCurrentNode: boolean) => async () => {
-    for (const id of of.runs) await write("RescueThreadRun", { wfRunId: runId(id), threadRunNumber: 0, skipCurrentNode });
+  const rescue = (choices: object) => async () => {
+    for (const id of of.runs) await write("RescueThreadRun", { wfRunId: runId(id), threadRunNumber: 0, ...choices });
   };
   return (
     <li class="card bad">
@@ -23,8 +23,9 @@ export function FailedHandlersCard({ of }: { of: FailedHandlers }) {
         </p>
         <ul class="waits">{of.runs.slice(0, RUNS_SHOWN).map((id) => <li key={id}><RunName id={id} about={[]} /></li>)}</ul>
         <div class="actions">
-          {of.isHeld && <Action isMain act={rescue(false)} ask={`Retry the failed calls in ${runs}?`}>Retry</Action>}
-          <Action act={rescue(true)} ask={`Give up all failed handlers in ${runs}?`}>Dismiss</Action>
+          {of.isOutdated && <Action isMain act={rescue({ migrate: true })} ask={`Move ${runs} to the latest version, and retry the failed calls?`}>Retry with the latest version</Action>}
+          {of.isHeld && <Action isMain={!of.isOutdated} act={rescue({})} ask={`Retry the failed calls in ${runs}?`}>Retry</Action>}
+          <Action act={rescue({ skipCurrentNode: true })} ask={`Give up all failed handlers in ${runs}?`}>Dismiss</Action>
         </div>
       </div>
     </li>

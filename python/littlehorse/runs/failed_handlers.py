@@ -59,5 +59,5 @@ def incidents_of(handlers: Iterable[FailedHandler]) -> list[HandlerIncident]:
 def advice_for(run: str, is_held: bool) -> str:
     """Returns what an operator can do about a failed handler of a run."""
     if is_held:
-        return f"It waits at the failed call. Retry that with: lh runs rescue {run}"
+        return f"It waits at the failed call. Retry that with: lh runs rescue {run} (--migrate uses the latest version)"
     return f"It has ended, so its event may need to be sent again. Dismiss this with: lh runs rescue {run} --skip"
