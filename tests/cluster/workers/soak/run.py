@@ -17,6 +17,7 @@ from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 
@@ -96,6 +97,7 @@ class _Soak:
         self._environment = {name: value for name, value in os.environ.items() if not name.startswith(("LHC_", "LHW_"))}
         self._environment["LHC_API_HOST"] = ",".join(relay.address for relay in relays)
         self._environment[ledger.LEDGER] = str(folder / "ledger")
+        (folder / "ledger").touch()
         self._faults: dict[str, Callable[[], object]] = {
             "reset workers": self._reset_workers,
             "reset servers": self._reset_servers,
@@ -116,11 +118,16 @@ class _Soak:
             self._start_worker()
         self._customers = [self._threads.submit(self._buy, customer) for customer in range(CUSTOMERS)]
         names: list[str] = []
-        for _ in range(self._plan.faults):
+        for number in range(1, self._plan.faults + 1):
             names = names or self._rng.sample(list(self._faults), len(self._faults))  # each once in a round
             self._let_work(self._rng.randint(3, 12))
-            self._outcome.faults[names[-1]] += 1
-            self._faults[names.pop()]()
+            if self._outcome.violations:
+                break
+            name = names.pop()
+            with (self._folder / "faults.log").open("a") as log:
+                print(f"{datetime.now(UTC):%H:%M:%S} fault {number} after {len(self._orders)} orders: {name}", file=log)
+            self._outcome.faults[name] += 1
+            self._faults[name]()
         self._is_closing.set()
         for customer in self._customers:
             customer.result()
@@ -234,7 +241,7 @@ class _Soak:
 def _attempt_order(client: Client, order: str) -> list[str] | None:
     """Returns the result of an order; None if there is none yet. Its keys make it safe to repeat."""
     try:
-        start = client.workflow("purchase", key=order).prepare(inputs={"order": order})
+        start = client.workflow("purchase", key=order).prepare(order=order)
         run, _ = start.start_with_event("tip", "tip", event_id="tip")
         return run.result(list[str], timeout=10)
     except (Unreachable, TimedOut):
