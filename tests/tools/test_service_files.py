@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from littlehorse.cli.commands.tasks.probes import FUNCTION_METRICS, PROCESS_METRICS
 from littlehorse.server import app
 from littlehorse.server.monitoring import health_port
 from littlehorse.server.monitoring.metrics import METRICS
@@ -189,9 +190,10 @@ def test_every_metric_of_the_alerts_exists(folder: Path) -> None:
     """Each alert has an expression over existing metrics, a severity and a summary."""
     (group,) = yaml.safe_load((folder / "prometheus-rules.yaml").read_text())["groups"]
     known = {name + end for name, (kind, _) in METRICS.items() for end in SAMPLES[kind]} | {"lh_cluster_id"}
+    known |= {*FUNCTION_METRICS, *PROCESS_METRICS}
     for rule in group["rules"]:
         assert set(re.findall(r"\b(?:lh|grpc|disk)_\w+", rule["expr"])) <= known, rule["alert"]
-        assert rule["labels"]["severity"] in ("warning", "critical")
+        assert rule["labels"]["severity"] in ("info", "warning", "critical")
         assert rule["annotations"]["summary"]
     assert {"lh_shard_leader", "lh_problems", "lh_other_responds"} <= set(re.findall(r"lh_\w+", str(group)))
 

@@ -14,7 +14,7 @@ from functools import partial
 
 import grpc
 
-from littlehorse.server.storage.damage import OLDER_COPY, SET_ASIDE, recorded
+from littlehorse.server.storage.damage import SET_ASIDE, recorded
 from tests.cluster.growth.servers import status_at
 from tests.cluster.nemesis.scene import STATUS_PAUSE, Scene
 from tests.cluster.servers import EXIT_CONFIG, JOIN_SECONDS, is_running
@@ -154,7 +154,7 @@ def _healing(server: ServerProcess, is_harmless: Callable[[], bool]) -> Iterator
         is_replaced = thread.submit(supervise)
         yield (
             lambda status: (
-                "damaged" in status or OLDER_COPY in status or (is_replaced.done() and not is_replaced.result())
+                "damaged" in status or "older copy" in status or (is_replaced.done() and not is_replaced.result())
             )
         )
         if is_replaced.result():

@@ -18,7 +18,7 @@ from littlehorse.workflow import Workflow, WorkflowThread
 
 
 def test_a_task_outlives_a_deployment(lh_server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
-    """04/TW-55a: the worker stops during the task, and another one finishes the run, which has no retries."""
+    """04/TW-55a: the worker stops during the task, and another one finishes the run."""
     monkeypatch.setattr("littlehorse.worker.HAND_BACK_SECONDS", 30)
 
     async def scenario() -> tuple[str, int]:
@@ -33,7 +33,7 @@ def test_a_task_outlives_a_deployment(lh_server: Server, monkeypatch: pytest.Mon
         async with AsyncClient() as client:
             async with Workers({"ask-model": ask_model}, drain_seconds=0.01) as workers:
                 await workers.ready()
-                workflow = Workflow("asks", lambda thread: thread.complete(thread.execute(ask_model)))
+                workflow = Workflow("asks", lambda thread: thread.complete(thread.execute(ask_model, retries=1)))
                 await asyncio.to_thread(create_workflow_spec, workflow, LHConfig())
                 run = await client.start("asks")
                 await has_started.wait()

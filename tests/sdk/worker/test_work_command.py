@@ -118,8 +118,13 @@ def test_a_second_signal_ends_a_worker_that_waits(tmp_path: Path) -> None:
         eventually(lambda: process_ids(tmp_path / "held"), "the function runs")
         work.process.send_signal(signal.SIGINT)
         work.wait_for("the worker waits until it ends")
-        work.process.send_signal(signal.SIGINT)
-        assert work.process.wait(SECONDS) == -signal.SIGINT
+
+        def interrupt_again() -> int | None:
+            """Signals that follow the first one too closely count as the same signal."""
+            work.process.send_signal(signal.SIGINT)
+            return work.process.poll()
+
+        assert eventually(interrupt_again, "a signal has ended the worker", SECONDS, pause=0.1) == -signal.SIGINT
 
 
 def test_reload_follows_the_code(tmp_path: Path) -> None:

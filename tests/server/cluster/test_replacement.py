@@ -142,8 +142,8 @@ def test_a_full_disk_is_named(member: Path, monkeypatch: pytest.MonkeyPatch) -> 
     """03/E-1943: a directory that is in use belongs to a server that runs, and must not be reported."""
     reports: list[str] = []
     monkeypatch.setattr(app, "report_failure", lambda _data_dir, failure: reports.append(failure))
-    app._report_full_disk(member, f"{member} is in use.")
-    app._report_full_disk(member, f"{member}/LOCK: No space left on device (os error 28).")
+    app._report_full_disk(member, ServerFailure(FailureKind.OTHER, f"{member} is in use."))
+    app._report_full_disk(member, ServerFailure(FailureKind.DISK_FULL, f"{member}/LOCK: No space left on device."))
     assert reports == [f"the disk under {member} is full: free some space, then start the server again"]
     for error in (
         OSError(errno.ENOSPC, "No space left on device", "/data/checkpoint"),
