@@ -13,12 +13,14 @@ from littlehorse.runs.story.program import variable_title
 from littlehorse.text.run_ids import run_name
 from littlehorse.web.dashboard.json_view import DETAIL_TEXT_MAX, LIST_TEXT_MAX, to_json_value, truncate
 from littlehorse.web.dashboard.query import Query
+from littlehorse.web.dashboard.rescue_choices import is_outdated
 from littlehorse.web.dashboard.server_client import ServerClient
 
 
 def run_history(client: ServerClient, wf_run_id: WfRunId) -> dict[str, Any]:
     """Returns the corrections of a run, the oldest first, its origin, reruns, failed handlers and trace."""
     history: WfRunHistory = client.call_admin("GetWfRunHistory", wf_run_id)
+    has_held_handlers = any(handler.is_held for handler in history.failed_handlers)
     origin, latest = history.origin, history.corrections[-1:]
     kept = [sentence for it in latest for sentence in unreached(wf_run_id, it, client.call)]
     return {
@@ -48,6 +50,7 @@ def run_history(client: ServerClient, wf_run_id: WfRunId) -> dict[str, Any]:
             }
             for handler in history.failed_handlers
         ],
+        "canMoveHandlers": has_held_handlers and is_outdated(client.call, wf_run_id),
         "trace": {"id": history.trace_id, "url": history.trace_url or None} if history.trace_id else None,
     }
 

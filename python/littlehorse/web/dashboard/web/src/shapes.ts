@@ -106,7 +106,7 @@ export interface Run {
   events: { name: string; guid: string; came: number; content: Value }[];
   children: { id: string; workflow: string; status: string }[];
   origin: { run: string; step: string } | null; reruns: string[]; scheduled: string | null;
-  failedHandlers: { event: string; message: string; time: number; isHeld: boolean }[];
+  failedHandlers: { event: string; message: string; time: number; isHeld: boolean }[]; canMoveHandlers: boolean;
   corrections: { name: string; thread: number; before: Value; value: Value; time: number; principal: string; tasks: string[] }[];
   positions: { thread: number; position: number; state: string; lines: SourceLine[] }[]; traceback: string;
   trace?: { id: string; url: string | null } | null;

@@ -37,7 +37,7 @@ export function FailedHandlers({ run }: { run: Run }) {
   const handlers = run.failedHandlers;
   if (!handlers.length) return null;
   const held = handlers.filter(({ isHeld }) => isHeld).length;
-  const send = (skipCurrentNode: boolean) => () => write("RescueThreadRun", { wfRunId: runId(run.id), skipCurrentNode });
+  const send = (choices: object) => () => write("RescueThreadRun", { wfRunId: runId(run.id), ...choices });
   return (
     <section aria-label="Failed handlers of events">
       <ul class="reasons">
@@ -52,8 +52,9 @@ export function FailedHandlers({ run }: { run: Run }) {
       {/* The rescue of a failed run concerns its own failure. */}
       {run.status !== "ERROR" && (
         <div class="actions">
-          {held > 0 && <Action act={send(false)}>{`Retry ${count(held, "failed call")}`}</Action>}
-          <Action act={send(true)} ask={`Dismiss ${count(handlers.length, "failure")}? No handler will be retried.`}>Dismiss</Action>
+          {run.canMoveHandlers && <Action isMain act={send({ migrate: true })}>Retry with the latest version</Action>}
+          {held > 0 && <Action act={send({})}>{`Retry ${count(held, "failed call")}`}</Action>}
+          <Action act={send({ skipCurrentNode: true })} ask={`Dismiss ${count(handlers.length, "failure")}? No handler will be retried.`}>Dismiss</Action>
         </div>
       )}
     </section>
