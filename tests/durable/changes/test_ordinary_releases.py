@@ -3,6 +3,7 @@
 import pytest
 
 from littlehorse.worker import Workers
+from littlehorse.worker.calling.unknown_members import lacks_member
 from tests.durable.changes.company import WORLD, Company, Edits, result_of, until_it_says
 from tests.support.driver import DEADLINE_SECONDS
 
@@ -252,3 +253,10 @@ async def test_a_task_that_all_runs_have_passed_may_change(company: Company, edi
         await run.send_event(company.name("begin"), True)
         await until_it_says(run, company.name("go"))
     await company.deploy(edits | RENAMED, "--check", exit_code=int(not is_passed))
+
+
+def test_an_error_that_is_its_own_cause_lacks_no_member() -> None:
+    """A validator may raise it, and the worker follows the causes in its event loop."""
+    error = ValueError("no price")
+    error.__cause__ = error
+    assert not lacks_member(error)

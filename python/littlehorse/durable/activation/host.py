@@ -77,7 +77,7 @@ class RunHost:
                 _require_fit(content.data if is_noted else content, value, annotation, what)
         except Exception as error:  # the code of a class may raise anything
             if what not in self.plan.unchecked_events and self.program.has_live_classes():
-                leave_to_newer_worker(error, what[0].lower() + what[1:])  # the server has accepted it for this version
+                leave_to_newer_worker(error, what[0].lower() + what[1:], annotation)
             if any(content is masked for masked in self.masked_answers):
                 raise SerdeException(f"{what} was refused{_at_fields(error, annotation)}: {MASK}") from None
             if operations := [number for number, received in self.received if received is content]:

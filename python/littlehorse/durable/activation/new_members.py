@@ -7,11 +7,14 @@ copy gets the further members of the worker's enum. They are hidden: iteration a
 from __future__ import annotations
 
 import enum
+import json
 import sys
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import stable_module_name
 from littlehorse.durable.activation.live import MissingVariable
+from littlehorse.values.converter.json_schema import UNCHECKED
+from littlehorse.values.schemas import schema_of
 from littlehorse.worker.calling.unknown_members import lacks_member
 
 
@@ -42,7 +45,11 @@ def _present_class(module: str, qualname: str) -> object:
     return None
 
 
-def leave_to_newer_worker(error: BaseException, what: str) -> None:
-    """Raises MissingVariable if reading a value has failed because an enum of this worker lacks a member."""
-    if lacks_member(error):
+def leave_to_newer_worker(error: BaseException, what: str, input_type: object = None) -> None:
+    """Raises MissingVariable if reading a value has failed because an enum of this worker lacks a member.
+
+    A value that a client may have sent has an `input_type`. Where the server does not check that type, as for an enum
+    with `_missing_`, the value may be one that no release knows.
+    """
+    if lacks_member(error) and f'"{UNCHECKED}": true' not in json.dumps(schema_of(input_type)):
         raise MissingVariable(f"This worker lacks a member of an enum in {what}: the run needs a newer worker")

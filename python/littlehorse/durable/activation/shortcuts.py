@@ -240,7 +240,7 @@ class Shortcuts:
         try:
             value = read_value(variable.value, annotation, "a value in the workflow", variable.is_masked)
         except Fault as fault:
-            leave_to_newer_worker(fault, "a value in the workflow")
+            leave_to_newer_worker(fault, "a value in the workflow", annotation)
             raise
         if variable.is_masked:
             self._masks.on_variable(variable.name, value)

@@ -68,7 +68,7 @@ class Variables:
             try:
                 value = variable.read(written.value)
             except Exception as error:
-                leave_to_newer_worker(error, what)
+                leave_to_newer_worker(error, what, variable.annotation)
                 raise_reading_fault(error, what, variable.annotation, written.is_masked)
         if written.is_masked:
             self._masks.on_variable(variable.name, written.value)

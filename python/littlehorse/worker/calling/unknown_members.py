@@ -17,9 +17,11 @@ _LOOKUP = vars(enum.Enum)["__new__"].__func__.__code__
 def lacks_member(error: BaseException) -> bool:
     """Returns whether reading a value has failed because an enum of this process lacks a member."""
     cause: BaseException | None = error
-    while cause is not None:
+    seen: set[int] = set()  # `raise error from error` makes a cycle
+    while cause is not None and id(cause) not in seen:
         if _is_unknown_member(cause):
             return True
+        seen.add(id(cause))
         cause = cause.__cause__ or cause.__context__
     return False
 
