@@ -101,7 +101,8 @@ def test_filters_leave_out_other_runs(real_lh: Lh, client: Client) -> None:
     bank.declines.clear()
     for flags in ("--cause 'the disk is full'", "--node ship", "--failure TIMEOUT", "--latest 1d", "--var customer=9"):
         assert "No run matched." in done(real_lh(f"repair rescue {bank.workflow} {flags}"))
-    assert "There is no workflow no-such." in done(real_lh("repair rescue no-such"))
+    for flags in ("", "--migrate"):
+        assert "There is no workflow no-such." in done(real_lh(f"repair rescue no-such {flags}"))
     output = done(real_lh(f"repair rescue {bank.workflow} --var customer=1 --node {client.name('pay')}"))
     assert "DONE" in output
     repair = json.loads(done(real_lh(f"repair show {repair_id(output)} --output json")))

@@ -135,6 +135,8 @@ def put_plans_of_failed_runs(call: Call, workflow: str) -> list[str]:
 
     Returns why there is none for some versions.
     """
+    if find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=workflow)) is None:
+        return []
     call("SearchWfRun", SearchWfRunRequest(wf_spec_name=workflow, limit=1))  # it brings the counts up to date
     problems = []
     names = [workflow]

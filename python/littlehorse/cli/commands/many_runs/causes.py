@@ -5,7 +5,7 @@ from __future__ import annotations
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.lookup import find, if_permitted
 from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse, CreateRepairRequest
-from littlehorse.model import ERROR, GetLatestWfSpecRequest, SearchWfRunRequest
+from littlehorse.model import ERROR, GetLatestWfSpecRequest, SearchWfRunRequest, WfSpec
 from littlehorse.runs.versions import counted
 
 _CAUSES_MAX = 10
@@ -32,6 +32,10 @@ def present_causes(connection: Connection, repair: CreateRepairRequest) -> list[
 
 def other_rescues(connection: Connection, repair: CreateRepairRequest) -> list[str]:
     """Returns lines about what `--migrate` and `--force` would add to a rescue that lacks them."""
+    newest = GetLatestWfSpecRequest(name=repair.wf_spec)
+    spec = if_permitted(lambda: find(connection, "GetLatestWfSpec", newest), otherwise=WfSpec())
+    if spec is None:  # the search would be refused
+        return []
     search = SearchWfRunRequest(wf_spec_name=repair.wf_spec, limit=1)
     if_permitted(lambda: connection.call("SearchWfRun", search), otherwise=None)  # it brings the counts up to date
     request = CountWfRunsRequest(wf_spec=repair.wf_spec, all_days=True, by_cause=not repair.force)
@@ -43,12 +47,10 @@ def other_rescues(connection: Connection, repair: CreateRepairRequest) -> list[s
         if cause.wraps_error
     ][:_CAUSES_MAX]
     failed_versions = {(count.major_version, count.revision) for count in reply.counts if count.runs.get("ERROR")}
-    if failed_versions and not repair.migrates:
-        newest = GetLatestWfSpecRequest(name=repair.wf_spec)
-        spec = if_permitted(lambda: find(connection, "GetLatestWfSpec", newest), otherwise=None)
-        if spec is not None and min(failed_versions) < (spec.id.major_version, spec.id.revision):
-            lines.append(
-                f"Some failed runs are older than version {spec.id.major_version}.{spec.id.revision}. To rescue them "
-                "with its code, timeouts and retries, add --migrate."
-            )
+    latest = (spec.id.major_version, spec.id.revision)
+    if not repair.migrates and any(version < latest for version in failed_versions):
+        lines.append(
+            f"Some failed runs are older than version {spec.id.major_version}.{spec.id.revision}. To rescue them "
+            "with its code, timeouts and retries, add --migrate."
+        )
     return lines
