@@ -11,11 +11,12 @@ from tests.source.conftest import Lh, Runs, start, wait_for_approval
 from tests.support.driver import DEADLINE_SECONDS
 
 
-def test_a_cancellation_says_that_a_failed_run_does_not_clean_up(client: Client, lh: Lh) -> None:
+def test_a_cancellation_names_no_finally_block_that_is_not_pending(client: Client, lh: Lh) -> None:
+    """03/E-2421. The failed run has not entered its `try` statement, and the waiting one executes its block."""
     failed, waiting = start(client, 5, parts=0), wait_for_approval(start(client, 5))
     assert failed.wait(DEADLINE_SECONDS) == "ERROR"
-    said = ["were not executed" in lh(f"runs cancel {run.id}").out for run in (failed, waiting)]
-    assert said == [True, False]
+    assert "`finally`" not in lh(f"runs cancel {failed.id}").out
+    assert "will end after its `finally` blocks" in lh(f"runs cancel {waiting.id}").out
 
 
 def test_a_correction_says_what_keeps_the_old_value(client: Client, lh: Lh) -> None:

@@ -122,10 +122,11 @@ def test_a_raise_keeps_its_line_through_finally(client: Client, runs: Runs, lh: 
 
 
 def test_a_rerun_is_advised_after_a_cleanup(runs: Runs, lh: Lh) -> None:
-    """A rescue could not undo the task of `finally`."""
-    *_, reason, advice = lh(f"runs describe {runs.failed.id}").out.strip().splitlines()
+    """A rescue cannot undo the task of `finally`, so the operator must force it."""
+    *_, reason, advice, forced = lh(f"runs describe {runs.failed.id}").out.strip().splitlines()
     assert "which a rescue cannot undo" in reason
     assert advice.endswith(f"lh runs rerun {runs.failed.id} --from STEP")
+    assert forced.endswith(f"lh runs rescue {runs.failed.id} --force")
 
 
 def test_the_causes_of_an_exception_come_before_the_workflow() -> None:
@@ -282,7 +283,7 @@ async def appointment(starts: datetime, data: dict[str, Any]) -> str:
     """Has values that are stored with their types, and branches whose exceptions are collected."""
     local = starts.astimezone(ZoneInfo("Europe/Berlin"))
     due = (local + timedelta(days=14)).astimezone(UTC)
-    mixed = [same_day(due), Decimal("1.50"), (1, "a"), {2: UTC}]
+    mixed = [same_day(due), Decimal("1.50"), (1, "a"), {2: iter([3])}]
     outcomes = await asyncio.gather(book_room(2), decline(), return_exceptions=True)
     try:
         async with asyncio.TaskGroup() as group:
@@ -311,7 +312,7 @@ def test_values_and_branches_are_shown_as_python_has_them(
     for shown in (
         "local = 2027-03-20T09:00:00+01:00",
         "due = 2027-04-03T07:00:00+00:00",
-        'mixed = ["2027-04-03T07:00:00+00:00","1.50",[1,"a"],{"2":"<timezone>"}]',
+        'mixed = ["2027-04-03T07:00:00+00:00","1.50",[1,"a"],{"2":"<list_iterator>"}]',
         'data = {"$task":"mine","classes":[1]}',
         'outcomes = [2,"RoomTaken: no room"]',
         "kept = ExceptionGroup: unhandled errors in a TaskGroup",

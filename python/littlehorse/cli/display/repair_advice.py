@@ -23,9 +23,12 @@ def repair_advice(run: str, history: WfRunHistory, *, has_failed: bool) -> str:
     if plan.refusal:
         lines.append(plan.refusal)
     is_forced = history.HasField("forced_rescue")
+    rerun = f"lh runs rerun {run.partition('_')[0]} --from STEP"
     if plan.refusal and not is_forced:
-        lines.append(f"After you have fixed the cause: lh runs rerun {run.partition('_')[0]} --from STEP")
+        lines.append(f"After you have fixed the cause: {rerun}")
         return "\n".join(lines)
+    if history.forced_rescue.later_steps or history.rescue.later_steps:
+        lines.append(f"If earlier steps were undone: {rerun}")
     command = f"lh runs rescue {run} --force" if is_forced else f"lh runs rescue {run}"
     if versions := staying_runs(plan_in(history, force=True) or plan):
         lines.append(f"{versions} To rescue it with its own version: {command}")
