@@ -10,7 +10,6 @@ import grpc
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import calls_on
 from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, find, ignoring
-from littlehorse.connection.refusals import reason_of
 from littlehorse.definitions.spec_extensions import activation_header, is_resumable, needs_worker
 from littlehorse.definitions.spec_schemas import schemas_of, set_schemas
 from littlehorse.definitions.workflow_release import is_outdated, set_release
@@ -26,6 +25,7 @@ from littlehorse.durable.deploying.stored_code import ExpectedWorkers, put_with_
 from littlehorse.durable.deploying.task_schemas import FOR_ALL_WORKERS
 from littlehorse.durable.format.bundle import Bundle, digests_in
 from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, WfSpec
+from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.task_registration import ExplainedRefusal
 from littlehorse.workflow import Workflow, create_task_def, create_workflow_spec
@@ -122,7 +122,7 @@ class Registration(Workflow):
             put = partial(put_with_code, bundle=code.bundle, config=config, timeout=CALL_SECONDS)
             register_workflow(self, config, CALL_SECONDS, put)
         except grpc.RpcError as error:
-            if reason_of(error).code == "FROZEN_VARIABLE":
+            if refusal_reason(error).code == "FROZEN_VARIABLE":
                 advice = "Give the parameter a new name, or upgrade the servers"
                 raise ExplainedRefusal(error, f"Workflow {self.name}: {error.details()}. {advice}") from error
             if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
