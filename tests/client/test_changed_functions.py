@@ -7,9 +7,9 @@ import grpc
 import pytest
 
 from littlehorse import create_task_def, create_workflow_spec
-from littlehorse.client import AsyncClient, AsyncRun, Client, InvalidRequest
+from littlehorse.client import AsyncClient, AsyncRun, Client
 from littlehorse.config import LHConfig
-from littlehorse.model import DeleteTaskDefRequest, DeleteWfSpecRequest, ListTaskRunsRequest, TaskDefId, WfSpecId
+from littlehorse.model import DeleteTaskDefRequest, ListTaskRunsRequest, TaskDefId
 from littlehorse.testing import async_until
 from littlehorse.worker import LHType, Workers, task_definition
 from littlehorse.workflow import Workflow, WorkflowThread
@@ -121,8 +121,8 @@ def test_other_changes_are_refused() -> None:
                 create_task_def(function, "render", config)
 
 
-def test_jobs_of_a_deleted_task_def_keep_their_types() -> None:
-    """02/V-6: the error says how to use the name with other types."""
+def test_jobs_of_a_deleted_task_def_get_new_types() -> None:
+    """02/E-2441"""
 
     async def numbered(name: int) -> str:
         raise NotImplementedError
@@ -132,7 +132,6 @@ def test_jobs_of_a_deleted_task_def_keep_their_types() -> None:
         client.run_task("render", "a")
         config.stub().DeleteTaskDef(DeleteTaskDefRequest(id=TaskDefId(name="render")))
         create_task_def(numbered, "render", config)
-        with pytest.raises(InvalidRequest, match="lh workflows delete task-render VERSION"):
-            client.run_task("render", 1, retries=1)
-        config.stub().DeleteWfSpec(DeleteWfSpecRequest(id=WfSpecId(name="task-render")))
-        assert client.run_task("render", 1, retries=1).is_new
+        job = client.run_task("render", 1, retries=1)
+        [task_run] = config.stub().ListTaskRuns(ListTaskRunsRequest(wf_run_id=job.wf_run_id)).results
+        assert task_run.input_variables[0].value.int == 1

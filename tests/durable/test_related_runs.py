@@ -207,7 +207,10 @@ def test_a_child_that_continues_as_new_keeps_its_parent_and_its_place_in_a_serie
 
 def test_a_rerun_does_not_get_the_events_of_an_earlier_generation(site: Site) -> None:
     run = site.client.start(programs.collector, [], [], 3)
-    assert [run.request("add", number, timeout=SECONDS) for number in range(3)] == [1, 2, 3]
+    for number in range(3):
+        # A request that arrives during the step of a generation would not be part of the rerun from that step.
+        eventually(lambda: "the condition of until" in run.explain())
+        assert run.request("add", number, timeout=SECONDS) == number + 1
     assert run.result(timeout=SECONDS)[0] == [0, 1, 2]
     again = run.rerun("idempotency-key")
     assert again.result(timeout=SECONDS)[0] == [0, 1, 2]

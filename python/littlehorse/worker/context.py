@@ -38,7 +38,7 @@ _SERIAL_TAG = b"\xa0\x47"
 """Tag of the number in field 1140, which the server adds to `PutCheckpointRequest` (rust/lh_proto/build.rs)."""
 _REPLACED_FIELD = 1141
 _RUN_OF_KEY_FIELD = 1240
-"""The server adds it to `ScheduledTask`."""
+"""The server adds both to `ScheduledTask`."""
 
 
 def _running_loop() -> asyncio.AbstractEventLoop | None:
