@@ -35,7 +35,7 @@ async def test_the_advised_rescue_runs_the_fix(company: Company, caplog: pytest.
     await company.deploy()
     async with company.workers():
         run = await company.failed_run(cents=100)
-    assert "--migrate" not in await company.lh("runs", "describe", run.id)
+    assert f"fixed the cause: lh runs rescue {run.id} --migrate" in await company.lh("runs", "describe", run.id)
     await company.deploy(FIX)
     async with company.workers(FIX):
         await run.rescue()

@@ -7,7 +7,7 @@ from littlehorse.connection.admin.admin_pb2 import WfRunHistory
 from littlehorse.runs.story.rescue_target import plan_in
 
 
-def repair_advice(run: str, history: WfRunHistory, *, has_failed: bool) -> str:
+def repair_advice(run: str, history: WfRunHistory, *, has_failed: bool, is_python: bool) -> str:
     """Returns the advice for a run, after the reason if that is no plain rescue. `has_failed` means ERROR."""
     plan = plan_in(history)
     if plan is None:
@@ -33,6 +33,8 @@ def repair_advice(run: str, history: WfRunHistory, *, has_failed: bool) -> str:
     if versions := staying_runs(plan_in(history, force=True) or plan):
         lines.append(f"{versions} To rescue it with its own version: {command}")
         lines.append(f"To rescue it with the latest one: {command} --migrate")
+    elif is_python and not (plan.task_def or is_forced):  # only a new version can correct the workflow's own code
+        lines.append(f"After you have fixed the cause: {command} --migrate")
     else:
         lines.append(f"After you have fixed the cause: {command}")
     return "\n".join(lines)

@@ -157,7 +157,9 @@ def _notes(story: Story, history: WfRunHistory, about_steps: list[str]) -> list[
         notes.append(origin_text(history.scheduled))
     if history.trace_id:
         notes.append(f"Trace: {history.trace_url or history.trace_id}")
-    if is_current() and (advice := repair_advice(run_name(story.id), history, has_failed=story.status == "ERROR")):
+    has_failed = story.status == "ERROR"
+    advice = repair_advice(run_name(story.id), history, has_failed=has_failed, is_python=story.program is not None)
+    if is_current() and advice:
         notes.append(advice)
     if history.key and not history.HasField("origin"):
         notes.append(f"It has followed an earlier run with the key {history.key}")
