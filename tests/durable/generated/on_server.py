@@ -55,7 +55,7 @@ def _without_shortcuts_of_worker() -> Iterator[None]:
     with (
         mock.patch("littlehorse.durable.state.heap.SHORT_LIVED", ()),
         mock.patch("littlehorse.durable.activation.run_state.new_heap", Heap),
-        mock.patch("littlehorse.values.passing.exactness._model_test", return_value=lambda _: False),
+        mock.patch("littlehorse.values.compiled.converters.compile_writer", return_value=lambda general: general),
     ):
         yield
 
