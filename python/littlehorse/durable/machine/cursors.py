@@ -1,4 +1,9 @@
-"""Iterates for lowered `for` statements, with iterators that touch only the items that they hand out."""
+"""Iterates for lowered `for` statements, with iterators that touch only the items that they hand out.
+
+A run that awaits inside `for line in lines` must store where the loop is. A `Cursor` is a row with the list and an
+index, so each round changes one number. It reports the item that it hands out to `tracking.py`, so the activation
+compares only that item with its row, and not the whole list.
+"""
 
 from __future__ import annotations
 
@@ -32,9 +37,10 @@ class Cursor(_Iterator):
     __slots__ = ("index", "items")
 
     def __init__(self, items: Any, index: int = 0) -> None:
-        self.items, self.index = items, index
+        self.items = items
+        self.index = index
 
-    def __next__(self) -> Any:
+    def __next__(self) -> object:
         if self.index >= len(self.items):
             raise StopIteration
         touch(self).index += 1
@@ -48,9 +54,11 @@ class KeyCursor(_Iterator):
 
     def __init__(self, owner: Any, view: str) -> None:
         is_plain = isinstance(owner, dict) and not isinstance(owner, OrderedDict)  # a subclass may iterate otherwise
-        self.owner, self.view, self.keys = owner, view, Cursor(list(dict.keys(owner) if is_plain else owner))
+        self.owner = owner
+        self.view = view
+        self.keys = Cursor(list(dict.keys(owner) if is_plain else owner))
 
-    def __next__(self) -> Any:
+    def __next__(self) -> object:
         owner = self.owner
         if len(owner) != len(self.keys.items):
             self._fail("changed size")
@@ -63,8 +71,11 @@ class KeyCursor(_Iterator):
         return value if self.view == "values" else (key, value)
 
     def _fail(self, change: str) -> NoReturn:
-        what = f"dictionary {change}" if isinstance(self.owner, dict) else f"Set {change}"
-        raise RuntimeError(f"{'OrderedDict mutated' if isinstance(self.owner, OrderedDict) else what} during iteration")
+        """Raises what CPython raises."""
+        if isinstance(self.owner, OrderedDict):
+            raise RuntimeError("OrderedDict mutated during iteration")
+        container = "dictionary" if isinstance(self.owner, dict) else "Set"
+        raise RuntimeError(f"{container} {change} during iteration")
 
 
 class Enumerated(_Iterator):
@@ -72,10 +83,11 @@ class Enumerated(_Iterator):
 
     __slots__ = ("inner", "number")
 
-    def __init__(self, iterable: Any, start: int = 0) -> None:
-        self.inner, self.number = iterate(iterable), operator.index(start)
+    def __init__(self, iterable: object, start: int = 0) -> None:
+        self.inner = iterate(iterable)
+        self.number = operator.index(start)
 
-    def __next__(self) -> Any:
+    def __next__(self) -> object:
         item = next(touch(self.inner))
         touch(self).number += 1
         return self.number - 1, item
@@ -86,10 +98,11 @@ class Zipped(_Iterator):
 
     __slots__ = ("inner", "is_strict")
 
-    def __init__(self, *iterables: Any, strict: bool = False) -> None:
-        self.inner, self.is_strict = tuple(map(iterate, iterables)), strict
+    def __init__(self, *iterables: object, strict: bool = False) -> None:
+        self.inner = tuple(map(iterate, iterables))
+        self.is_strict = strict
 
-    def __next__(self) -> Any:
+    def __next__(self) -> object:
         return next(zip(*map(touch, self.inner), strict=self.is_strict))
 
 
@@ -98,16 +111,18 @@ class Selections:
 
     __slots__ = ("arguments", "count", "inner", "name")
 
-    def __init__(self, name: str, arguments: tuple[Any, ...], count: int = 0) -> None:
+    def __init__(self, name: str, arguments: tuple[object, ...], count: int = 0) -> None:
         if name not in ("product", "permutations", "combinations", "combinations_with_replacement"):
             raise ValueError(f"{name} is not combinatoric")
-        self.name, self.arguments, self.count = name, arguments, count
+        self.name = name
+        self.arguments = arguments
+        self.count = count
         self.inner = itertools.islice(getattr(itertools, name)(*arguments), count, None)
 
     def __iter__(self) -> Self:
         return self
 
-    def __next__(self) -> Any:
+    def __next__(self) -> object:
         self.count += 1
         return next(self.inner)
 

@@ -1,4 +1,12 @@
-"""Describes how exceptions, instances and local classes are stored: by their attributes, without their code."""
+"""Describes how exceptions, instances and local classes are stored: by their attributes, without their code.
+
+`Line(sku="tea", count=2)` has the parts `[Line, "sku", "tea", "count", 2]`. Loading makes a blank instance and sets its
+slots and its `__dict__` directly. No `__init__`, `__setattr__` or `__reduce__` runs, so a row cannot call a function,
+and an object can be made before the objects that it refers to, which cycles need.
+
+The *native base* of a class decides on its shape: `object` for a plain instance, `dict` or `list` for a container with
+attributes, `tuple` or `str` for an immutable value with attributes.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +19,7 @@ import json
 import operator
 import sys
 import types
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
 from google.protobuf import descriptor_pool, message_factory
@@ -31,7 +39,9 @@ from littlehorse.values.registry import form_of
 LOCAL = "__lh_local__"
 """Attribute of a class that was loaded from a row."""
 
-_HEAP_TYPE, _IMMUTABLE_TYPE = 1 << 9, 1 << 8
+# Bits of `type.__flags__`.
+_IMMUTABLE_TYPE = 1 << 8
+_HEAP_TYPE = 1 << 9
 
 _SPECIAL_FIELDS: dict[type, tuple[str, ...]] = {
     OSError: ("errno", "strerror", "filename", "filename2"),
@@ -67,7 +77,7 @@ def _native_base(cls: type) -> type:
 
 
 @cached_by_class
-def _slots(cls: type) -> dict[str, Any]:
+def _slots(cls: type) -> dict[str, types.MemberDescriptorType]:
     members = (item for base in reversed(cls.__mro__) if _is_written_in_python(base) for item in vars(base).items())
     return {
         name: member for name, member in sorted(dict(members).items()) if type(member) is types.MemberDescriptorType
@@ -77,10 +87,10 @@ def _slots(cls: type) -> dict[str, Any]:
 class Layout(NamedTuple):
     """Reads instances without the code of their class: their `__dict__`, if they have one, and their slots."""
 
-    read_dict: Callable[[Any, str], Any] | None
+    read_dict: Callable[[object, str], Mapping[str, object]] | None
     names: tuple[str, ...]
-    getters: tuple[Callable[[Any], Any], ...]
-    read_slots: Callable[[Any], tuple[Any, ...]] | None
+    getters: tuple[Callable[[object], object], ...]
+    read_slots: Callable[[object], tuple[object, ...]] | None
     """Reads all slots at once. Only the machine's own classes have it."""
 
 
@@ -89,27 +99,34 @@ def layout_of(cls: type) -> Layout:
     """Returns the layout of the instances of a class."""
     slots = _slots(cls)
     is_own = issubclass(cls, Tracked) and not cls.__dictoffset__ and len(slots) > 1
-    read_dict, getters = object.__getattribute__ if cls.__dictoffset__ else None, (it.__get__ for it in slots.values())
-    return Layout(read_dict, tuple(slots), tuple(getters), operator.attrgetter(*slots) if is_own else None)
+    return Layout(
+        read_dict=object.__getattribute__ if cls.__dictoffset__ else None,
+        names=tuple(slots),
+        getters=tuple(slot.__get__ for slot in slots.values()),
+        read_slots=operator.attrgetter(*slots) if is_own else None,
+    )
 
 
-def _attributes(value: Any) -> list[Any]:
+def _attributes(value: object) -> list[object]:
     return _class_and_attributes(value)[1:]
 
 
-def _class_and_attributes(value: Any) -> list[Any]:
+def _class_and_attributes(value: object) -> list[object]:
     """Returns the class of an instance, followed by the names and values of its attributes."""
-    parts: list[Any] = [cls := type(value)]
+    cls = type(value)
+    parts: list[object] = [cls]
     read_dict, names, getters, read_slots = layout_of(cls)
     if read_slots is not None:
         try:
-            parts *= 1 + 2 * len(names)
-            parts[1::2], parts[2::2] = names, read_slots(value)
+            parts *= 1 + 2 * len(names)  # the slices below replace all but the first
+            parts[1::2] = names
+            parts[2::2] = read_slots(value)
             return parts
         except AttributeError:  # a slot has no value
             parts = [cls]
-    for item in read_dict(value, "__dict__").items() if read_dict else ():
-        parts += item
+    if read_dict is not None:
+        for item in read_dict(value, "__dict__").items():
+            parts += item
     for name, get in zip(names, getters, strict=True):
         try:
             parts += name, get(value)
@@ -118,44 +135,46 @@ def _class_and_attributes(value: Any) -> list[Any]:
     return parts
 
 
-def _set_attributes(value: Any, parts: list[Any], start: int) -> None:
+def _set_attributes(value: object, parts: list[Any], start: int) -> None:
     cls = type(value)
     attributes = dict(pairs(parts, start))
     for name, slot in _slots(cls).items():
-        slot.__set__(value, attributes.get(name))
-        if attributes.pop(name, slot) is slot:
+        is_empty = name not in attributes
+        slot.__set__(value, attributes.pop(name, None))
+        if is_empty:  # only a slot with a value can be deleted
             slot.__delete__(value)
     if attributes or cls.__dictoffset__:
         own = object.__getattribute__(value, "__dict__")
         own.clear()
-        own.update((sys.intern(name), each) for name, each in attributes.items())
+        own.update((sys.intern(name), attribute) for name, attribute in attributes.items())
 
 
-def _blank(cls: type) -> Any:
+def _blank(cls: type) -> object:
     if issubclass(cls, enum.Enum):
         raise ValueError(f"{cls.__name__} has only its members")
     return object.__new__(cls)
 
 
-def _container_parts(value: Any) -> list[Any]:
+def _container_parts(value: object) -> list[object]:
     items = BY_CLASS[_native_base(type(value))].parts(value)
     return [type(value), len(items), *items, *_attributes(value)]
 
 
-def _fill_container(value: Any, parts: list[Any]) -> None:
+def _fill_container(value: object, parts: list[Any]) -> None:
     fill = BY_CLASS[_native_base(type(value))].fill
     assert fill is not None
-    fill(value, parts[2 : 2 + parts[1]])
-    _set_attributes(value, parts, 2 + parts[1])
+    end_of_items = 2 + parts[1]
+    fill(value, parts[2:end_of_items])
+    _set_attributes(value, parts, end_of_items)
 
 
-def _native_new(cls: type, *arguments: Any) -> Any:
-    if any(type(each) is not _native_base(cls) for each in arguments):
+def _native_new(cls: type, *arguments: object) -> object:
+    if any(type(argument) is not _native_base(cls) for argument in arguments):
         raise ValueError(f"a {cls.__name__} cannot have this content")
     return _native_base(cls).__new__(cls, *arguments)
 
 
-def _immutable_parts(value: Any) -> list[Any]:
+def _immutable_parts(value: Any) -> list[object]:
     base: Any = _native_base(type(value))
     if base is decimal.Decimal:
         return [type(value), base(value), *_attributes(value)]
@@ -163,7 +182,7 @@ def _immutable_parts(value: Any) -> list[Any]:
     return [type(value), plain, *_attributes(value)]
 
 
-def _exception_parts(error: BaseException) -> list[Any]:
+def _exception_parts(error: BaseException) -> list[object]:
     group = (error.message, error.exceptions) if isinstance(error, BaseExceptionGroup) else None
     special = [
         (name, getattr(error, name))
@@ -173,7 +192,7 @@ def _exception_parts(error: BaseException) -> list[Any]:
     ]
     links = error.__cause__, error.__context__, error.__suppress_context__
     entries = json.dumps(tracebacks.entries_of(error.__traceback__))
-    known = tuple(each for each in special if each[1] is not None)
+    known = tuple((name, value) for name, value in special if value is not None)
     return [type(error), group, error.args, *links, entries, known, *_attributes(error)]
 
 
@@ -182,16 +201,16 @@ def new_exception(cls: Any, group: Any = None) -> Any:
     if not issubclass(cls, BaseException):
         raise ValueError(f"{cls.__name__} is no exception")
     base: Any = _native_base(cls)
-    base = next(each for each in base.__mro__ if vars(builtins).get(each.__name__) is each)
+    base = next(ancestor for ancestor in base.__mro__ if vars(builtins).get(ancestor.__name__) is ancestor)
     return base.__new__(cls, *group or ())
 
 
 def _fill_exception(error: BaseException, parts: list[Any]) -> None:
-    error.args = parts[2]
-    for name, link in zip(("__cause__", "__context__", "__suppress_context__"), parts[3:6], strict=True):
+    _, _, error.args, *links, entries, special = parts[:8]
+    for name, link in zip(("__cause__", "__context__", "__suppress_context__"), links, strict=True):
         object.__setattr__(error, name, link)
-    BaseException.with_traceback(error, tracebacks.built(map(tuple, json.loads(parts[6]))))
-    for name, value in parts[7]:
+    BaseException.with_traceback(error, tracebacks.built(map(tuple, json.loads(entries))))
+    for name, value in special:
         if any(isinstance(error, cls) and name in names for cls, names in _SPECIAL_FIELDS.items()):
             object.__setattr__(error, name, value)
     _set_attributes(error, parts, 8)
@@ -217,11 +236,12 @@ def _class_parts(cls: type) -> list[Any]:
     return [*head, *flat(members)]
 
 
-def _class(module: str, qualname: str, is_abstract: bool, slots: Any, bases: tuple[type, ...]) -> type:
-    members = {"__module__": module, "__qualname__": qualname, LOCAL: True} | (
-        {} if slots is None else {"__slots__": slots}
-    )
-    return (abc.ABCMeta if is_abstract else type)(qualname.rpartition(".")[2], bases, members)
+def _class(module: str, qualname: str, is_abstract: bool, slots: object, bases: tuple[type, ...]) -> type:
+    members: dict[str, object] = {"__module__": module, "__qualname__": qualname, LOCAL: True}
+    if slots is not None:
+        members["__slots__"] = slots
+    metaclass = abc.ABCMeta if is_abstract else type
+    return metaclass(qualname.rpartition(".")[2], bases, members)
 
 
 def _fill_class(cls: type, parts: list[Any]) -> None:
@@ -232,71 +252,90 @@ def _fill_class(cls: type, parts: list[Any]) -> None:
         setattr(cls, name, member)
 
 
-def _member(cls: Any, key: Any) -> Any:
+def _member(cls: type, key: object) -> enum.Enum:
     if not issubclass(cls, enum.Enum):
         raise ValueError(f"{cls.__name__} is no enumeration")
     return cls.__members__[key] if isinstance(key, str) else cls(key)
 
 
-def _validation_error_parts(error: Any) -> list[Any]:
-    found = [(it["type"], it["msg"], it["loc"], it["input"], it.get("ctx")) for it in error.errors()]
+def _validation_error_parts(error: Any) -> list[object]:
+    found = [(line["type"], line["msg"], line["loc"], line["input"], line.get("ctx")) for line in error.errors()]
     return [error.title, *found]
 
 
-def _validation_error(title: str, *found: tuple[Any, ...]) -> Any:
+def _validation_error(title: str, *found: tuple[Any, ...]) -> object:
     core = sys.modules["pydantic_core"]
     return core.ValidationError.from_exception_data(title, [_line_error(core, *details) for details in found])
 
 
-def _line_error(core: Any, kind: str, text: str, place: tuple[Any, ...], given: Any, context: Any) -> dict[str, Any]:
+def _line_error(
+    core: types.ModuleType, kind: str, text: str, place: object, given: object, context: object
+) -> dict[str, object]:
     """Returns one error of a ValidationError. A custom one may have the name of a known kind, as that of `EmailStr`."""
-    details = {"type": kind, "loc": place, "input": given} | ({} if context is None else {"ctx": context})
-    if type(context) is not dict or any(type(part) is Copy for part in context.values()):  # it has not arrived
-        details.pop("ctx", None)
+    details = {"type": kind, "loc": place, "input": given}
+    if type(context) is dict and not any(type(part) is Copy for part in context.values()):  # all of it has arrived
+        details["ctx"] = context
     with contextlib.suppress(KeyError, TypeError, ValueError):  # the kind is unknown, or needs another context
         if core.ValidationError.from_exception_data("", [details]).errors()[0]["msg"] == text:
             return details
     return details | {"type": core.PydanticCustomError(kind, text, details.get("ctx"))}
 
 
-def _message(name: str, serialized: bytes) -> Any:
+def _message(name: str, serialized: bytes) -> Message:
     descriptor = descriptor_pool.Default().FindMessageTypeByName(name)
     return message_factory.GetMessageClass(descriptor).FromString(serialized)
 
 
-def _mapped_parts(model: Any) -> list[Any]:
+def _mapped_parts(model: Any) -> list[object]:
     """Returns the loaded columns of a model with a table. It is stored without its session."""
     fields = {name: value for name, value in vars(model).items() if name in records.declared_fields(type(model))}
     return [type(model), tuple(sorted(model.__pydantic_fields_set__)), *flat(fields)]
 
 
-def _mapped_model(cls: type) -> Any:
+def _mapped_model(cls: type) -> object:
     if shape_of_class(cls) is not MAPPED_MODEL:
         raise ValueError(f"{cls.__name__} has no table")
     return records.blank_record(cls)
 
 
-def _fill_mapped(model: Any, parts: list[Any]) -> None:
+def _fill_mapped(model: object, parts: list[Any]) -> None:
     vars(model).update(pairs(parts, 2))
     object.__setattr__(model, "__pydantic_fields_set__", set(parts[1]))
 
 
-MAPPED_MODEL = Shape("mapped-model", _mapped_parts, _mapped_model, _fill_mapped, 1)
-INSTANCE = Shape("instance", _class_and_attributes, _blank, lambda it, parts: _set_attributes(it, parts, 1), 1)
-CONTAINER = Shape("container", _container_parts, _native_new, _fill_container, 1, True)
-IMMUTABLE = Shape("immutable", _immutable_parts, _native_new, lambda it, parts: _set_attributes(it, parts, 2), 2)
-EXCEPTION = Shape("exception", _exception_parts, new_exception, _fill_exception, 2)
-MEMBER = Shape("member", lambda it: [type(it), it.value if isinstance(it, enum.Flag) else it.name], _member)
-MESSAGE = Shape("message", lambda it: [it.DESCRIPTOR.full_name, it.SerializeToString(deterministic=True)], _message)
-CLASS = Shape("class", _class_parts, _class, _fill_class, 5)
+def _fill_instance(value: object, parts: list[object]) -> None:
+    _set_attributes(value, parts, 1)
+
+
+def _fill_immutable(value: object, parts: list[object]) -> None:
+    _set_attributes(value, parts, 2)
+
+
+def _member_parts(member: enum.Enum) -> list[object]:
+    """A combination of flags has no name of its own."""
+    return [type(member), member.value if isinstance(member, enum.Flag) else member.name]
+
+
+def _message_parts(message: Message) -> list[object]:
+    return [message.DESCRIPTOR.full_name, message.SerializeToString(deterministic=True)]
+
+
+MAPPED_MODEL = Shape("mapped-model", _mapped_parts, _mapped_model, _fill_mapped, head=1)
+INSTANCE = Shape("instance", _class_and_attributes, _blank, _fill_instance, head=1)
+CONTAINER = Shape("container", _container_parts, _native_new, _fill_container, head=1, is_hashing=True)
+IMMUTABLE = Shape("immutable", _immutable_parts, _native_new, _fill_immutable, head=2)
+EXCEPTION = Shape("exception", _exception_parts, new_exception, _fill_exception, head=2)
+MEMBER = Shape("member", _member_parts, _member)
+MESSAGE = Shape("message", _message_parts, _message)
+CLASS = Shape("class", _class_parts, _class, _fill_class, head=5)
 _PYDANTIC = {
     "ValidationError": Shape("validation-error", _validation_error_parts, _validation_error),
-    "TzInfo": Shape("timezone", lambda it: [it.utcoffset(None)], BY_TAG["timezone"].make),
-    "Url": Shape("url", lambda it: [str(it)], lambda text: sys.modules["pydantic_core"].Url(text)),
+    "TzInfo": Shape("timezone", lambda zone: [zone.utcoffset(None)], BY_TAG["timezone"].make),
+    "Url": Shape("url", lambda url: [str(url)], lambda text: sys.modules["pydantic_core"].Url(text)),
 }
 BY_TAG.update(
-    (it.tag, it)
-    for it in (INSTANCE, CONTAINER, IMMUTABLE, EXCEPTION, MEMBER, MESSAGE, CLASS, MAPPED_MODEL, *_PYDANTIC.values())
+    (shape.tag, shape)
+    for shape in (INSTANCE, CONTAINER, IMMUTABLE, EXCEPTION, MEMBER, MESSAGE, CLASS, MAPPED_MODEL, *_PYDANTIC.values())
 )
 
 
@@ -331,7 +370,7 @@ def built_in_shape(cls: type) -> Shape:
     raise NotStorable(described(cls))
 
 
-def is_plain_instance(value: Any) -> bool:
+def is_plain_instance(value: object) -> bool:
     """Returns whether an object has nothing but its attributes."""
     return _native_base(type(value)) is object
 

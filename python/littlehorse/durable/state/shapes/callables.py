@@ -7,6 +7,7 @@ import gc
 import operator
 import types
 import typing
+from collections.abc import Callable
 from typing import Any
 
 from littlehorse.durable.state.shapes.iterators import arguments_of
@@ -19,27 +20,28 @@ add(operator.itemgetter, Shape("itemgetter", arguments_of, operator.itemgetter))
 add(operator.attrgetter, Shape("attrgetter", arguments_of, operator.attrgetter))
 
 
-def _key_parts(key: Any) -> list[Any]:
-    return [each for each in gc.get_referents(key) if each is not type(key)]
+def _key_parts(key: object) -> list[object]:
+    return [part for part in gc.get_referents(key) if part is not type(key)]
 
 
-def _key(compare: Any, *item: Any) -> Any:
+def _key(compare: Any, *item: object) -> object:
     return functools.cmp_to_key(compare)(*item) if item else functools.cmp_to_key(compare)
 
 
 add(type(_key(max)), Shape("sort-key", _key_parts, _key))
 
 
-def _partial(function: Any, arguments: tuple[Any, ...], *keywords: Any) -> functools.partial[Any]:
+def _partial(function: Callable[..., object], arguments: tuple[object, ...], *keywords: object) -> object:
     return functools.partial(function, *arguments, **dict(pairs(list(keywords))))
 
 
-add(functools.partial, Shape("partial", lambda it: [it.func, it.args, *flat(it.keywords)], _partial))
+add(functools.partial, Shape("partial", lambda bound: [bound.func, bound.args, *flat(bound.keywords)], _partial))
 
 
-def _method_parts(method: Any) -> list[Any]:
+def _method_parts(method: Any) -> list[object]:
     """Returns the object of a method with the name, or with the function if the name leads to another one."""
-    owner, name = method.__self__, method.__name__
+    owner = method.__self__
+    name = method.__name__
     if owner is None or isinstance(owner, types.ModuleType):
         raise NotStorable(f"the function {name}")
     if getattr(type(owner), name, None) is not None and getattr(owner, name) == method:
@@ -47,7 +49,7 @@ def _method_parts(method: Any) -> list[Any]:
     return [owner, name if isinstance(owner, type) else getattr(method, "__func__", name)]
 
 
-def _method(owner: Any, function: Any) -> Any:
+def _method(owner: object, function: str | Callable[..., object]) -> object:
     if not isinstance(function, str):
         return types.MethodType(function, owner)
     method = getattr(owner, function)
@@ -59,7 +61,7 @@ def _method(owner: Any, function: Any) -> Any:
 add([types.MethodType, types.BuiltinMethodType, types.MethodWrapperType], Shape("method", _method_parts, _method))
 
 
-def _descriptor(cls: type, name: str) -> Any:
+def _descriptor(cls: type, name: str) -> object:
     if type(found := vars(cls)[name]) is not types.MethodDescriptorType or name.startswith("_"):
         raise ValueError(f"{name} is no built-in method")
     return found
@@ -72,12 +74,12 @@ _FORMS: dict[str, Any] = {
 }
 
 
-def _annotation_parts(annotation: Any) -> list[Any]:
+def _annotation_parts(annotation: object) -> list[object]:
     origin = typing.Union if isinstance(annotation, types.UnionType) else typing.get_origin(annotation)
     return [next((name for name, form in _FORMS.items() if form is origin), origin), *typing.get_args(annotation)]
 
 
-def _annotation(origin: Any, *arguments: Any) -> Any:
+def _annotation(origin: Any, *arguments: object) -> object:
     if not isinstance(origin, str):
         return types.GenericAlias(origin, arguments) if arguments else origin
     return _FORMS[origin][arguments[0] if origin in ("Final", "ClassVar") else arguments]

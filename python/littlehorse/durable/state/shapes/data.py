@@ -31,7 +31,7 @@ def _datetime(text: str, zone: dt.tzinfo | None, fold: int) -> dt.datetime:
     return dt.datetime.fromisoformat(text).replace(tzinfo=zone, fold=fold)
 
 
-def _datetime_parts(value: Any) -> list[Any]:
+def _datetime_parts(value: Any) -> list[object]:
     return [value.replace(tzinfo=None).isoformat(), value.tzinfo, value.fold]
 
 
@@ -39,7 +39,7 @@ def _timezone(offset: dt.timedelta, name: str | None = None) -> dt.timezone:
     return dt.timezone(offset) if name is None else dt.timezone(offset, name)
 
 
-def _zone_parts(zone: zoneinfo.ZoneInfo) -> list[Any]:
+def _zone_parts(zone: zoneinfo.ZoneInfo) -> list[object]:
     if zone.key is None:
         raise NotStorable("a ZoneInfo without a key")
     return [zone.key]
@@ -118,7 +118,7 @@ def _fill_deque(value: Any, parts: list[Any]) -> None:
     collections.deque.__init__(value, parts[1:], parts[0])
 
 
-def _dict_parts(value: Any) -> list[Any]:
+def _dict_parts(value: Any) -> list[object]:
     parts: list[Any] = []
     for item in dict.items(value):
         parts += item
@@ -135,7 +135,7 @@ def _fill_random(value: random.Random, parts: list[Any]) -> None:
     value.setstate((3, tuple(int(word, 16) for word in parts[0].split()), parts[1]))
 
 
-def _random_parts(value: random.Random) -> list[Any]:
+def _random_parts(value: random.Random) -> list[object]:
     _, words, gauss = value.getstate()
     return [" ".join(f"{word:x}" for word in words), gauss]
 
@@ -143,7 +143,7 @@ def _random_parts(value: random.Random) -> list[Any]:
 _CONTEXT_FIELDS = ("prec", "rounding", "Emin", "Emax", "capitals", "clamp")
 
 
-def _decimal_context_parts(value: decimal.Context) -> list[Any]:
+def _decimal_context_parts(value: decimal.Context) -> list[object]:
     signals = (" ".join(sorted(it.__name__ for it in each if each[it])) for each in (value.traps, value.flags))
     return [*attributes(*_CONTEXT_FIELDS)(value), *signals]
 
@@ -181,7 +181,7 @@ _mutable(decimal.Context, "decimal-context", _decimal_context_parts, _fill_decim
 add(array.array, Shape("array", lambda it: [it.typecode, *it], lambda code, *items: array.array(code, items)))
 
 
-def _buffer_parts(buffer: Any) -> list[Any]:
+def _buffer_parts(buffer: Any) -> list[object]:
     """Returns the content, for a text the kind of newlines, and the position; nothing for a closed buffer."""
     return [] if buffer.closed else list(buffer.__getstate__()[:-1])
 
@@ -199,7 +199,7 @@ add(io.StringIO, Shape("text-buffer", _buffer_parts, functools.partial(_buffer, 
 add(io.BytesIO, Shape("bytes-buffer", _buffer_parts, functools.partial(_buffer, io.BytesIO)))
 
 
-def _logger_parts(logger: logging.Logger) -> list[Any]:
+def _logger_parts(logger: logging.Logger) -> list[object]:
     if logging.getLogger(logger.name) is not logger:
         raise NotStorable("a Logger that is not from getLogger")
     return [logger.name]

@@ -15,35 +15,39 @@ from littlehorse.durable.machine.cursors import VIEWS, Selections
 from littlehorse.durable.state.shapes.registry import Shape, add, attributes
 
 
-def _owner(value: Any) -> Any:
-    return next((each for each in gc.get_referents(value) if isinstance(each, dict)), {})
+def _owner(value: object) -> dict[object, object]:
+    """Returns the dict of a view or an iterator. An exhausted iterator has none."""
+    return next((part for part in gc.get_referents(value) if isinstance(part, dict)), {})
 
 
-def _dict_iterator_parts(value: Any) -> list[Any]:
+def _dict_iterator_parts(value: Iterator[object]) -> list[object]:
+    """Returns the dict, the view, the direction, and the number of consumed items; -1 if the size has changed."""
     view, step = _DICT_ITERATORS[type(value)]
-    owner, left = _owner(value), operator.length_hint(value)
+    owner = _owner(value)
+    left = operator.length_hint(value)
     try:
-        _ = left or value.__reduce__()
+        if not left:  # it is exhausted or invalid, and only the latter raises
+            value.__reduce__()
     except RuntimeError:
         return [{}, view, step, -1]
     return [owner, view, step, len(owner) - left]
 
 
-def _dict_iterator(owner: dict[Any, Any], view: str, step: int, consumed: int) -> Iterator[Any]:
+def _dict_iterator(owner: dict[object, object], view: str, step: int, consumed: int) -> Iterator[object]:
     items = _view(owner, view)
-    iterator: Iterator[Any] = iter(items) if step > 0 else reversed(items)
+    iterator: Iterator[object] = iter(items) if step > 0 else reversed(items)
     if consumed < 0:  # the size has changed, so `next` raises RuntimeError
         owner[None] = None
     collections.deque(itertools.islice(iterator, max(consumed, 0)), 0)
     return iterator
 
 
-def _view(owner: dict[Any, Any], name: str) -> Any:
+def _view(owner: dict[object, object], name: str) -> Any:
     cls = collections.OrderedDict if isinstance(owner, collections.OrderedDict) else dict
     return {"keys": cls.keys, "values": cls.values, "items": cls.items}[name](owner)
 
 
-add(list(VIEWS), Shape("view", lambda it: [_owner(it), VIEWS[type(it)]], _view))
+add(list(VIEWS), Shape("view", lambda view: [_owner(view), VIEWS[type(view)]], _view))
 _DICT_ITERATORS = {
     type(direction(_view({}, name))): (name, step)
     for name in VIEWS.values()
@@ -53,14 +57,14 @@ add(list(_DICT_ITERATORS), Shape("dict-iterator", _dict_iterator_parts, _dict_it
 add(types.MappingProxyType, Shape("mapping-proxy", gc.get_referents, types.MappingProxyType))
 
 
-def _iterator_parts(value: Any) -> list[Any]:
+def _iterator_parts(value: Any) -> list[object]:
     """Returns the sequence and the position of a built-in iterator."""
     make, (items, *skipped), *position = value.__reduce__()[:3]
     index = next(iter((*position, *skipped)), None)
     return [items, make is reversed, index]
 
 
-def _iterator(items: Any, is_reversed: bool, index: int | None) -> Iterator[Any]:
+def _iterator(items: Any, is_reversed: bool, index: int | None) -> Iterator[object]:
     if type(items) not in (list, tuple, str, bytes, bytearray, range, collections.deque):
         raise ValueError("an iterator needs a built-in sequence")
     if type(items) is range:
@@ -70,27 +74,37 @@ def _iterator(items: Any, is_reversed: bool, index: int | None) -> Iterator[Any]
         collections.deque(itertools.islice(iterator, index or 0), 0)
     elif index is not None:
         iterator.__setstate__(index)
-    return typing.cast(Iterator[Any], iterator)
+    return typing.cast(Iterator[object], iterator)
 
 
-_SEQUENCES: Iterable[Any] = ([], (), "", "\xe4", b"", bytearray(), range(0), range(2**64), collections.deque())
-_COPIED: Iterable[Any] = (set(), collections.OrderedDict())
+_SEQUENCES: Iterable[Iterable[object]] = (
+    [],
+    (),
+    "",
+    "\xe4",
+    b"",
+    bytearray(),
+    range(0),
+    range(2**64),
+    collections.deque(),
+)
+_COPIED: Iterable[Iterable[object]] = (set(), collections.OrderedDict())
 """Containers whose iterators are stored as those of lists of their remaining items."""
 
-_ITERATORS = [reversed, type(reversed([])), *(type(iter(each)) for each in (*_SEQUENCES, *_COPIED))]
+_ITERATORS: list[type] = [reversed, type(reversed([])), *(type(iter(sample)) for sample in (*_SEQUENCES, *_COPIED))]
 add(_ITERATORS, Shape("iterator", _iterator_parts, _iterator))
 
 
-def arguments_of(value: Any) -> list[Any]:
+def arguments_of(value: object) -> list[object]:
     """Returns the arguments from which a built-in object can be made again."""
     return list(value.__reduce__()[1])
 
 
-def _strict_arguments(value: Any) -> list[Any]:
+def _strict_arguments(value: object) -> list[object]:
     return [value.__reduce__()[2:] == (True,), *arguments_of(value)]
 
 
-def _lazy(cls: Any) -> Callable[..., Any]:
+def _lazy(cls: type) -> Callable[..., object]:
     return lambda is_strict, *arguments: cls(*arguments, strict=True) if is_strict else cls(*arguments)
 
 

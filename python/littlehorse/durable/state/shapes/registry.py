@@ -1,4 +1,9 @@
-"""Lists the stored forms by class and by tag."""
+"""Lists the stored forms by class and by tag.
+
+A *shape* takes an object apart, and puts it together again. The row of `[1, other]` is the tag `list` followed by the
+two *parts*, where the heap replaces `other` by a reference to its row. To load it, `make` creates an empty list, and
+`fill` adds the parts once they all exist, so `other` may refer to the list.
+"""
 
 from __future__ import annotations
 
@@ -23,6 +28,7 @@ class Shape(NamedTuple):
     fill: Callable[[Any, list[Any]], None] | None = None
     head: int | None = None
     is_hashing: bool = False
+    """Whether `fill` hashes parts, which must therefore be complete by then."""
 
 
 BY_CLASS: dict[type, Shape] = {}
@@ -31,7 +37,7 @@ LEAVES: set[type] = set()
 """Immutable classes whose parts are leaves, so that they need no row."""
 
 
-def add(classes: Any, shape: Shape, is_leaf: bool = False) -> None:
+def add(classes: type | list[type], shape: Shape, is_leaf: bool = False) -> None:
     """Gives one class or a list of them a form."""
     BY_TAG[shape.tag] = shape
     for cls in classes if isinstance(classes, list) else [classes]:
@@ -40,12 +46,12 @@ def add(classes: Any, shape: Shape, is_leaf: bool = False) -> None:
             LEAVES.add(cls)
 
 
-def attributes(*names: str) -> Callable[[Any], list[Any]]:
+def attributes(*names: str) -> Callable[[object], list[object]]:
     """Returns a function that gives some attributes as parts."""
     return lambda value: [getattr(value, name) for name in names]
 
 
-def flat(mapping: Mapping[Any, Any]) -> list[Any]:
+def flat(mapping: Mapping[Any, object]) -> list[object]:
     """Returns keys and values in turn."""
     return list(itertools.chain.from_iterable(mapping.items()))
 
