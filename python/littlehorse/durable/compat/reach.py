@@ -39,11 +39,13 @@ _JUMPS = (ast.Return, ast.Raise, ast.Break, ast.Continue)
 def _bodies(source: str) -> dict[tuple[str, int], list[ast.stmt]]:
     """Returns the body of each `async def` of a module, by its name and its first line."""
     trees = (node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.AsyncFunctionDef))
-    return {(tree.name, min([tree.lineno, *(it.lineno for it in tree.decorator_list)])): tree.body for tree in trees}
+    return {
+        (tree.name, min([tree.lineno, *(node.lineno for node in tree.decorator_list)])): tree.body for tree in trees
+    }
 
 
 def _arguments(parameters: list[str], call: ast.Call) -> dict[str, ast.expr]:
-    return dict(zip(parameters, call.args, strict=False)) | {str(each.arg): each.value for each in call.keywords}
+    return dict(zip(parameters, call.args, strict=False)) | {str(given.arg): given.value for given in call.keywords}
 
 
 class Reach:
@@ -53,10 +55,13 @@ class Reach:
         self.things: dict[str, list[Any]] = {}
         self.unordered: set[str] = set()
         """The names whose things may have had another order, or may not all have been used."""
-        self._classes: list[Any] = []
-        self._entered: list[Any] = []
-        self._callers: list[Any] = []
-        self._is_certain, self._doubts = True, 0
+        self._classes: list[type] = []
+        self._entered: list[object] = []
+        self._callers: list[object] = []
+        self._is_certain = True
+        """Whether the compiler has surely reached the present code, and in this order."""
+        self._doubts = 0
+        """The number of the uncertain pieces of code so far."""
         if function is None:
             return
         self._package = function.__module__.partition(".")[0]
@@ -65,7 +70,7 @@ class Reach:
             self._enter(function, {}, set(inspect.signature(function).parameters))
             self._is_certain = False
 
-    def add(self, name: str, thing: Any, is_certain: bool = False) -> list[Any]:
+    def add(self, name: str, thing: object, is_certain: bool = False) -> list[Any]:
         """Notes a use of a thing, and returns all that have its name."""
         things = self.things.setdefault(name, [])
         if thing not in things:
@@ -76,14 +81,16 @@ class Reach:
 
     @contextlib.contextmanager
     def _certain_if(self, condition: bool) -> Iterator[None]:
-        before, self._is_certain = self._is_certain, self._is_certain and condition
-        self._doubts += not condition
+        before = self._is_certain
+        if not condition:
+            self._is_certain = False
+            self._doubts += 1
         yield
         self._is_certain = before
 
     # ---- objects
 
-    def _use(self, thing: Any, text: str | None = None) -> None:
+    def _use(self, thing: object, text: str | None = None) -> None:
         """Notes an object in the source. `text` is the expression by which it is called."""
         if isinstance(thing, (TaskDefinition, WorkflowDefinition)):
             self._use_signature(thing.function)
@@ -104,7 +111,7 @@ class Reach:
         else:
             self._use_data(thing, set())
 
-    def _use_data(self, value: Any, seen: set[int]) -> None:
+    def _use_data(self, value: object, seen: set[int]) -> None:
         if id(value) in seen:
             return
         seen.add(id(value))
@@ -121,10 +128,11 @@ class Reach:
             signature = resolved_signature(function)
         except (TypeError, ValueError, NameError):  # it is written in C, or no step can have used its annotations
             return
-        for annotation in (*(each.annotation for each in signature.parameters.values()), signature.return_annotation):
-            self._use_annotation(annotation)
+        for parameter in signature.parameters.values():
+            self._use_annotation(parameter.annotation)
+        self._use_annotation(signature.return_annotation)
 
-    def _use_annotation(self, annotation: Any) -> None:
+    def _use_annotation(self, annotation: object) -> None:
         try:
             self._use_type(type_of(annotation))
         except (UnsupportedAnnotation, TypeError, NameError):  # a run stores no such value, but perhaps its parts
@@ -135,12 +143,13 @@ class Reach:
         if type.cls is not None and type.kind is not Kind.TEXT and type.cls not in self._classes:
             self._classes.append(type.cls)
             self.add(type.cls.__qualname__, type.cls)
-            for field in known_fields(type.cls).values() if type.kind is Kind.RECORD else ():
-                self._use_type(field)
+            if type.kind is Kind.RECORD:
+                for field in known_fields(type.cls).values():
+                    self._use_type(field)
         for part in type.args:
             self._use_type(part)
 
-    def _members(self, name: str) -> list[Any]:
+    def _members(self, name: str) -> list[object]:
         """Returns what a call of an attribute of an unknown value may call without passing that value to a step."""
         found = []
         for cls in list(self._classes):
@@ -157,13 +166,14 @@ class Reach:
 
     # ---- source
 
-    def _enter(self, function: Any, constants: dict[str, list[Any]], varying: set[str]) -> None:
+    def _enter(self, function: object, constants: dict[str, list[object]], varying: set[str]) -> None:
         """Searches the body of an `async def` of the program."""
         function = getattr(function, "__func__", function)
-        key = (function, {name: list(map(id, each)) for name, each in constants.items()})
+        key = (function, {name: list(map(id, objects)) for name, objects in constants.items()})
         if not inspect.isfunction(function) or function in self._callers or key in self._entered:
             return
-        code, package = function.__code__, function.__module__.partition(".")[0]
+        code = function.__code__
+        package = function.__module__.partition(".")[0]
         is_library = package == "littlehorse" or code.co_filename.startswith(_LIBRARIES)
         if is_library and package != self._package:
             return
@@ -172,10 +182,10 @@ class Reach:
         self._use_signature(function)
         source = "".join(linecache.getlines(code.co_filename, function.__globals__))
         scope = Scope(function, constants, varying)
-        for each in inspect.signature(function).parameters.values():
-            if each.default is not each.empty and each.name not in constants:
-                self._use(each.default)
-                scope.constants[each.name] = [] if is_workflow else [each.default]
+        for name, parameter in inspect.signature(function).parameters.items():
+            if parameter.default is not parameter.empty and name not in constants:
+                self._use(parameter.default)
+                scope.constants[name] = [] if is_workflow else [parameter.default]
         self._callers.append(function)
         self._block(_bodies(source).get((code.co_name, code.co_firstlineno), ()), scope, is_workflow)
         self._callers.pop()
@@ -187,7 +197,7 @@ class Reach:
                 self._visit(statement, scope)
                 if isinstance(statement, _JUMPS):
                     break
-                may_leave = self._doubts > doubts and any(isinstance(it, _JUMPS) for it in ast.walk(statement))
+                may_leave = self._doubts > doubts and any(isinstance(node, _JUMPS) for node in ast.walk(statement))
                 if may_leave and not is_outermost:  # if the workflow ends here, the earlier numbers are the same
                     self._is_certain = False
 
@@ -196,8 +206,8 @@ class Reach:
             case [ast.stmt(), *_]:
                 self._block(node, scope)
             case list():
-                for each in node:
-                    self._visit(each, scope)
+                for part in node:
+                    self._visit(part, scope)
             case ast.Await(value=ast.Call() as call):
                 self._call(call, scope, is_awaited=True)
             case ast.Call():
@@ -237,11 +247,13 @@ class Reach:
                 is_certain = all(map(scope.is_open, node.values[:-1]))
             case ast.For():
                 self._assign([node.target], node.iter, scope)
-                parts, is_certain = [node.body, node.orelse], scope.varies(node.iter) or isinstance(node.iter, ast.Call)
+                parts = [node.body, node.orelse]
+                is_certain = scope.varies(node.iter) or isinstance(node.iter, ast.Call)
             case ast.ListComp() | ast.SetComp() | ast.DictComp() | ast.GeneratorExp():
                 for loop in parts.pop():
                     self._assign([loop.target], loop.iter, scope)
-                    with self._certain_if(is_certain := is_certain and scope.varies(loop.iter)):
+                    is_certain = is_certain and scope.varies(loop.iter)
+                    with self._certain_if(is_certain):
                         self._visit(loop.ifs, scope)
                     is_certain = is_certain and all(map(scope.is_open, loop.ifs))
             case ast.Try() | ast.TryStar():
@@ -258,7 +270,7 @@ class Reach:
             elif isinstance(target, ast.Name):
                 scope.constants[target.id] = [*scope.constants.get(target.id, ()), *scope.objects(value)]
             if value is not None and scope.varies(value):
-                scope.varying.update(each.id for each in ast.walk(target) if isinstance(each, ast.Name))
+                scope.varying.update(node.id for node in ast.walk(target) if isinstance(node, ast.Name))
 
     def _define(self, node: ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda, scope: Scope) -> None:
         parameters = [*node.args.posonlyargs, *node.args.args]
@@ -271,27 +283,31 @@ class Reach:
             self._visit([node.args, node.body], scope)
 
     def _call(self, node: ast.Call, scope: Scope, is_awaited: bool) -> None:
-        callees, text = scope.objects(node.func), ast.unparse(node.func)
+        callees = scope.objects(node.func)
+        text = ast.unparse(node.func)
         if not callees:
             self._visit(node.func, scope)
-            for member in self._members(node.func.attr) if isinstance(node.func, ast.Attribute) else ():
-                self._use(member)
-                callees = [*callees, member]
-            text = getattr(node.func, "attr", text)
+            if isinstance(node.func, ast.Attribute):
+                text = node.func.attr
+                callees = self._members(text)
+                for member in callees:
+                    self._use(member)
         elif isinstance(node.func, ast.Attribute):
-            for owner in (each for each in scope.objects(node.func.value) if not inspect.ismodule(each)):
-                self._use_data(owner, set())
+            for owner in scope.objects(node.func.value):
+                if not inspect.ismodule(owner):
+                    self._use_data(owner, set())
         for callee in callees:
             with self._certain_if(len(callees) == 1):
                 self._use(callee, text)
         self._visit([node.args, node.keywords], scope)
         if inner := scope.inner.pop(text, None):  # it is absent during its own call
-            given = _arguments([each.arg for each in (*inner.args.posonlyargs, *inner.args.args)], node)
+            given = _arguments([parameter.arg for parameter in (*inner.args.posonlyargs, *inner.args.args)], node)
             with self._certain_if(False):
                 before = scope.constants
-                scope.constants = before | {name: scope.objects(each) for name, each in given.items()}
+                scope.constants = before | {name: scope.objects(argument) for name, argument in given.items()}
                 self._visit(inner.body, scope)
-            scope.constants, scope.inner[text] = before, inner
+            scope.constants = before
+            scope.inner[text] = inner
         for callee in filter(inspect.iscoroutinefunction, callees):
             names = list(inspect.signature(callee).parameters)
             if inspect.isfunction(callee) and "." in callee.__qualname__ and names[:1] == ["self"]:
@@ -299,24 +315,24 @@ class Reach:
             with self._certain_if(is_awaited and bool(scope.objects(node.func))):
                 self._call_async(callee, _arguments(names, node), scope)
 
-    def _call_async(self, callee: Any, given: dict[str, ast.expr], scope: Scope) -> None:
+    def _call_async(self, callee: object, given: dict[str, ast.expr], scope: Scope) -> None:
         if callee is primitives.receive:
             self._receive(given.get("name"), given.get("annotation"), scope)
         elif callee is primitives.ask:
             for form in filter(inspect.isclass, scope.objects(given.get("form"))):
                 self._read(f"the form {form_name(form)}", form)
         else:
-            constants = {name: scope.objects(each) for name, each in given.items()}
+            constants = {name: scope.objects(argument) for name, argument in given.items()}
             if inspect.ismethod(callee):
                 constants[callee.__code__.co_varnames[0]] = [callee.__self__]
-            self._enter(callee, constants, {name for name, each in given.items() if scope.varies(each)})
+            self._enter(callee, constants, {name for name, argument in given.items() if scope.varies(argument)})
 
     def _receive(self, event: ast.expr | None, content: ast.expr | None, scope: Scope) -> None:
         for name in scope.objects(event):
             for annotation in scope.annotations(content):
                 self._read(f"the event {name}", annotation)
 
-    def _read(self, what: str, annotation: Any) -> None:
+    def _read(self, what: str, annotation: object) -> None:
         with contextlib.suppress(UnsupportedAnnotation):  # no WfSpec has a step for it
             if annotation is not None and type_of(annotation) != JSON:
                 self.add(what, ContentReader(annotation, what.capitalize()), is_certain=True)
