@@ -1,4 +1,17 @@
-"""Executes the frozen code of a version in modules of its own, and watches the objects that all runs share."""
+"""Executes the frozen code of a version in modules of its own, and watches the objects that all runs share.
+
+A bundle has one *unit* for each object that the workflow can reach (`format/units.py`). Loading builds the object of
+each unit, and binds it to the global names that the *namespaces* list for it. With
+
+    RATES = {"DE": 19}
+    def fee(cents): return cents * RATES["DE"] // 100
+
+the *entry* `u:1` may be `fee`, and `u:2` a new dict that is the global `RATES` of a private module. Rows refer to both
+by these entries. A unit that needs another one while it is built, as a class needs its base, loads that first.
+
+All runs of the version in this process share the dict. So its content is recorded after loading, and
+`Program.changed_constant` finds out whether an activation has changed it.
+"""
 
 from __future__ import annotations
 
@@ -12,8 +25,9 @@ import json
 import sys
 import weakref
 from collections import deque
+from collections.abc import Mapping
 from types import CodeType, FunctionType, MappingProxyType, ModuleType
-from typing import Any
+from typing import Any, cast
 
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE
 from littlehorse.durable.activation.live import PLACE, LiveVariables, module_named
@@ -21,14 +35,28 @@ from littlehorse.durable.activation.new_members import add_new_members
 from littlehorse.durable.debugging import is_debugged
 from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.format.corrections import CORRECTIONS
+from littlehorse.durable.format.functions import STEP_NAME, StoredFunction
 from littlehorse.durable.format.own_code import OwnCode
+from littlehorse.durable.format.rows import ConstantRows
 from littlehorse.durable.format.trees import codes_of
+from littlehorse.durable.format.units import (
+    DecoratedUnit,
+    DefinitionUnit,
+    Entry,
+    StoredNamespace,
+    StoredUnit,
+    unit_entry,
+    unit_index,
+)
 from littlehorse.durable.machine import corrections, runtime
 from littlehorse.durable.machine.operations import Definition
 from littlehorse.durable.machine.scope import Fault
 from littlehorse.durable.state.heap import Heap
 from littlehorse.durable.state.table import Table
 from littlehorse.worker.calling.activations import CannotExecute
+
+Namespace = dict[str, object]
+"""The globals of a module."""
 
 _CONTAINERS = (list, dict, set, deque)
 ATOMS = (type(None), bool, int, float, str, bytes, tuple)
@@ -37,14 +65,17 @@ _unused_modules: list[str] = []
 """Modules of collected programs. A finalizer must not remove them, because it may interrupt a loop over all modules."""
 
 
-def _live_places(units: list[dict[str, Any]], own: OwnCode) -> dict[str, tuple[Any, str]]:
+def _live_entries(units: list[StoredUnit]) -> dict[tuple[str, str], Entry]:
+    """Returns the entries of the live variables, by their modules and names."""
+    return {
+        (unit["module"], unit["name"]): unit_entry(index) for index, unit in enumerate(units) if unit["kind"] == "live"
+    }
+
+
+def _live_places(units: list[StoredUnit], own: OwnCode) -> dict[Entry, tuple[Mapping[str, object], str]]:
     """Returns the variables that another version has in common with the worker's."""
-
-    def entries(listed: list[dict[str, Any]]) -> dict[tuple[str, str], str]:
-        return {(it["module"], it["name"]): f"u:{at}" for at, it in enumerate(listed) if it["kind"] == "live"}
-
-    current = entries(own.bundle.code["units"])
-    return {entry: own.variables[current[key]] for key, entry in entries(units).items() if key in current}
+    current = _live_entries(own.bundle.code["units"])
+    return {entry: own.variables[current[key]] for key, entry in _live_entries(units).items() if key in current}
 
 
 class Entries(Table):
@@ -54,7 +85,9 @@ class Entries(Table):
         super().__init__(bundle.code["packages"])
         if bundle.code["machine"] > runtime.VERSION:
             raise CannotExecute("This version was deployed with a newer release of littlehorse: upgrade the worker")
-        self.bundle, self.facts, self.decimal_context = bundle, bundle.code, own.decimal_context
+        self.bundle = bundle
+        self.facts = bundle.code
+        self.decimal_context = own.decimal_context
         self.own_definitions = own.definitions
         is_own = self._is_own = bundle.code_digest == own.bundle.code_digest
         # Anybody may have stored the computed constants of a version with this worker's code.
@@ -62,18 +95,21 @@ class Entries(Table):
         units = self.facts["units"]
         self._live = LiveVariables(units, own.variables if is_own else _live_places(units, own))
         self._entries: dict[str, Any] = dict(own.classes) if is_own and shares_classes else {}
-        self._codes: dict[int, tuple[CodeType, dict[str, Any]]] = {}
+        self._codes: dict[int, tuple[CodeType, Namespace]] = {}
         self.await_places: dict[tuple[int, int | None], int] = {}
         """The places of the awaits in the user's code, by the id of the code object and the block that follows."""
-        self._loading: set[str] = set()
-        self._constants: list[Any] = []
+        self._loading: set[Entry] = set()
+        self._bindings: dict[Entry, list[tuple[Namespace, str]]] = {}
+        """The global names of each entry."""
+        self._constants: list[object] = []
         """The containers that all runs share."""
-        self._originals: list[tuple[str, list[Any]]] = []
+        self._originals: list[tuple[str, list[object]]] = []
         """The name and the content of each of them."""
         self._class_attributes: list[tuple[type, str]] = []
         number = next(_programs)
         self._modules = [
-            self._new_module(f"_littlehorse_{number}_{at}", it) for at, it in enumerate(self.facts["namespaces"])
+            self._new_module(f"_littlehorse_{number}_{index}", stored)
+            for index, stored in enumerate(self.facts["namespaces"])
         ]
         try:
             self._load()
@@ -82,7 +118,7 @@ class Entries(Table):
                 f"The code of this version cannot be loaded here: {type(error).__name__}: {error}"
             ) from error
 
-    def _new_module(self, name: str, stored: dict[str, Any]) -> ModuleType:
+    def _new_module(self, name: str, stored: StoredNamespace) -> ModuleType:
         with contextlib.suppress(IndexError):  # other threads take from the list, too
             while True:
                 sys.modules.pop(_unused_modules.pop(), None)
@@ -96,49 +132,85 @@ class Entries(Table):
         return module
 
     def _load(self) -> None:
-        units, shared = self.facts["units"], dict(self._entries)
-        self._bindings: dict[str, list[tuple[dict[str, Any], str]]] = {}
-        for module, stored in zip(self._modules, self.facts["namespaces"], strict=True):
-            for name, entry in stored["names"].items():
-                self._bindings.setdefault(entry, []).append((vars(module), name))
-        for entry in (each for each in self._bindings if each.startswith("rt:")):
-            self._define(entry, runtime.scope if entry == "rt:scope" else self.entry(entry))
-        for entry, cls in shared.items():
-            self._define(entry, cls)
-        # Later units are those that earlier ones need. Annotations as text need imports without saying so.
-        for at in sorted(range(len(units)), key=lambda at: (units[at]["kind"] != "import", -at)):
-            if units[at]["kind"] != "live" or f"u:{at}" in self._bindings:
-                self.own_entry(f"u:{at}")
-        for at, unit in enumerate(units):
-            for name, entry in unit.get("attributes", {}).items():
-                setattr(self._entries[f"u:{at}"], name, self.entry(entry))
-            if "watched" in unit and self._entries[f"u:{at}"] is not shared.get(f"u:{at}"):
-                self._watch(f"u:{at}", unit["watched"])
-        self.names |= {id(value): entry for entry, value in self._entries.items() if not isinstance(value, ATOMS)}
-        self._live.classes = {id(it) for entry, it in self._entries.items() if self._is_own_class(entry, it)}
-        self._live.caches = [self._entries[f"u:{at}"] for at, it in enumerate(units) if it["kind"] == "decorated"]
+        shared_classes = dict(self._entries)
+        self._bind_names(shared_classes)
+        self._build_units()
+        self._complete_definitions(shared_classes)
+        self._name_objects()
         self.main: Any = self.entry(self.facts["main"])
         self.signature: Definition = self._value(self.facts["signature"], "signature")
         self.types = {name: self._value(rows, f"type.{name}") for name, rows in self.facts["types"].items()}
-        for entry, value in list(self._entries.items()):
-            if type(value) is FunctionType and self.function(value.__code__).get("kind") == "Coroutine":
-                defaults = (*(value.__defaults__ or ()), *(value.__kwdefaults__ or {}).values())
-                self._share({f"{entry}.{at}": it for at, it in enumerate(defaults) if isinstance(it, _CONTAINERS)})
+        self._share_defaults()
         self.has_constants = bool(self._constants or self._class_attributes)
         """Whether all runs share objects that they could change."""
         self._class_dicts = [vars(cls) for cls, _ in self._class_attributes]
         self._attribute_names = [name for _, name in self._class_attributes]
         self._unchanged = self._shared_parts()
         self._originals = [
-            (it[0], gc.get_referents(now)) for it, now in zip(self._originals, self._constants, strict=True)
+            (name, gc.get_referents(constant))
+            for (name, _), constant in zip(self._originals, self._constants, strict=True)
         ]
 
-    def _watch(self, entry: str, names: list[str]) -> None:
-        cls = self._entries[entry]
-        self._class_attributes += [(cls, name) for name in names]
-        self._share({f"{entry}.{it}": vars(cls)[it] for it in names if isinstance(vars(cls).get(it), _CONTAINERS)})
+    def _bind_names(self, shared_classes: Mapping[Entry, object]) -> None:
+        """Lists the global names of all entries, and defines those whose objects exist already."""
+        for module, stored in zip(self._modules, self.facts["namespaces"], strict=True):
+            for name, entry in stored["names"].items():
+                self._bindings.setdefault(entry, []).append((vars(module), name))
+        for entry in self._bindings:
+            if entry == "rt:scope":
+                self._define(entry, runtime.scope)
+            elif entry.startswith("rt:"):
+                self._define(entry, self.entry(entry))
+        for entry, cls in shared_classes.items():
+            self._define(entry, cls)
 
-    def _share(self, objects: dict[str, Any]) -> None:
+    def _build_units(self) -> None:
+        # Later units are those that earlier ones need. Annotations as text need imports without saying so.
+        backwards = reversed(list(enumerate(self.facts["units"])))
+        for index, unit in sorted(backwards, key=lambda numbered: numbered[1]["kind"] != "import"):
+            if unit["kind"] != "live" or unit_entry(index) in self._bindings:
+                self.own_entry(unit_entry(index))
+
+    def _complete_definitions(self, shared_classes: Mapping[Entry, object]) -> None:
+        """Gives functions and classes the attributes that their statements lack, and watches those of classes."""
+        for index, unit in enumerate(self.facts["units"]):
+            if unit["kind"] != "function" and unit["kind"] != "class":
+                continue
+            entry = unit_entry(index)
+            for name, attribute in unit.get("attributes", {}).items():
+                setattr(self._entries[entry], name, self.entry(attribute))
+            if unit["kind"] == "class" and "watched" in unit and self._entries[entry] is not shared_classes.get(entry):
+                self._watch(entry, unit["watched"])
+
+    def _name_objects(self) -> None:
+        """Lets rows refer to the objects of the units, and tells the live variables which of them are frozen."""
+        self.names |= {id(value): entry for entry, value in self._entries.items() if not isinstance(value, ATOMS)}
+        self._live.classes = {id(value) for entry, value in self._entries.items() if self._is_own_class(entry, value)}
+        units = enumerate(self.facts["units"])
+        self._live.caches = [self._entries[unit_entry(index)] for index, unit in units if unit["kind"] == "decorated"]
+
+    def _share_defaults(self) -> None:
+        """Watches the containers that are defaults of coroutine functions, such as the list of `seen=[]`."""
+        for entry, value in list(self._entries.items()):
+            if type(value) is not FunctionType:
+                continue
+            stored = self.function(value.__code__)
+            if stored is None or stored.get("kind") != "Coroutine":
+                continue
+            defaults = (*(value.__defaults__ or ()), *(value.__kwdefaults__ or {}).values())
+            for index, default in enumerate(defaults):
+                if isinstance(default, _CONTAINERS):
+                    self._share({f"{entry}.{index}": default})
+
+    def _watch(self, entry: Entry, names: list[str]) -> None:
+        cls = self._entries[entry]
+        for name in names:
+            self._class_attributes.append((cls, name))
+            value = vars(cls).get(name)
+            if isinstance(value, _CONTAINERS):
+                self._share({f"{entry}.{name}": value})
+
+    def _share(self, objects: Mapping[Entry, object]) -> None:
         """Names objects that all runs share, so that rows refer to them, and watches those that could change."""
         self._entries |= objects
         for name, value in objects.items():
@@ -151,24 +223,26 @@ class Entries(Table):
                 continue
             self._originals.append((name, []))
 
-    def _shared_parts(self) -> list[Any]:
+    def _shared_parts(self) -> list[object]:
         attributes = map(MappingProxyType.get, self._class_dicts, self._attribute_names)
         return [*gc.get_referents(*self._constants), *attributes]
 
-    def _define(self, entry: str, value: Any) -> Any:
+    def _define(self, entry: Entry, value: object) -> object:
+        """Binds the global names of an entry. The methods and inner classes of a frozen class get entries too."""
         for namespace, name in self._bindings.get(entry, ()):
             namespace[name] = value
         if not entry.startswith("rt:"):
             self._entries[entry] = value
-        for name, member in vars(value).items() if self._is_own_class(entry, value) else ():
-            function = member.__func__ if type(member) in (classmethod, staticmethod) else member
-            if issubclass(type(function), (FunctionType, type)):
-                self._entries[f"{entry}.{name}"] = function
+        if self._is_own_class(entry, value):
+            for name, member in vars(value).items():
+                function = member.__func__ if type(member) in (classmethod, staticmethod) else member
+                if issubclass(type(function), (FunctionType, type)):
+                    self._entries[f"{entry}.{name}"] = function
         return value
 
-    def _is_own_class(self, entry: str, value: Any) -> bool:
+    def _is_own_class(self, entry: Entry, value: object) -> bool:
         is_class = isinstance(value, type) and entry.startswith("u:") and entry[2:].isdigit()
-        return is_class and self.facts["units"][int(entry[2:])]["kind"] != "import"
+        return is_class and self.facts["units"][unit_index(entry)]["kind"] != "import"
 
     def fixes_class(self, name: str) -> bool:
         """See `Table`."""
@@ -185,7 +259,7 @@ class Entries(Table):
             return self._error_class(name)
         if not (name.startswith("u:") and name[2:].isdigit()) or name in self._loading:
             raise LookupError(f"the version has no entry {name}")
-        unit = self.facts["units"][int(name[2:])]
+        unit = self.facts["units"][unit_index(name)]
         if unit["kind"] == "live" and name not in self._bindings:
             return self._live[name]
         self._loading.add(name)
@@ -194,7 +268,7 @@ class Entries(Table):
         finally:
             self._loading.remove(name)
 
-    def _built(self, entry: str, unit: dict[str, Any]) -> Any:
+    def _built(self, entry: Entry, unit: StoredUnit) -> object:
         if "after" in unit and unit["after"] not in self._loading:
             self.own_entry(unit["after"])
         match unit["kind"]:
@@ -210,80 +284,97 @@ class Entries(Table):
             case "value":
                 return self._value(unit.get("rows") or self.bundle.data[entry], entry)
             case "decorated":
-                decorator = self._callable(unit["decorator"])
-                if "rows" in unit:
-                    function, args, kwargs = self._value(unit["rows"], entry)
-                    decorator = decorator(function)(*args, **kwargs)
-                return (decorator(**unit["options"]) if unit["options"] else decorator)(self.entry(unit["function"]))
-        return self._executed(entry, unit)
+                return self._decorated(entry, unit)
+            case _:
+                return self._executed(entry, unit)
 
-    def _callable(self, entry: str) -> Any:
+    def _decorated(self, entry: Entry, unit: DecoratedUnit) -> object:
+        decorator = self._callable(unit["decorator"])
+        if "rows" in unit:
+            function, args, kwargs = self._value(unit["rows"], entry)
+            decorator = decorator(function)(*args, **kwargs)
+        if unit["options"]:
+            decorator = decorator(**unit["options"])
+        return decorator(self.entry(unit["function"]))
+
+    def _callable(self, entry: Entry) -> Any:
         """Returns a function whose globals are all defined."""
-        unit = self.facts["units"][int(entry[2:])]
-        for needed in self.facts["namespaces"][unit["namespace"]]["names"].values() if "namespace" in unit else ():
-            if needed not in self._loading and needed.startswith("u:"):
-                self.own_entry(needed)
+        unit = self.facts["units"][unit_index(entry)]
+        if "namespace" in unit:
+            for needed in self.facts["namespaces"][unit["namespace"]]["names"].values():
+                if needed not in self._loading and needed.startswith("u:"):
+                    self.own_entry(needed)
         return self.own_entry(entry)
 
-    def _value(self, rows: list[Any], entry: str) -> Any:
+    def _value(self, rows: ConstantRows, entry: Entry) -> Any:
+        """Builds a constant. Each of its parts that has a row gets an entry."""
         heap = Heap(self)
         (value,) = heap.load(dict(enumerate(rows, 1)))
         parts = {number: part for number, part in heap.objects().items() if number > 1 and not isinstance(part, ATOMS)}
         self._share({f"{entry}.{number}": part for number, part in parts.items()})
         return value
 
-    def _executed(self, entry: str, unit: dict[str, Any]) -> Any:
+    def _executed(self, entry: Entry, unit: DefinitionUnit) -> object:
         """Executes a definition. What it needs at that time is loaded when it is missed."""
-        located, namespace = self.bundle.lines["units"][entry], vars(self._modules[unit["namespace"]])
+        located = self.bundle.lines["units"][entry]
+        namespace = vars(self._modules[unit["namespace"]])
         compiled = codes_of(unit["tree"], located["file"], located["lines"], unit["is_lazy"], is_debugged())
-        codes = [self._renamed(each, namespace, compiled.numbers) for each in compiled.statements]
-        own: dict[str, Any] = {}
-        self._exec(codes[0], namespace, own)
-        value = own.popitem()[1]
+        definition, *further = [self._renamed(code, namespace, compiled.numbers) for code in compiled.statements]
+        defined: dict[str, Any] = {}
+        self._exec(definition, namespace, defined)
+        _, value = defined.popitem()
         if "qualname" in unit:
-            value.__qualname__, value.__name__ = unit["qualname"], unit.get("name", value.__name__)
+            value.__name__ = unit.get("name", value.__name__)
+            value.__qualname__ = unit["qualname"]
         if isinstance(value, enum.EnumType) and not self._is_own:
-            add_new_members(value, namespace[FROZEN_MODULE])
+            add_new_members(cast(type[enum.Enum], value), namespace[FROZEN_MODULE])
         self._define(entry, value)
-        for code in codes[1:]:
+        for code in further:
             self._exec(code, namespace, {})
         return value
 
-    def _exec(self, code: CodeType, namespace: dict[str, Any], own: dict[str, Any]) -> None:
+    def _exec(self, code: CodeType, namespace: Namespace, defined: Namespace) -> None:
+        """Executes a statement, and again after each unit that it has missed."""
         while True:
             try:
-                return exec(code, namespace, own)
+                return exec(code, namespace, defined)
             except NameError as error:
-                missing = [
-                    entry
-                    for entry, places in self._bindings.items()
-                    if entry not in self._entries
-                    and entry not in self._loading
-                    and any(name == error.name for _, name in places)
-                ]
-                if not any(each.startswith("u:") for each in missing):
+                missing = self._unloaded_entries(error.name)
+                if not any(entry.startswith("u:") for entry in missing):
                     raise
                 for entry in missing:
                     self.entry(entry)
 
+    def _unloaded_entries(self, global_name: str | None) -> list[Entry]:
+        """Returns the entries with this name in any namespace whose loading has not begun."""
+        return [
+            entry
+            for entry, places in self._bindings.items()
+            if entry not in self._entries
+            and entry not in self._loading
+            and any(name == global_name for _, name in places)
+        ]
+
     def _renamed(
-        self, code: CodeType, namespace: dict[str, Any], numbers: dict[int, int], outer: CodeType | None = None
+        self, code: CodeType, namespace: Namespace, numbers: dict[int, int], outer: CodeType | None = None
     ) -> CodeType:
         """Returns code in which steps are named after their functions, and lists the functions."""
         number = numbers.get(id(code))
-        named = outer if code.co_name == "_step_" and outer is not None else code
-        name = outer.co_name if outer is not None and code.co_name.startswith("_comprehension") else named.co_name
-        code = code.replace(co_name=name)
+        qualname = code.co_qualname
+        if outer is not None and code.co_name == STEP_NAME:
+            qualname = outer.co_qualname
+        if outer is not None and (code.co_name == STEP_NAME or code.co_name.startswith("_comprehension")):
+            code = code.replace(co_name=outer.co_name)
         constants = tuple(
-            self._renamed(it, namespace, numbers, code) if isinstance(it, CodeType) else it for it in code.co_consts
+            self._renamed(constant, namespace, numbers, code) if isinstance(constant, CodeType) else constant
+            for constant in code.co_consts
         )
-        qualname = named.co_qualname.replace("._step_.<locals>", "")
-        code = code.replace(co_consts=constants, co_qualname=qualname)
+        code = code.replace(co_consts=constants, co_qualname=qualname.replace(f".{STEP_NAME}.<locals>", ""))
         if number is not None:
             self._add_function(number, code, namespace)
         return code
 
-    def _add_function(self, number: int, code: CodeType, namespace: dict[str, Any]) -> None:
+    def _add_function(self, number: int, code: CodeType, namespace: Namespace) -> None:
         if number in self._codes:
             return
         self._codes[number] = code, namespace
@@ -295,29 +386,33 @@ class Entries(Table):
             if (place := site.get("place")) is not None:
                 self.await_places[id(code), int(pc)] = place
 
-    def _error_class(self, entry: str) -> type:
+    def _error_class(self, entry: Entry) -> type:
+        """Makes the class that `Program.stand_in_class` has described in an entry."""
         name, base_names, replaced = json.loads(entry.removeprefix("error:"))
         bases = tuple(map(self.entry, base_names))
         if not all(issubclass(base, BaseException) for base in bases):
             raise LookupError(f"{name} is no exception")
-        members: dict[str, Any] = {"__module__": name.rpartition(".")[0] or "builtins"}
-        members |= {it: None for it in replaced if not it.startswith("_")}
-        members |= {it: lambda error, it=it: vars(error)[f"_lh_{it}"] for it in {"__str__", "__repr__"} & {*replaced}}
-        cls = self._entries.setdefault(entry, type(name.rpartition(".")[2], bases, members))
+        members: Namespace = {"__module__": name.rpartition(".")[0] or "builtins"}
+        for member in replaced:
+            if member in ("__str__", "__repr__"):
+                members[member] = lambda error, member=member: vars(error)[f"_lh_{member}"]
+            elif not member.startswith("_"):
+                members[member] = None  # hides the property of a base class from the attribute of the instance
+        cls: type = self._entries.setdefault(entry, type(name.rpartition(".")[2], bases, members))
         self.names[id(cls)] = entry
-        return cls  # type: ignore[no-any-return]
+        return cls
 
-    def code(self, number: int) -> tuple[CodeType, dict[str, Any]]:
+    def code(self, number: int) -> tuple[CodeType, Namespace]:
         """Returns a function of the frozen code with its globals. Raises LookupError."""
         return self._codes[number]
 
-    def function(self, code: CodeType) -> dict[str, Any]:
-        """Returns what the bundle says about a function; nothing for one that is not frozen."""
+    def function(self, code: CodeType) -> StoredFunction | None:
+        """Returns what the bundle says about a function; None for one that is not frozen."""
         number = self.code_number(code)
-        return {} if number is None else self.facts["functions"][number]
+        return None if number is None else self.facts["functions"][number]
 
 
-def _caches(value: Any) -> bool:
+def _caches(value: object) -> bool:
     """Returns whether an object changes itself only by being read."""
     members = (member for base in type(value).__mro__ for member in vars(base).values())
-    return any(isinstance(each, functools.cached_property) for each in members)
+    return any(isinstance(member, functools.cached_property) for member in members)

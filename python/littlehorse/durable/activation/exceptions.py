@@ -1,4 +1,13 @@
-"""Rebuilds the exception of a task or a child run from its data, with the classes of a version alone (03/E-1135)."""
+"""Rebuilds the exception of a task or a child run from its data, with the classes of a version alone (03/E-1135).
+
+A failure has the names of the exception's class and of its bases, its text, and its attributes as JSON. No module is
+imported for these names, and no constructor runs. If a task raises `CardExpired`, a subclass of `Declined`, and the
+workflow only has `except Declined`, the version does not know `CardExpired`. The workflow then gets an instance of a
+*stand-in*: a new class with that name, whose bases are the known classes among the names.
+
+An attribute whose class is unknown becomes a `Copy` with the same fields. One that has not arrived, because it is
+masked or too large, becomes a `Copy` without any.
+"""
 
 from __future__ import annotations
 
@@ -43,12 +52,12 @@ from littlehorse.worker.calling.exception_data import (
 from littlehorse.worker.calling.exception_libraries import RESPONSE_MARK
 
 _ALWAYS_KNOWN = {
-    class_name(it): it for it in (*vars(builtins).values(), LHTaskException, CancelledError) if isinstance(it, type)
+    class_name(cls): cls for cls in (*vars(builtins).values(), LHTaskException, CancelledError) if isinstance(cls, type)
 }
 _VALIDATION_ERROR = "pydantic_core._pydantic_core.ValidationError"
 
 
-def _copy(part: Any, what: str, /, **attributes: Any) -> Copy:
+def _copy(part: object, what: str, /, **attributes: object) -> Copy:
     copy = Copy()
     vars(copy).update(attributes, _lh_what=what, **{RECEIVED: json.dumps(part)})
     return copy
@@ -69,7 +78,8 @@ def _may_have_moved(own: str, received: str) -> bool:
     module, qualified = _split(received)
     if _split(own)[1] != qualified or own.startswith("littlehorse.") or not module:
         return False
-    ours, theirs = loaded_class(own), loaded_class(received)
+    ours = loaded_class(own)
+    theirs = loaded_class(received)
     if theirs is not None:
         return ours is theirs or (ours is None and not is_installed(theirs))
     if module[0] in sys.stdlib_module_names or not all(map(str.isidentifier, module)):
@@ -95,7 +105,7 @@ def _known_classes(program: Program) -> dict[str, type]:
     return _ALWAYS_KNOWN | {class_name(cls): cls for cls in inner} | program.classes
 
 
-def _with_self(value: Any, error: BaseException) -> Any:
+def _with_self(value: object, error: BaseException) -> object:
     """Returns an attribute with the exception itself where the task's one had that, as Django's `error_list` has."""
     if type(value) is list:
         return [error if item is _SELF else item for item in value]
@@ -111,7 +121,7 @@ def _has_text(error: BaseException, text: str) -> bool:
         return False
 
 
-def _set(error: BaseException, name: str, value: Any) -> None:
+def _set(error: BaseException, name: str, value: object) -> None:
     """Sets an attribute without running a property."""
     slot = getattr(type(error), name, None)
     if name in ("__cause__", "__context__") and isinstance(value, Copy):
@@ -123,21 +133,28 @@ def _set(error: BaseException, name: str, value: Any) -> None:
         vars(error)[name] = value
 
 
-def _own_fields(cls: type, attributes: dict[str, Any]) -> dict[str, Any]:
+def _own_fields(cls: type, attributes: dict[str, object]) -> dict[str, object]:
     """Returns attributes with the names that a class has for its fields, and without those it has no place for."""
     renamed = former_names(cls)
     found = {name: attributes[old] for old, name in renamed.items() if old in attributes}
-    found |= {name: it for name, it in attributes.items() if name not in renamed}
+    found |= {name: value for name, value in attributes.items() if name not in renamed}
     if cls.__dictoffset__ and not hasattr(cls, "__pydantic_fields_set__"):
         return found
-    return {name: it for name, it in found.items() if hasattr(cls, name) or name in getattr(cls, "model_fields", ())}
+    model_fields = getattr(cls, "model_fields", ())
+    return {name: value for name, value in found.items() if hasattr(cls, name) or name in model_fields}
+
+
+def _most_specific(classes: list[type]) -> tuple[type, ...]:
+    """Returns the classes from which none of the others inherits."""
+    return tuple(cls for cls in classes if not any(other is not cls and issubclass(other, cls) for other in classes))
 
 
 class ExceptionReader:
     """Reads the forms of `exception_data.py`. No constructor runs."""
 
     def __init__(self, program: Program) -> None:
-        self._program, self._classes = program, _known_classes(program)
+        self._program = program
+        self._classes = _known_classes(program)
 
     def read(self, failure: dict[str, Any]) -> BaseException:
         """Returns the exception of a failure (03/E-1001)."""
@@ -152,40 +169,42 @@ class ExceptionReader:
     def _known_name(self, name: str) -> str:
         """Returns the version's name of a class that another release has renamed or moved (03/E-1311)."""
         facts = self._program.facts
-        called = (it["target"] for it in facts["nodes"].values() if it["kind"] in (TASK, CHILD))
-        if name in self._classes or all(each in facts["external"] for each in called):  # shortcuts compare names
+        called = (node["target"] for node in facts["nodes"].values() if node["kind"] in (TASK, CHILD))
+        if name in self._classes or all(target in facts["external"] for target in called):  # shortcuts compare names
             return name
-        own = {it: it for it, cls in self._program.classes.items() if not is_installed(cls)}
-        own |= facts.get("aliases", {})
-        similar = [it for it in own if it == name or _may_have_moved(it, name)]
-        return own[name] if name in own else own[similar[0]] if len(similar) == 1 else name
+        own_names = {own: own for own, cls in self._program.classes.items() if not is_installed(cls)}
+        own_names |= facts.get("aliases", {})
+        if name in own_names:
+            return own_names[name]
+        similar = [own for own in own_names if _may_have_moved(own, name)]
+        return own_names[similar[0]] if len(similar) == 1 else name
 
-    def _error(self, names: list[str], text: str, data: dict[str, Any], fields: dict[str, Any]) -> BaseException:
-        title = names[0].rpartition(".")[2]
-        relied_on = self._program.bundle.lines.get(RELIED_ON, {})  # an older worker lacks the newer bases (03/E-1395)
-        bases_here = (it for name in names for it in relied_on.get(name, {}).get("bases", ()))
-        received, names = names, list(dict.fromkeys(map(self._known_name, [*names, *bases_here])))
+    def _known_names(self, received: list[str]) -> list[str]:
+        """Returns the version's names of a class and its bases. An older worker lacks the newer bases (03/E-1395)."""
+        relied_on = self._program.bundle.lines.get(RELIED_ON, {})
+        names = list(received)
+        for name in received:
+            if name in relied_on:
+                names += relied_on[name].get("bases", ())
+        return list(dict.fromkeys(map(self._known_name, names)))
+
+    def _error(self, received: list[str], text: str, data: dict[str, Any], fields: dict[str, object]) -> BaseException:
+        """Builds an exception. `received` names its class and bases, and `fields` is what earlier releases send."""
+        title = received[0].rpartition(".")[2]
+        names = self._known_names(received)
         attributes = self._fields(data.get("attributes", {}), title)
         if isinstance(attributes.get("exceptions"), Copy) and "exceptions" in fields:
             del attributes["exceptions"]
-        attributes = {"args": (text,) * bool(text)} | fields | attributes
-        if names[0] == _VALIDATION_ERROR in self._classes:
-            errors = attributes.get("__errors__")
-            if type(errors) is not tuple:  # it is masked, or an earlier release has sent only the text
-                errors = title, ("value_error", text, (), None, None)
-            built: BaseException = self._program.shape_with("validation-error").make(*errors)
-            return built
-        known = [self._classes[it] for it in names if it in self._classes and it != _VALIDATION_ERROR]
+        attributes = {"args": (text,) if text else (), **fields, **attributes}
+        if names[0] == _VALIDATION_ERROR and _VALIDATION_ERROR in self._classes:
+            return self._validation_error(attributes.get("__errors__"), title, text)
+        known = [self._classes[name] for name in names if name in self._classes and name != _VALIDATION_ERROR]
         known = [cls for cls in known if issubclass(cls, BaseException)] or [Exception]
-        bases = tuple(cls for cls in known if not any(other is not cls and issubclass(other, cls) for other in known))
         group = self._group(attributes, title) if BaseExceptionGroup in known else None
-        members = {self._known_name(owner): each for owner, each in data.get("members", {}).items()}
-        for owner in members.keys() - self._classes.keys():
-            found = self._fields(members[owner], title)
-            attributes |= {f"_lh_{name}" if name.startswith("_") else name: it for name, it in found.items()}
-        replaced = sorted(name for owner in members.keys() - self._classes.keys() for name in members[owner])
+        replaced = self._add_members(attributes, data.get("members", {}), title)
+        # The `__str__` of a known class is only replaced if it gives another text than the task's exception had.
         for own_text in ([], ["__str__"]):
-            cls = self._program.stand_in_class(names[0], bases, replaced + own_text)
+            cls = self._program.stand_in_class(names[0], _most_specific(known), replaced + own_text)
             error: BaseException = new_exception(cls, group)
             for name, value in attributes.items():
                 _set(error, name, _with_self(value, error))
@@ -196,19 +215,39 @@ class ExceptionReader:
         error.__context__ = error.__context__ or error.__cause__
         return error
 
-    def _group(self, attributes: dict[str, Any], title: str) -> tuple[str, list[BaseException]]:
+    def _validation_error(self, errors: object, title: str, text: str) -> BaseException:
+        if type(errors) is not tuple:  # it is masked, or an earlier release has sent only the text
+            errors = title, ("value_error", text, (), None, None)
+        error: BaseException = self._program.shape_with("validation-error").make(*errors)
+        return error
+
+    def _add_members(
+        self, attributes: dict[str, object], by_class: dict[str, dict[str, object]], title: str
+    ) -> list[str]:
+        """Adds the values that the members of unknown classes had, such as properties. Returns their names."""
+        members = {self._known_name(owner): parts for owner, parts in by_class.items()}
+        replaced: list[str] = []
+        for owner in members.keys() - self._classes.keys():
+            replaced += members[owner]
+            for name, value in self._fields(members[owner], title).items():
+                attributes[f"_lh_{name}" if name.startswith("_") else name] = value
+        return sorted(replaced)
+
+    def _group(self, attributes: dict[str, object], title: str) -> tuple[str, list[BaseException]]:
         """Returns the message and the members of a group. One whose members have not arrived cannot be split."""
-        message, members = attributes.pop("message", ""), attributes.pop("exceptions", None)
-        if type(members) is not tuple or not all(isinstance(each, BaseException) for each in members):
+        message = attributes.pop("message", "")
+        members = attributes.pop("exceptions", None)
+        if type(members) is not tuple or not all(isinstance(member, BaseException) for member in members):
             attributes["split"] = attributes["subgroup"] = _copy(MISSING, f"{title}.exceptions")
             members = (Exception("The members of this group did not fit into the report of the failure"),)
-        attributes["args"] = (message if isinstance(message, str) else "", list(members))
-        return attributes["args"]  # type: ignore[no-any-return]
+        arguments = message if isinstance(message, str) else "", list(members)
+        attributes["args"] = arguments
+        return arguments
 
-    def _fields(self, parts: dict[str, Any], what: str) -> dict[str, Any]:
+    def _fields(self, parts: dict[str, object], what: str) -> dict[str, object]:
         return {name: self._value(part, f"{what}.{name}") for name, part in parts.items()}
 
-    def _value(self, part: Any, what: str) -> Any:
+    def _value(self, part: object, what: str) -> object:
         """Returns the value of a part. One that cannot be read, such as a masked date, is missing."""
         if not isinstance(part, list):
             return part
@@ -221,14 +260,15 @@ class ExceptionReader:
                 case [tag, text] if tag in TEXT_FORMS:
                     return TEXT_FORMS[tag][2](text)
                 case [tag, *parts] if tag in CONTAINERS:
-                    items = [self._value(each, f"{what}[...]") for each in parts]
+                    items = [self._value(item, f"{what}[...]") for item in parts]
                     return CONTAINERS[tag](pairs(items) if tag == "dict" else items)
                 case ["content", message]:
                     return ParseDict(message, VariableValue())
                 case ["error", names, text, data]:
                     return self._error(names, text, data, {})
                 case ["enum", owner, name, value, text]:
-                    cls, value = self._classes.get(self._known_name(owner)), self._value(value, f"{what}.value")
+                    cls = self._classes.get(self._known_name(owner))
+                    value = self._value(value, f"{what}.value")
                     if isinstance(cls, enum.EnumType) and name in cls.__members__:
                         return cls.__members__[name]
                     # `auto()` may have given the number of a known member to a new one.
@@ -241,12 +281,13 @@ class ExceptionReader:
                     )
         return _copy(MISSING, what)
 
-    def _object(self, cls: Any, attributes: dict[str, Any], part: Any, what: str) -> Any:
+    def _object(self, cls: Any, attributes: dict[str, object], part: object, what: str) -> object:
         if cls is not None and issubclass(cls, tuple) and is_record(cls):
             return tuple.__new__(cls, map(attributes.__getitem__, cls._fields))
         if cls is None or (is_installed(cls) and not is_record(cls)) or self._program.shape_of(cls) is not INSTANCE:
-            copy = _copy(part, what, **{name: it for name, it in attributes.items() if not name.startswith("_")})
+            copy = _copy(part, what, **{name: value for name, value in attributes.items() if not name.startswith("_")})
             return response_copy(vars(copy)) if RESPONSE_MARK in attributes else copy
         assert INSTANCE.fill is not None
-        INSTANCE.fill(value := INSTANCE.make(cls), [cls, *flat(_own_fields(cls, attributes))])
-        return value
+        instance = INSTANCE.make(cls)
+        INSTANCE.fill(instance, [cls, *flat(_own_fields(cls, attributes))])
+        return instance

@@ -30,6 +30,7 @@ from types import MappingProxyType, MethodType, ModuleType, SimpleNamespace
 from typing import Any, NamedTuple
 
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE, stable_module_name
+from littlehorse.durable.format.units import StoredUnit, unit_entry
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.state.instances import described, is_plain_instance
 from littlehorse.durable.state.placeholders import Absent
@@ -133,8 +134,8 @@ def _digest(value: Any) -> str:
 class LiveVariables:
     """The variables of the worker's own program that frozen code uses, as `_live_[entry]`."""
 
-    def __init__(self, units: list[dict[str, Any]], bindings: Mapping[str, _Binding]) -> None:
-        self._units = {f"u:{at}": unit for at, unit in enumerate(units) if unit["kind"] == "live"}
+    def __init__(self, units: list[StoredUnit], bindings: Mapping[str, _Binding]) -> None:
+        self._units = {unit_entry(index): unit for index, unit in enumerate(units) if unit["kind"] == "live"}
         self._bindings = dict(bindings)
         self._is_complete = False
         self._data = set(_DATA)

@@ -1,20 +1,30 @@
 """Decides which of the values that leave a run clients must not see (03/E-1136).
 
-`compiler/derivation.py` has listed the sources of each such value. A run remembers which sources were masked.
+A value is masked if it derives from a masked one. With a masked parameter `card` in
+
+    digits = card[-4:]
+    await notify(f"paid with {digits}")
+
+`compiler/masking/` has recorded that the variable `digits` and the argument of `notify` have the *source* `card`
+(`format/flows.py`). A run remembers which of its sources were masked, so a decision is a look-up in two sets.
+
+A secret may also take a way that the source code does not show, such as a global of the worker. So a run keeps
+*fingerprints* of its masked texts, and masks any value that contains such a text, or that cannot be searched for one.
 """
 
 from __future__ import annotations
 
-import itertools
 import logging
 import re
 import zlib
 from collections.abc import Iterable, Iterator
-from typing import Any
+from typing import Any, cast
 
 from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.format.bundle import Bundle
+from littlehorse.durable.format.flows import Source
+from littlehorse.durable.format.notes import Fingerprint, Notes
 from littlehorse.durable.machine.operations import ASK, CHILD, EMIT, SEND
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.options import RESULT
@@ -40,7 +50,7 @@ _TEXT_LENGTHS = range(12, 4_096)
 """A shorter text may occur by chance, and a longer one is slow to find."""
 
 
-def _json(value: Any) -> str | None:
+def _json(value: object) -> str | None:
     """Returns the JSON text of a value; None if it has none."""
     if isinstance(value, VariableValue):
         if value.json_obj or value.json_arr:
@@ -52,24 +62,34 @@ def _json(value: Any) -> str | None:
         return None
 
 
-def _fingerprint(text: str) -> list[Any]:
-    """Returns what recognises a text without showing it: its first and last character, its length and a checksum."""
+def _fingerprint(text: str) -> Fingerprint:
     return [text[0], text[-1], len(text), zlib.crc32(text.encode(errors="replace"))]
 
 
-def _occurs(fingerprint: list[Any], text: str) -> bool:
-    first, last, length, _ = fingerprint
-    found = re.finditer(f"{re.escape(first)}(?=.{{{length - 2}}}{re.escape(last)})", text)
-    return any(_fingerprint(text[it.start() : it.start() + length]) == fingerprint for it in found)
+def _occurs(fingerprint: Fingerprint, text: str) -> bool:
+    """Returns whether a text contains the one that has a fingerprint."""
+    first, last, length, _ = cast(tuple[str, str, int, int], fingerprint)
+    candidates = re.finditer(f"{re.escape(first)}(?=.{{{length - 2}}}{re.escape(last)})", text)
+    return any(_fingerprint(text[found.start() : found.start() + length]) == fingerprint for found in candidates)
+
+
+def _texts_in(value: object) -> Iterator[str]:
+    """Yields the strings in the JSON of a value that are worth a fingerprint. Keys are not."""
+    for found in _TEXT.finditer(_json(value) or ""):
+        text, colon = found.groups()
+        if len(text) in _TEXT_LENGTHS and not colon:
+            yield text
+
+
+def _at_any_place(source: Source) -> Source:
+    """Returns `charge#` for `charge#3`."""
+    return source.rstrip("0123456789")
 
 
 class Masks:
-    """What is masked in one run. `notes` are stored with it.
+    """What is masked in one run. `notes` are stored with it."""
 
-    A masked text is also recognised inside any value, in case it has taken a way that the source does not show.
-    """
-
-    def __init__(self, program: Program, notes: dict[str, Any]) -> None:
+    def __init__(self, program: Program, notes: Notes) -> None:
         self._program = program
         self._notes = notes
         self._flows = program.bundle.lines["flows"]
@@ -80,7 +100,7 @@ class Masks:
         if self.is_active:
             self._sources = {*notes.get("masked", ()), *self._declared} - {RESULT}
             if notes.get("masked_in", program.bundle.code_digest) != program.bundle.code_digest:  # places have moved
-                self._add(*(source.rstrip("0123456789") for source in self._sources if "#" in source))
+                self._add(*(_at_any_place(source) for source in self._sources if "#" in source))
 
     @property
     def has_sources(self) -> bool:
@@ -90,38 +110,47 @@ class Masks:
     def _add(self, *sources: str) -> None:
         self.is_active = True
         self._sources.update(sources)
-        self._notes |= {"masked": sorted(self._sources), "masked_in": self._program.bundle.code_digest}
+        self._notes["masked"] = sorted(self._sources)
+        self._notes["masked_in"] = self._program.bundle.code_digest
 
-    def _add_texts(self, value: Any) -> None:
-        texts = (it[1] for it in _TEXT.finditer(_json(value) or "") if len(it[1]) in _TEXT_LENGTHS and not it[2])
+    def _add_texts(self, value: object) -> None:
         known = self._notes.setdefault("texts", [])
-        new = (it for it in map(_fingerprint, texts) if it not in known)
-        known += itertools.islice(new, _TEXTS_MAX - len(known))
+        for text in _texts_in(value):
+            if len(known) >= _TEXTS_MAX:
+                break
+            fingerprint = _fingerprint(text)
+            if fingerprint not in known:
+                known.append(fingerprint)
 
-    def on_variable(self, name: str, value: Any) -> None:
+    def on_variable(self, name: str, value: object) -> None:
         """Records that a masked input or variable has arrived."""
         is_named = name in self._program.facts["variables"].values()
         self._add(*([name] if is_named else self._flows["unnamed"]))
         self._add_texts(value)
 
-    def on_public(self, value: Any) -> None:
+    def on_public(self, value: object) -> None:
         """Records that a value has arrived without a mask, so that its texts are no secrets."""
         if known := self._notes.get("texts"):
             text = _json(value) or ""
-            known[:] = [each for each in known if not _occurs(each, text)]
+            known[:] = [fingerprint for fingerprint in known if not _occurs(fingerprint, text)]
 
     def on_outcome(self, outcome: OperationOutcome) -> None:
         """Records what an operation has given."""
         if not outcome.is_masked:
             self.on_public(outcome.value)
             return
-        nodes = self._program.facts["nodes"]
-        node = next((name for name, it in nodes.items() if outcome.node_name in (name, it["awaited"])), None)
-        prefix = "" if outcome.kind == OperationOutcome.FINISHED else "!"
-        sources = self._flows["unnamed"] if node is None else [self._source_of(node)]
-        if not prefix and not set(sources) & set(self._flows.get("partly_masked", ())):
+        sources = self._sources_of_outcome(outcome)
+        has_failed = outcome.kind != OperationOutcome.FINISHED
+        if not has_failed and set(sources).isdisjoint(self._flows.get("partly_masked", ())):
             self._add_texts(outcome.value)
-        self._add(*(prefix + it if it in self._flows["arguments"] else _EVERYTHING for it in sources))
+        prefix = "!" if has_failed else ""
+        self._add(*(prefix + source if source in self._flows["arguments"] else _EVERYTHING for source in sources))
+
+    def _sources_of_outcome(self, outcome: OperationOutcome) -> list[Source]:
+        for name, node in self._program.facts["nodes"].items():
+            if outcome.node_name in (name, node["awaited"]):
+                return [self._source_of(name)]
+        return self._flows["unnamed"]
 
     def _source_of(self, node: str) -> str:
         facts = self._program.facts["nodes"][node]
@@ -129,7 +158,7 @@ class Masks:
         named = f"{facts['target']}#{place}"
         return named if named in self._flows["arguments"] else f"#{place}"
 
-    def _hides(self, sources: Iterable[str] | None, value: Any, shown: bytes | None = None) -> bool:
+    def _hides(self, sources: Iterable[str] | None, value: object, shown: bytes | None = None) -> bool:
         """Returns whether a value with these sources is masked; None stands for any.
 
         If the value has no JSON text, the serialized VariableValue that people are `shown` is searched. Without that,
@@ -138,7 +167,7 @@ class Masks:
         masked = self._sources
         if not masked or sources is None or _EVERYTHING in masked:
             return bool(masked)
-        if any(each in masked or ("#" in each and each.rstrip("0123456789") in masked) for each in sources):
+        if any(source in masked or ("#" in source and _at_any_place(source) in masked) for source in sources):
             return True
         if not (fingerprints := self._notes.get("texts")):
             return False
@@ -147,18 +176,35 @@ class Masks:
             text = _json(VariableValue.FromString(shown))
         return text is None or any(_occurs(fingerprint, text) for fingerprint in fingerprints)
 
-    def hides_argument(self, node: str, name: str | int, value: Any) -> bool:
+    def hides_argument(self, node: str, name: str | int, value: object) -> bool:
         """Returns whether an argument of an operation is masked."""
         if not self._sources:
             return False
         by_line = self._flows["arguments"].get(self._source_of(node), {})
-        frame = scope.task.coroutine if scope.task is not None and scope.task is scope.loop.main else None
-        line = str(self._program.line(frame.step.__code__, frame.pc)) if hasattr(frame, "pc") else None  # type: ignore[union-attr]
+        if not by_line:
+            return self._hides(None, value)
+        line = self._line_of_workflow()
         calls = [by_line[line]] if line in by_line else by_line.values()
-        sources = [it for call in calls for each in ([call[name]] if name in call else call.values()) for it in each]
-        return self._hides(sources if by_line else None, value)
+        sources: list[Source] = []
+        for parameters in calls:
+            for parameter, its_sources in parameters.items():
+                if parameter == name or name not in parameters:
+                    sources += its_sources
+        return self._hides(sources, value)
 
-    def hides_variable(self, name: str, value: Any, shown: bytes) -> bool:
+    def _line_of_workflow(self) -> str | None:
+        """Returns the line at which the workflow function waits, if its own branch is running."""
+        if scope.task is None or scope.task is not scope.loop.main:
+            return None
+        frame: Any = scope.task.coroutine
+        return str(self._program.line(frame.step.__code__, frame.pc)) if hasattr(frame, "pc") else None
+
+    def _sources_of_lines(self, lines: Iterable[str]) -> list[Source] | None:
+        """Returns what the first line of frozen code among these computes with."""
+        by_line = self._flows["lines"]
+        return next((by_line[line] for line in lines if line in by_line), None)
+
+    def hides_variable(self, name: str, value: object, shown: bytes) -> bool:
         """Returns whether a variable of the workflow function is masked. It then stays so."""
         if name in self._sources:
             self._add_texts(value if name in self._declared else None)
@@ -166,14 +212,14 @@ class Masks:
             self._add(name)
         return name in self._sources
 
-    def hides_result(self, value: Any) -> bool:
+    def hides_result(self, value: object) -> bool:
         """Returns whether the result of the run is masked."""
         results = self._flows["results"]
         return RESULT in self._declared or self._hides(results.get(str(scope.return_line), results[""]), value)
 
     def hides_text(self, lines: Iterable[str], text: str) -> bool:
         """Returns whether a logged text is masked. `lines` has the running ones as FILE:LINE, the innermost first."""
-        return self._hides(next((self._flows["lines"][it] for it in lines if it in self._flows["lines"]), None), text)
+        return self._hides(self._sources_of_lines(lines), text)
 
     def is_in_source(self, text: str) -> bool:
         """Returns whether the code of the workflow has a text, which is then no secret."""
@@ -186,10 +232,10 @@ class Masks:
         if not self._sources:
             return False
         places = (f"{file}:{line}" for file, line, _ in reversed(tracebacks.entries_of(error.__traceback__)))
-        sources = next((self._flows["lines"][it] for it in places if it in self._flows["lines"]), None)
+        sources = self._sources_of_lines(places)
         # The text of a Fault has no values, and the machine raises these others without any.
         is_plain = MASKED_FAILURE in vars(error) or isinstance(error, Fault) or not (error.args or vars(error))
-        said = [text_of(error), *(each for each in (*error.args, *vars(error).values()) if isinstance(each, str))]
+        said = [text_of(error), *(part for part in (*error.args, *vars(error).values()) if isinstance(part, str))]
         return bool(vars(error).get(MASKED_FAILURE)) or self._hides(() if is_plain else sources, said)
 
 
@@ -200,12 +246,14 @@ def shown_values(bundle: Bundle, tasks: Iterable[Any], children: Iterable[Any]) 
     for name, node in bundle.code["nodes"].items():
         calls = bundle.lines["flows"]["arguments"].get(f"#{node['place']}", {}) if node["kind"] in _READ else {}
         shown = (sources for call in calls.values() for key, sources in call.items() if key != "prefill")
-        for source in sorted({it for sources in shown for it in sources}):
+        for source in sorted({source for sources in shown for source in sources}):
             task, is_result, _ = source.partition("#")
             if task in results if is_result else source in bundle.code["masked"]:
                 origin = f"result of task {task}" if is_result else f"variable {source}"
                 yield f"the value of the masked {origin} is shown in {_READ[node['kind']]} of step {name}"
-        for variable in bundle.code["masked"] if node["kind"] == CHILD and node["target"] in showing else ():
+        if node["kind"] != CHILD or node["target"] not in showing:
+            continue
+        for variable in bundle.code["masked"]:
             if f"{node['target']}#{node['place']}" in bundle.lines["flows"]["variables"].get(variable, ()):
                 advice = f'give {node["target"]} the option masked="return"'
                 yield f"the value of the masked variable {variable} is shown in the child run of step {name}: {advice}"
@@ -213,9 +261,10 @@ def shown_values(bundle: Bundle, tasks: Iterable[Any], children: Iterable[Any]) 
 
 def _without_masked_text(record: logging.LogRecord) -> bool:
     """Replaces an exception that the machine logs in an activation by its class, if the run has masked values."""
-    masks, error = getattr(getattr(scope, "host", None), "masks", None), record.exc_info and record.exc_info[1]
+    masks = getattr(getattr(scope, "host", None), "masks", None)
+    error = record.exc_info and record.exc_info[1]
     if masks is not None and masks.has_sources and isinstance(error, BaseException):
-        record.msg, record.args = f"{record.msg}: {type(error).__name__}: {MASK}", record.args
+        record.msg = f"{record.msg}: {type(error).__name__}: {MASK}"
         record.exc_info = None
     return True
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Sequence
-from typing import Any, NoReturn
+from typing import NoReturn
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, OperationOutcome
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
@@ -15,6 +15,7 @@ from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.new_members import leave_to_newer_worker
 from littlehorse.durable.activation.repairs import REPAIR_NOTES, Repairs
 from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.format.nodes import StoredNode
 from littlehorse.durable.machine import operations as kinds
 from littlehorse.durable.machine.failures import UNREADABLE, is_rescuable
 from littlehorse.durable.machine.futures import FINISHED, PENDING, Task
@@ -162,7 +163,7 @@ class Delivery:
             for name in inputs.keys() & cells.keys():  # shortcuts may have assigned other locals than the parameters
                 cells[name].cell_contents = inputs[name]
 
-    def _hidden_default(self, name: str, annotation: Any, default: Any) -> Any:
+    def _hidden_default(self, name: str, annotation: object, default: object) -> object:
         """Returns a copy of the default of a masked parameter, which only the stored code has (03/E-1357)."""
         value = VariableValue.FromString(converter_for(annotation).write_parameter_variable(default))
         self._masks.on_variable(name, value)
@@ -194,16 +195,18 @@ class Delivery:
         elif operation is not None:
             self._settle(operation, outcome)
 
-    def _deliver_event(self, node: dict[str, Any], operation: Operation | None, outcome: OperationOutcome) -> None:
+    def _deliver_event(self, node: StoredNode, operation: Operation | None, outcome: OperationOutcome) -> None:
         """Delivers an event. Its operation may have been cancelled while the server had already claimed it."""
-        is_request = node["kind"] == kinds.HANDLE and node["target"].startswith(REQUEST_PREFIX)
+        name = node["target"]
+        assert name is not None, "the node of an event has its name"
+        is_request = node["kind"] == kinds.HANDLE and name.startswith(REQUEST_PREFIX)
         content = content_of(outcome.value, "content" if is_request else None)
         scope.event = outcome.event
         if node["kind"] == kinds.HANDLE:
-            if not self._loop.handle(node["target"], content):
-                self._loop.put_back(node["target"], (None,), content)
+            if not self._loop.handle(name, content):
+                self._loop.put_back(name, (None,), content)
         elif operation is None:
-            self._loop.put_back(node["target"], (outcome.key or None,), content)
+            self._loop.put_back(name, (outcome.key or None,), content)
         else:
             operation.set_result(content)
         if node["kind"] == kinds.RECEIVE:

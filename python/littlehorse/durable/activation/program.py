@@ -8,11 +8,12 @@ import json
 import operator
 from collections.abc import Iterator
 from types import CodeType, FunctionType, MethodType
-from typing import Any
 
 from littlehorse.definitions.spec_extensions import class_name
 from littlehorse.durable.activation.entries import ATOMS, Entries
 from littlehorse.durable.activation.plan import VersionPlan
+from littlehorse.durable.format.functions import StoredSite
+from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.tracking import Tracked
 from littlehorse.durable.state.instances import is_local_class
 from littlehorse.values.registry.contexts import context_packages
@@ -20,7 +21,7 @@ from littlehorse.values.registry.contexts import context_packages
 _NEVER_LIVE = (*ATOMS, Tracked)
 
 
-def _strings(data: Any) -> Iterator[str]:
+def _strings(data: object) -> Iterator[str]:
     pending = [data]
     while pending:
         if isinstance(item := pending.pop(), str):
@@ -42,7 +43,7 @@ class Program(Entries):
         """Whether its code uses context variables, or a library that has registered some."""
         return bool(self.facts["uses_context"]) or not context_packages().isdisjoint(self.packages)
 
-    def own_name(self, value: Any) -> str | None:
+    def own_name(self, value: object) -> str | None:
         """Returns the name of an entry of the version's table."""
         name = self.names.get(id(value))
         if name is not None or issubclass(type(value), _NEVER_LIVE):
@@ -55,7 +56,7 @@ class Program(Entries):
         """Returns whether all instances of a class that `names` lacks are stored by value, in the same form."""
         return (issubclass(cls, Tracked) or self._live.is_data(cls)) and not is_local_class(cls)
 
-    def original_of(self, value: Any) -> str | None:
+    def original_of(self, value: object) -> str | None:
         """Returns the place of an instance that belongs to the worker's program. Raises NotStorable."""
         return None if isinstance(value, Tracked) else self._live.original_of(value)
 
@@ -71,10 +72,15 @@ class Program(Entries):
     def _texts(self) -> set[str]:
         return set(_strings(self._trusted))
 
-    def site(self, frame: Any) -> dict[str, Any]:
-        """Returns what the bundle says about the place at which a frame waits; nothing before its first statement."""
-        found: dict[str, Any] = self.function(frame.step.__code__).get("sites", {}).get(str(frame.pc), {})
-        return found
+    def site(self, frame: Frame) -> StoredSite | None:
+        """Returns what the bundle says about the place at which a frame waits; None before its first statement."""
+        function = self.function(frame.step.__code__)
+        return None if function is None else function.get("sites", {}).get(str(frame.pc))
+
+    def is_in_own_code(self, frame: Frame) -> bool:
+        """Returns whether a frame waits at an `await` of the user's code, rather than at one of `library/`."""
+        site = self.site(frame)
+        return site is not None and site.get("place") is not None
 
     def line(self, code: CodeType, pc: int) -> int | None:
         """Returns the line of the await before a block."""
@@ -94,8 +100,8 @@ class Program(Entries):
     @functools.cached_property
     def classes(self) -> dict[str, type]:
         """The classes that the code names, by their names in failures."""
-        named = (it for entry, it in self._entries.items() if not entry.startswith("error:"))
-        return {class_name(it): it for it in named if isinstance(it, type)}
+        named = (value for entry, value in self._entries.items() if not entry.startswith("error:"))
+        return {class_name(value): value for value in named if isinstance(value, type)}
 
     def changed_constant(self) -> str | None:
         """Returns the name of an object that all runs share, if a run has changed one."""
@@ -104,15 +110,14 @@ class Program(Entries):
             return None
         for (entry, before), value in zip(self._originals, self._constants, strict=True):
             if not _are_same(gc.get_referents(value), before):
-                places = self._bindings.get(root := entry.partition(".")[0])
-                return (
-                    places[0][1].replace("__", ".")
-                    if places
-                    else getattr(self._entries.get(root), "__name__", "a global")
-                )
+                root = entry.partition(".")[0]
+                if places := self._bindings.get(root):
+                    _, global_name = places[0]
+                    return global_name.replace("__", ".")
+                return getattr(self._entries.get(root), "__name__", "a global")
         attributes = zip(reversed(self._class_attributes), reversed(now), reversed(self._unchanged), strict=False)
         return next((f"{cls.__name__}.{name}" for (cls, name), new, old in attributes if new is not old), "a global")
 
 
-def _are_same(first: list[Any], second: list[Any]) -> bool:
+def _are_same(first: list[object], second: list[object]) -> bool:
     return len(first) == len(second) and all(map(operator.is_, first, second))

@@ -1,4 +1,19 @@
-"""Does the worker's part of rescues and reruns: names what a rescue retries, and repeats or skips operations."""
+"""Does the worker's part of rescues and reruns: names what a rescue retries, and repeats or skips operations.
+
+A rescue continues from the state *before* the activation that has failed the run, and executes the failed operations
+again. So that activation must tell the server which operations these are. In
+
+    await asyncio.gather(charge(a), charge(b), ship(c))
+
+the failure of `charge(a)` ends the run. If `charge(b)` has failed too, and nothing would have caught its error, it is a
+*further* operation, which the same rescue retries. The futures above an operation show what could catch its error.
+
+Three things make a rescue exact:
+
+* A failure in `each` is *postponed* until the other calls have ended, because these may start further operations.
+* A timeout around the retried work is *renewed*, because it has expired while the run was waiting for an operator.
+* A failure in a race has *rivals*: the workflow might have continued without it, which the operator is told.
+"""
 
 from __future__ import annotations
 
@@ -16,6 +31,7 @@ from littlehorse.connection.admin.workflow_activation_pb2 import ActivationFailu
 from littlehorse.durable.activation.failures import related
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.steps import MAIN_BRANCH, frames_of
+from littlehorse.durable.format.functions import StoredSite
 from littlehorse.durable.machine.failures import UNREADABLE, is_rescuable
 from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.futures import Future, Task
@@ -41,37 +57,55 @@ _ASYNCIO_MANAGERS = frozenset(("_Acquirable", "TaskGroup", "Timeout"))
 _log = logging.getLogger("littlehorse.workflow")
 
 
-def _ways_up(operation: Operation) -> Iterator[tuple[Future, list[Future], list[Any]]]:
+def _dependants(future: Future) -> list[Any]:
+    """Returns the tasks, gatherings and groups that a future notifies when it ends."""
+    found = []
+    for callback in future.callbacks:
+        function = callback.callback if isinstance(callback, Handle) else callback
+        owner = getattr(function, "__self__", function)
+        found.append(getattr(owner, "_parent", owner))  # a TaskGroup raises in its parent task
+    return found
+
+
+def _ways_up(operation: Operation) -> Iterator[tuple[Future, list[Future], list[object]]]:
     """Yields an operation and the futures that would get its error, each with the next ones and with its watchers.
 
     A watcher only learns that it has ended, as `asyncio.wait` does.
     """
     passed: list[Future] = [operation]
     for future in passed:
-        # Each version has its own classes for `gather`, `wait` and `TaskGroup`.
-        calls = (it.callback if isinstance(it, Handle) else it for it in future.callbacks)
-        above = [getattr(owner, "_parent", owner) for owner in (getattr(it, "__self__", it) for it in calls)]
-        raising = [it for it in above if isinstance(it, Task) or getattr(it, "returns_exceptions", None) is False]
-        yield future, raising, [it for it in above if it not in raising and not hasattr(it, "returns_exceptions")]
-        passed += (it for it in raising if it not in passed)
+        raising: list[Future] = []
+        watchers: list[object] = []
+        for dependant in _dependants(future):
+            # Each version has its own classes for `gather`, `wait` and `TaskGroup`.
+            if isinstance(dependant, Task) or getattr(dependant, "returns_exceptions", None) is False:
+                raising.append(dependant)
+            elif not hasattr(dependant, "returns_exceptions"):
+                watchers.append(dependant)
+        yield future, raising, watchers
+        for above in raising:
+            if above not in passed:
+                passed.append(above)
 
 
 def _watchers(operation: Operation) -> set[int]:
-    return {id(it) for _, _, watchers in _ways_up(operation) for it in watchers}
+    return {id(watcher) for _, _, watchers in _ways_up(operation) for watcher in watchers}
 
 
 def _may_limit_work(timer: Operation) -> bool:
     """Returns whether a timer belongs to a timeout around a task, a child run, or a wait for other branches."""
-    tasks = (each.limited for each in timer.callbacks if isinstance(each, Handle) and each.limited)
-    return any(not isinstance(it.waiter, Operation) or it.waiter.kind in (TASK, CHILD) for it in tasks)
+    tasks = (callback.limited for callback in timer.callbacks if isinstance(callback, Handle) and callback.limited)
+    return any(not isinstance(task.waiter, Operation) or task.waiter.kind in (TASK, CHILD) for task in tasks)
 
 
 def _limiting(operations: Collection[Operation]) -> list[Operation]:
     """Returns the timers among open operations that limit a task or a child run, or race with one."""
-    work = [it for it in operations if it.kind in (TASK, CHILD)]
-    timers = [it for it in operations if it.kind in (DEADLINE, SLEEP)] if work else []
-    races = set[int]().union(*map(_watchers, work)) if timers else set()
-    return [it for it in timers if _may_limit_work(it) or not races.isdisjoint(_watchers(it))]
+    work = [operation for operation in operations if operation.kind in (TASK, CHILD)]
+    timers = [operation for operation in operations if operation.kind in (DEADLINE, SLEEP)]
+    if not work or not timers:
+        return []
+    races = set[int]().union(*map(_watchers, work))
+    return [timer for timer in timers if _may_limit_work(timer) or not races.isdisjoint(_watchers(timer))]
 
 
 def _renew(timer: Operation, passed: float = 0) -> None:
@@ -134,40 +168,57 @@ class Repairs:
         self._postponed += [number for number in held if number not in self._postponed]
         scope.postponed = self._postponed
         scope.held_handlers = len({operation.branch for operation in map(self._loop.operations.get, held) if operation})
-        self._unhandled: dict[int, tuple[Any, set[Future]]] = {}
+        self._unhandled: dict[int, tuple[list[str] | None, set[Future]]] = {}
         """The operations that have failed with an error for which their branch has no `try`, each with the classes of
         that error and with what may catch it above the branch."""
-        if renewed := [it for it in self._notes.pop("renewed", ()) if it in self._loop.operations]:
+        renewed = [number for number in self._notes.pop("renewed", ()) if number in self._loop.operations]
+        if renewed:
             self._notes["renewed"] = renewed
-        failures = [it for it in request.outcomes[:] if it.kind == _FAILED]
+        failures = [outcome for outcome in request.outcomes[:] if outcome.kind == _FAILED]
         if failures and self._has_rivals():
-            self._notes["rivalled"] = max(self._notes.get("rivalled", 0), *(it.operation for it in failures))
-            durations = (it.detail[0] - it.detail[1] for it in _limiting(self._loop.operations.values()))
-            self._notes["timeout_ms"] = math.ceil(1000 * min((it for it in durations if it < _TIMEOUT_MAX), default=0))
-        for it in failures:
-            if it.branch != MAIN_BRANCH and (failed := self._loop.operations.get(it.operation)):
-                failure = json.loads(it.value.json_obj)
-                if is_rescuable(failure) and not any(map(_may_handle, self._own_frames(failed))):
-                    self._unhandled[failed.number] = failure.get("classes"), self._catchers(failed)
+            self._note_race(failures)
+        for outcome in failures:
+            if outcome.branch != MAIN_BRANCH:
+                self._note_if_unhandled(outcome)
+
+    def _note_race(self, failures: list[OperationOutcome]) -> None:
+        """Records the latest operation that has failed in a race, and the shortest timer that limits the work."""
+        latest = max(outcome.operation for outcome in failures)
+        self._notes["rivalled"] = max(self._notes.get("rivalled", 0), latest)
+        durations = (timer.detail[0] - timer.detail[1] for timer in _limiting(self._loop.operations.values()))
+        shortest = min((seconds for seconds in durations if seconds < _TIMEOUT_MAX), default=0)
+        self._notes["timeout_ms"] = math.ceil(1000 * shortest)
+
+    def _note_if_unhandled(self, outcome: OperationOutcome) -> None:
+        failed = self._loop.operations.get(outcome.operation)
+        if failed is None:
+            return
+        failure = json.loads(outcome.value.json_obj)
+        if is_rescuable(failure) and not any(map(_may_handle, self._own_frames(failed))):
+            self._unhandled[failed.number] = failure.get("classes"), self._catchers(failed)
 
     def _has_rivals(self) -> bool:
         """Returns whether the workflow function may continue without one of its branches, as in a race (03/E-1574)."""
-        ways = (_ways_up(it) for it in self._loop.operations.values() if it.kind not in (DEADLINE, HANDLE))
-        return any(all(future is not self._loop.main for future, _, _ in way) for way in ways)
+        for operation in self._loop.operations.values():
+            if operation.kind in (DEADLINE, HANDLE):
+                continue
+            if all(future is not self._loop.main for future, _, _ in _ways_up(operation)):
+                return True
+        return False
 
     def _catchers(self, operation: Operation) -> set[Future]:
         """Returns the futures above an operation whose error may be caught, or may never be raised."""
         found = set[Future]()
         for future, raising, _ in _ways_up(operation):
             frames = frames_of(future) if isinstance(future, Task) else []
-            has_try = any(it.blocks and self._program.site(it).get("place") is not None for it in frames)
+            has_try = any(frame.blocks and self._program.is_in_own_code(frame) for frame in frames)
             if has_try or not (raising or future is self._loop.main):
                 found.add(future)
         return found
 
     def _further(self, causes: Sequence[int]) -> list[int]:
         """Returns the failed operations that would end the run too, as far as that is certain (03/E-1150)."""
-        passed = [self._unhandled[it] for it in causes if it in self._unhandled]
+        passed = [self._unhandled[number] for number in causes if number in self._unhandled]
         return [
             number
             for number, (classes, catchers) in self._unhandled.items()
@@ -179,7 +230,7 @@ class Repairs:
         return frames_of(task) if task else []
 
     def _own_frames(self, operation: Operation) -> list[Frame]:
-        return [frame for frame in self._frames(operation) if self._program.site(frame).get("place") is not None]
+        return [frame for frame in self._frames(operation) if self._program.is_in_own_code(frame)]
 
     def postpones(self, operation: Operation) -> bool:
         """Returns whether the workflow gets a failure only later, because other calls of its `each` have not ended.
@@ -187,28 +238,32 @@ class Repairs:
         These may start further operations, which a rescue could not undo (03/E-1151). Later failures wait for the
         first one, because `each` raises the one that it gets first (03/E-1910). A held failure waits for a rescue.
         """
-        frames, main = self._frames(operation), self._loop.main
+        main = self._loop.main
         if operation.is_stopping or main is None or main.done():
             return False
         if operation.number in self._held:
             return True
+        frames = self._frames(operation)
         cell = frames[0].cells().get("_pool_") if frames else None
         if cell is None:
             return False
         busy, failed = touch(cell.cell_contents)
         stopped = {*self._unhandled, *self._postponed}
-        still_failed = (it for it in failed if it.error is not None or (it.number in stopped and not it.done()))
+        still_failed = (
+            other for other in failed if other.error is not None or (other.number in stopped and not other.done())
+        )
         first = next(still_failed, operation)  # a repair has retried or skipped the others
         is_behind = first is not operation and not first.done()
         if operation.number not in stopped and (not is_behind or any(map(_may_handle, self._own_frames(operation)))):
             return False
         if operation not in failed:
             failed.append(operation)
-        self._postponed += [operation.number] * (operation.number not in self._postponed)
+        if operation.number not in self._postponed:
+            self._postponed.append(operation.number)
         waiters = [task.waiter for task in busy if task.waiter is not operation]
         if any(frame.blocks for frame in self._own_frames(operation)):  # anything but a task may wait for its lock
-            waiters = [it for it in waiters if isinstance(it, Operation) and it.kind == TASK]
-        is_early = any(getattr(it, "number", None) not in stopped for it in waiters)
+            waiters = [waiter for waiter in waiters if isinstance(waiter, Operation) and waiter.kind == TASK]
+        is_early = any(getattr(waiter, "number", None) not in stopped for waiter in waiters)
         return is_early or (is_behind and not self.postpones(first))
 
     def on_expired(self, timer: Operation) -> None:
@@ -219,12 +274,10 @@ class Repairs:
 
     def redirect(self, operation: Operation, outcome: OperationOutcome) -> None:
         """Continues after the statement of a skipped operation, or starts an outdated one again."""
-        frames, is_skipped = self._own_frames(operation), outcome.kind == outcome.SKIPPED
-        pc = self._program.site(frames[-1])["after" if is_skipped else "again"] if frames else None
-        inner = self._frames(operation)
-        if frames and any(frame.blocks for frame in inner[inner.index(frames[-1]) + 1 :]):
-            pc = None  # `wait_for` must end its timeout
-        is_corrected = any(each.is_corrected for each in self._request.variables)
+        frames = self._own_frames(operation)
+        is_skipped = outcome.kind == outcome.SKIPPED
+        pc = self._block_to_continue(operation, frames[-1], is_skipped) if frames else None
+        is_corrected = any(variable.is_corrected for variable in self._request.variables)
         if operation.kind == DEADLINE or (operation.kind == SLEEP and (pc is None or not is_corrected)):
             _renew(operation)
             _request(operation)
@@ -235,7 +288,8 @@ class Repairs:
         if pc is not None:
             if is_skipped:
                 self._unbind_targets(frames[-1])
-            touch(frames[-1]).pc, frames[-1].inner = pc, None
+            touch(frames[-1]).pc = pc
+            frames[-1].inner = None
         elif not is_skipped:
             raise Fault("The correction cannot reach the arguments of the step: start a rerun from an earlier one")
         elif frames and getattr(operation.target, "result", None) not in (None, NoneType):
@@ -247,16 +301,32 @@ class Repairs:
             )
         operation.set_result(None)
 
+    def _block_to_continue(self, operation: Operation, frame: Frame, is_skipped: bool) -> int | None:
+        """Returns the block after the statement at which a frame waits, or the one that evaluates it again, if any."""
+        frames = self._frames(operation)
+        if any(inner.blocks for inner in frames[frames.index(frame) + 1 :]):
+            return None  # `wait_for` must end its timeout
+        site = self._site(frame)
+        return site["after"] if is_skipped else site["again"]
+
+    def _site(self, frame: Frame) -> StoredSite:
+        site = self._program.site(frame)
+        assert site is not None, "the frame waits in the user's code"
+        return site
+
     def _unbind_targets(self, frame: Frame) -> None:
         """Keeps later steps from taking an earlier result for that of a skipped step. A correction stays."""
-        cells, names = frame.cells(), self._program.facts["variables"]
-        corrected = {names.get(it.name) for it in self._request.variables if it.is_corrected}
-        for name in (cells.keys() & self._program.site(frame)["replaced"]) - corrected:
+        cells = frame.cells()
+        names = self._program.facts["variables"]
+        corrected = {names.get(variable.name) for variable in self._request.variables if variable.is_corrected}
+        for name in (cells.keys() & self._site(frame)["replaced"]) - corrected:
             del mark_changed(cells[name]).cell_contents
 
     def restart_timeouts(self) -> None:
         """Starts expired timers again that limit the work of a rescue, or race with it (03/E-1150, E-1417)."""
-        for timer in _limiting(self._loop.operations.values()) if self._request.is_rescued else ():
+        if not self._request.is_rescued:
+            return
+        for timer in _limiting(self._loop.operations.values()):
             if timer.detail[0] <= scope.now:
                 _renew(timer, self._request.waited_ms / 1000)
                 if timer.kind == SLEEP:
@@ -294,7 +364,7 @@ class Repairs:
         for task in self._loop.tasks.values():
             for frame in frames_of(task):
                 code = frame.step.__code__
-                if self._program.site(frame).get("place") is not None and _has_cleanup(frame):
+                if self._program.is_in_own_code(frame) and _has_cleanup(frame):
                     line = self._program.line(code, frame.pc or 0)
                     places[f"{code.co_name} ({PurePath(code.co_filename).name}:{line})"] = None
         return list(places)
@@ -304,6 +374,8 @@ class Repairs:
         if not self._postponed:
             return []
         operations = filter(None, map(self._loop.operations.get, list(self._postponed)))
-        numbers = [each.number for each in operations if self.postpones(each)]
-        self._notes |= {"postponed": numbers, "postponed_in": self._request.run_id} if numbers else {}
+        numbers = [operation.number for operation in operations if self.postpones(operation)]
+        if numbers:
+            self._notes["postponed"] = numbers
+            self._notes["postponed_in"] = self._request.run_id
         return numbers

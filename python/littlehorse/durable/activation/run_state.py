@@ -13,11 +13,13 @@ import threading
 import zlib
 from collections.abc import Sequence
 from types import CellType
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationResult, StateChange
 from littlehorse.durable.activation.plan import VariablePlan
 from littlehorse.durable.activation.program import Program
+from littlehorse.durable.format.notes import Notes
+from littlehorse.durable.format.rows import Header
 from littlehorse.durable.machine.loop import Loop
 from littlehorse.durable.machine.scope import Fault
 from littlehorse.durable.machine.tracking import reads
@@ -69,7 +71,7 @@ class _DecodedChange(NamedTuple):
     id: bytes
     row_count: int
     """The highest row number so far."""
-    notes: dict[str, Any]
+    notes: Notes
     rows: Rows
     size: int
 
@@ -88,6 +90,7 @@ def _decoded(change: StateChange) -> _DecodedChange:
         text = stored[1:]
         if stored[:1] == _COMPRESSED:
             text = zlib.decompressobj().decompress(text, STATE_BYTES_MAX)
+        header: Header
         header, rows = json.loads(text)
         if header["machine"] > STATE_VERSION:
             raise CannotExecute("A worker with a newer release of littlehorse has stored this run: upgrade this one")
@@ -107,7 +110,7 @@ class RunState:
         self.heap = new_heap(program)
         self.loop = Loop()
         self.id = b""
-        self.notes: dict[str, Any] = {}
+        self.notes: Notes = {}
         self.whole_bytes = 0
         """Size of the latest whole state."""
         self.chain_bytes = 0

@@ -39,7 +39,7 @@ from littlehorse.durable.activation.new_members import leave_to_newer_worker
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.steps import MAIN_BRANCH
 from littlehorse.durable.activation.variables import Variables
-from littlehorse.durable.format.shortcuts import StoredPoint
+from littlehorse.durable.format.shortcuts import StoredLoop, StoredPoint
 from littlehorse.durable.machine.cursors import Cursor, iterate
 from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.futures import Task
@@ -145,8 +145,11 @@ class Shortcuts:
 
         Raises Fault if the state would stay behind the run, since the new version would then repeat steps.
         """
-        request, shortcut = self._request, self._request.migration.shortcut
-        has_hidden = any(it.name.startswith(HIDDEN) and not it.is_corrected for it in request.variables)
+        request = self._request
+        shortcut = request.migration.shortcut
+        has_hidden = any(
+            variable.name.startswith(HIDDEN) and not variable.is_corrected for variable in request.variables
+        )
         has_moved = request.migration.HasField("shortcut") or has_hidden or "hidden" in self._notes
         if shortcut.follows_shortcuts and (point := self._facts.get("points", {}).get(shortcut.node_name)):
             if point.get("is_timed"):
@@ -154,8 +157,9 @@ class Shortcuts:
             self.outcomes([*request.outcomes, shortcut], start)
         elif has_moved and (self._loop.main is None or self._notes.get("is_behind")):
             raise Fault("Its worker cannot tell which step it has reached: migrate it again at a later step")
-        for name in ("is_behind", "digests", "pause"):
-            self._notes.pop(name, None)
+        self._notes.pop("is_behind", None)
+        self._notes.pop("digests", None)
+        self._notes.pop("pause", None)
 
     def _begin(self, start: Callable[[], None]) -> None:
         start()
@@ -177,36 +181,42 @@ class Shortcuts:
         if isinstance(main.waiter, Operation):
             del mark_changed(loop.operations)[main.waiter.number]
         call, frame.inner = self._call(outcome, point)
-        main.waiter = call.operation = operation = Operation(call, MAIN_BRANCH, (outcome.node_name, b""))
+        operation = Operation(call, MAIN_BRANCH, (outcome.node_name, b""))
+        call.operation = operation
         loop.operations[outcome.operation] = loop.operations.pop(operation.number)
-        operation.number, main.node = outcome.operation, outcome.node_name
+        operation.number = outcome.operation
         operation.add_done_callback(main)
-        handlers = enumerate(point["handlers"])
-        frame.blocks = tuple(
-            self._interrupted(frame, at, hidden) if it[1] is None else tuple(it) for at, it in handlers
-        )
-        if CANCELLING in hidden and (count := hidden[CANCELLING].value.int):
-            main.cancels, main.deferral = 1, count
-        for each in (it for name, it in hidden.items() if name.startswith(ERROR_VARIABLE) and it.value.json_obj):
-            self._bind(each.name.removeprefix(ERROR_VARIABLE), self._exception(each))
-        frame.pc, frame.is_awaiting = point["pc"], True
+        main.waiter = operation
+        main.node = outcome.node_name
+        blocks = []
+        for depth, (kind, block) in enumerate(point["handlers"]):
+            blocks.append(self._interrupted(frame, depth, hidden) if block is None else (kind, block))
+        frame.blocks = tuple(blocks)
+        if CANCELLING in hidden and hidden[CANCELLING].value.int:
+            main.cancels = 1
+            main.deferral = hidden[CANCELLING].value.int
+        for name, variable in hidden.items():
+            if name.startswith(ERROR_VARIABLE) and variable.value.json_obj:
+                self._bind(name.removeprefix(ERROR_VARIABLE), self._exception(variable))
+        frame.pc = point["pc"]
+        frame.is_awaiting = True
         for name, source in point["kept"].items():
             if source in hidden:
                 self._bind(name, self._read(hidden[source]))
-        for name in sorted(point["loops"], key=lambda it: int(it.strip("_t"))):  # outer loops first
-            self._advance(name, hidden, *point["loops"][name])
+        for name in sorted(point["loops"], key=lambda cursor: int(cursor.strip("_t"))):  # outer loops first
+            self._advance(name, hidden, point["loops"][name])
         for name, source in point["copies"].items():
             self._bind(name, self._value(source))
 
-    def _interrupted(self, frame: Frame, at: int, hidden: dict[str, ActivationVariable]) -> tuple[str, Any]:
+    def _interrupted(self, frame: Frame, depth: int, hidden: dict[str, ActivationVariable]) -> tuple[str, object]:
         """Returns the entry of `Frame.blocks` for a running handler. The frame has one that a worker has entered."""
-        if (shape := hidden.get(f"{ACTION_VARIABLE}{at}")) is None:
-            return frame.blocks[at]
+        if (shape := hidden.get(f"{ACTION_VARIABLE}{depth}")) is None:
+            return frame.blocks[depth]
         action = json.loads(shape.value.str)
         if action[0] == "raise":
-            action.append(self._exception(hidden[f"{OPERAND_VARIABLE}{at}"]))
+            action.append(self._exception(hidden[f"{OPERAND_VARIABLE}{depth}"]))
         elif action[0] == "return":
-            action.append(self._read(hidden[f"{OPERAND_VARIABLE}{at}"], self._program.signature.result))
+            action.append(self._read(hidden[f"{OPERAND_VARIABLE}{depth}"], self._program.signature.result))
         return "interrupted", tuple(action)
 
     def _exception(self, variable: ActivationVariable) -> BaseException:
@@ -217,23 +227,27 @@ class Shortcuts:
                 self._masks.on_variable(variable.name, variable.value)
         return self._exceptions[text]
 
-    def _call(self, outcome: OperationOutcome, point: StoredPoint) -> tuple[Call, Any]:
+    def _call(self, outcome: OperationOutcome, point: StoredPoint) -> tuple[Call, Call | Converted]:
         """Returns the call that a node has executed, and what the frame waits for."""
-        node = self._program.facts["nodes"].get(outcome.node_name, {})
         annotation = self._program.types.get(f"_@output{point['pc']}")
-        if point.get("entry"):
-            definition = self._program.entry(point["entry"])
-            return (call := Call(definition.kind, definition, ())), call
-        if node.get("kind") == RECEIVE:
-            return (call := Call(RECEIVE, node["target"], (outcome.key or None,))), Converted(call, annotation)
-        if node.get("kind") == ASK:
-            return (call := Call(ASK, annotation, ())), Converted(call, annotation)
-        if node.get("kind") == EMIT:
-            return (call := Call(EMIT, node["target"], ())), call
-        if annotation is not None:
+        if entry := point.get("entry"):
+            definition = self._program.entry(entry)
+            call = Call(definition.kind, definition, ())
+            return call, call
+        node = self._program.facts["nodes"].get(outcome.node_name)
+        if node is not None and node["kind"] == EMIT:
+            call = Call(EMIT, node["target"], ())
+            return call, call
+        if node is not None and node["kind"] == RECEIVE:
+            call = Call(RECEIVE, node["target"], (outcome.key or None,))
+        elif node is not None and node["kind"] == ASK:
+            call = Call(ASK, annotation, ())
+        elif annotation is not None:  # the server has executed a whole fan-out
             call = Call(TASK, Definition(TASK, ("gather", "gather"), ((), annotation), True), ())
-            return call, Converted(call, annotation)
-        return (call := Call(SLEEP, None, (0,))), call
+        else:
+            call = Call(SLEEP, None, (0,))
+            return call, call
+        return call, Converted(call, annotation)
 
     def _read(self, variable: ActivationVariable, default: Any = Any) -> Any:
         annotation = self._program.types.get(variable.name, default)
@@ -250,17 +264,16 @@ class Shortcuts:
         """Returns a variable of the function; `_Inexact` itself if it has no value."""
         return next(iter(gc.get_referents(self._cells[name])), _Inexact)
 
-    def _bind(self, name: str, value: Any) -> None:
+    def _bind(self, name: str, value: object) -> None:
         mark_changed(self._cells[name]).cell_contents = value
 
-    def _advance(
-        self, name: str, hidden: dict[str, Any], stored: str, step: int, origin: list[str], target: str
-    ) -> None:
+    def _advance(self, name: str, hidden: dict[str, ActivationVariable], stored_loop: StoredLoop) -> None:
         """Rebuilds the cursor of a loop. Its list and its item are the objects that the variables have."""
+        stored, step, origin, target = stored_loop
         if stored not in hidden:
             return
         names = self._program.facts["variables"]
-        corrected = {names.get(each.name) for each in self._request.variables if each.is_corrected}
+        corrected = {names.get(variable.name) for variable in self._request.variables if variable.is_corrected}
         if f"{stored}-end" not in hidden:
             end = self._value(name).items.stop if step else self._value(name).items
         else:
@@ -363,7 +376,7 @@ class Shortcuts:
             operands.append(operand)
         return operands
 
-    def _written(self, stored: str, value: Any) -> bytes:
+    def _written(self, stored: str, value: object) -> bytes:
         """Returns an operand as a serialized VariableValue."""
         if not stored.startswith(HIDDEN):
             return self._variables.serialized(self._program.plan.variables[stored], value)
@@ -372,7 +385,7 @@ class Shortcuts:
         return json_value(value).SerializeToString()
 
 
-def _position(cursor: Any, step: int | None) -> tuple[int, Any]:
+def _position(cursor: object, step: int | None) -> tuple[int, object]:
     """Returns the next number and the stop of a range, or the next index and the items."""
     if type(cursor) is not Cursor or type(items := cursor.items) not in ((range,) if step else (list, tuple)):
         raise _Inexact

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import Any, NamedTuple
 
 from littlehorse.durable.activation.live import MissingVariable
@@ -67,8 +67,10 @@ def _readable_parts(state: RunState, value: Any, holder: _Holder) -> list[tuple[
         return [(part, holder) for part in stored]
     site = state.program.site(value)
     cells = value.cells()
-    is_shown = site.get("place") is not None
-    live = () if value.pc is None else site.get("live", cells)
+    is_shown = state.program.is_in_own_code(value)
+    live: Collection[str] = ()
+    if value.pc is not None:
+        live = cells if site is None else site["live"]
     parts = [(part, _Holder(value if is_shown else holder.frame)) for part in (value.inner, value.blocks)]
     return parts + [(cells[name], _Holder(value, name) if is_shown else holder) for name in cells if name in live]
 
