@@ -62,6 +62,14 @@ def _json(value: object) -> str | None:
         return None
 
 
+def _shown_text(shown: bytes) -> str | None:
+    """Returns a JSON text that contains all texts of a serialized VariableValue."""
+    value = VariableValue.FromString(shown)
+    if value.WhichOneof("value") in ("bytes", "array", "map", "struct"):
+        return _json(shown.decode(errors="replace"))  # protobuf writes texts as they are
+    return _json(value)
+
+
 def _fingerprint(text: str) -> Fingerprint:
     return [text[0], text[-1], len(text), zlib.crc32(text.encode(errors="replace"))]
 
@@ -173,7 +181,7 @@ class Masks:
             return False
         text = _json(value)
         if text is None and shown is not None:
-            text = _json(VariableValue.FromString(shown))
+            text = _shown_text(shown)
         return text is None or any(_occurs(fingerprint, text) for fingerprint in fingerprints)
 
     def hides_argument(self, node: str, name: str | int, value: object) -> bool:
