@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import math
 import shutil
 import sys
 import tempfile
@@ -18,12 +19,13 @@ def main() -> int:
     parser.add_argument("--faults", type=int, default=200)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--kills-workers", action="store_true", help="also kill workers, and give the tasks retries")
+    parser.add_argument("--minutes", type=float, default=math.inf, help="begin no further fault after this time")
     plan = Plan(**vars(parser.parse_args()))
     began = time.monotonic()
     folder = Path(tempfile.mkdtemp(prefix="lh-ledger-"))
     print(f"the ledger and the logs are in {folder}, which stays if the soak fails", flush=True)
     outcome = run_soak(plan, folder)
-    print(f"faults: {dict(outcome.faults)}")
+    print(f"{outcome.faults.total()} faults: {dict(outcome.faults)}")
     print(f"{outcome.orders} orders with {outcome.effects} effects, and {outcome.repeated} calls with a repeated key")
     print("\n".join(outcome.violations) or f"no violation in {time.monotonic() - began:.0f} s")
     if outcome.violations:

@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+import math
 import os
 import random
 import signal
 import subprocess
 import threading
+import time
 from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -49,6 +51,8 @@ class Plan:
     seed: int
     faults: int
     kills_workers: bool = False
+    minutes: float = math.inf
+    """Time after which no further fault begins."""
 
 
 @dataclass
@@ -86,6 +90,7 @@ class _Soak:
         self._links = links
         self._relays = relays
         self._rng = random.Random(plan.seed)
+        self._end = time.monotonic() + 60 * plan.minutes
         self._outcome = Outcome()
         self._workers: list[subprocess.Popen[bytes]] = []
         self._stopped_workers: list[subprocess.Popen[bytes]] = []
@@ -121,7 +126,7 @@ class _Soak:
         for number in range(1, self._plan.faults + 1):
             names = names or self._rng.sample(list(self._faults), len(self._faults))  # each once in a round
             self._let_work(self._rng.randint(3, 12))
-            if self._outcome.violations:
+            if self._outcome.violations or time.monotonic() >= self._end:
                 break
             name = names.pop()
             with (self._folder / "faults.log").open("a") as log:
