@@ -10,6 +10,7 @@ import pytest
 
 from littlehorse.client import AsyncRun
 from littlehorse.web.dashboard import ServerTarget
+from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.dashboard.views import overview
 from littlehorse.web.dashboard.writes import write
@@ -64,7 +65,8 @@ def rescue_in_dashboard(workflow: str) -> None:
     """Does what the button "Retry with the latest version" does."""
     client = ServerClient(ServerTarget(f"{os.environ['LHC_API_HOST']}:{os.environ['LHC_API_PORT']}"))
     try:
-        [entry] = [entry for entry in overview.view(client, {})["handlers"] if entry["workflow"] == workflow]
+        entries = overview.view(client, Query({}))["handlers"]
+        [entry] = [entry for entry in entries if entry["workflow"] == workflow]
         assert entry["isOutdated"]
         request = {"wfRunId": {"id": entry["runs"][0]}, "threadRunNumber": 0, "migrate": True}
         write(client, "RescueThreadRun", json.dumps(request).encode(), "operator")
