@@ -1,6 +1,7 @@
 """A run that has reacted to an outage can be rescued after a confirmation, and nothing is charged twice."""
 
 import asyncio
+from decimal import Decimal
 
 import pytest
 
@@ -116,6 +117,37 @@ async def test_a_forced_rescue_can_fail_again_and_take_the_latest_version(compan
         await run.rescue(force=True, migrate=True)
         assert await result_of(run) == 200
     assert len(WORLD.keys["bank"]) == 1
+
+
+RECEIPT = {
+    "class PaymentFailed": "from typing import Any\n\nclass PaymentFailed",
+    "CONTEXT) -> int:": "CONTEXT) -> dict[str, Any]:",
+    "    return cents\n": '    return {"paid": cents}\n',
+    "        return await charge_N(cents)\n": '        return (await charge_N(cents))["paid"].as_tuple().digits[0]\n',
+}
+
+
+@pytest.mark.parametrize(
+    ("edits", "migrate"),
+    [({}, False), (MASKED | WRAPPED, True), (IN_CHILD, True), (IN_CHILD | WRAPPED, False), (IN_CHILD | WRAPPED, True)],
+    ids=["alert", "masked and moved", "child and moved", "wrapped in child", "wrapped in child and moved"],
+)
+async def test_a_forced_rescue_supplies_the_result(company: Company, edits: Edits, migrate: bool) -> None:
+    """03/E-2230, E-2402, E-2411: the bank is not called again, and the `Decimal` arrives as one."""
+    edits = {**edits, **RECEIPT}
+    doubled = edits | {"    return paid\n": "    return paid * 2\n"}
+    run = await failed_payment(company, edits)
+    calls = WORLD.subjects("bank")
+    receipt = {"paid": Decimal(7)}
+    with pytest.raises(Conflict):
+        await run.rescue(result=receipt)
+    await company.deploy(doubled)
+    async with company.workers(doubled if migrate else edits):
+        await run.rescue(result=receipt, force=True, migrate=migrate)
+        assert await run.wait(DEADLINE_SECONDS) == "COMPLETED", await run.explain()
+    assert (WORLD.subjects("bank"), WORLD.subjects("post"), len(WORLD.subjects("pager"))) == (calls, [7], 1)
+    if "@workflow\nasync def main_N" not in edits:
+        assert await result_of(run) == (14 if migrate else 7)
 
 
 async def test_a_business_exception_without_an_outage_stays(company: Company) -> None:

@@ -48,7 +48,8 @@ impl CommandBehavior for pb::RescueThreadRunRequest {
         }
         let is_forced = self.is_forced && MachineVersion::from_stamp(stamp).has_repair_choices();
         let forced_run = self.wf_run_id.as_ref().filter(|_| is_forced);
-        let reopened = forced_run.map(|id| forced::reopen_tree(state, tenant, id)).transpose()?;
+        let has_result = self.skip_current_node && !self.supplied_result.is_empty();
+        let reopened = forced_run.map(|id| forced::reopen_tree(state, tenant, id, has_result)).transpose()?;
         let reply = rescue_all(self, state, stamp, tenant, effects);
         forced::close_unrescued(state, reopened.unwrap_or_default());
         reply

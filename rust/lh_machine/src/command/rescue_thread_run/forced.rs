@@ -8,12 +8,20 @@ use crate::{
 };
 
 /// Replaces a run, and the failed ones below it that its rescue continues, by their reopened forms. Returns the runs as
-/// they were.
+/// they were. A supplied result is addressed to the run of its task, so it also reopens those above that run.
 ///
 /// # Errors
 /// A worker still has a task that has begun since the failure. Nothing has changed then.
-pub(super) fn reopen_tree(state: &mut State, tenant: &str, id: &pb::WfRunId) -> Result<Vec<Run>, Rejection> {
-    let mut reopened_runs = Vec::new();
+pub(super) fn reopen_tree(
+    state: &mut State,
+    tenant: &str,
+    id: &pb::WfRunId,
+    has_result: bool,
+) -> Result<Vec<Run>, Rejection> {
+    let mut reopened_runs = if has_result { reopened_ancestors(state, tenant, id) } else { Vec::new() };
+    if let Some(refusal) = reopened_runs.iter().find_map(forced::refusal) {
+        return Err(failed_precondition(refusal));
+    }
     let mut pending = vec![id.clone()];
     while let Some(id) = pending.pop() {
         let Some(run) = state.run(&key::run(tenant, &id)).filter(|run| !run.is_being_deleted()) else { continue };
@@ -30,6 +38,23 @@ pub(super) fn reopen_tree(state: &mut State, tenant: &str, id: &pb::WfRunId) -> 
         state.return_run(Box::new(reopened));
     }
     Ok(originals)
+}
+
+/// Returns the reopened forms of the ancestors that have failed because of a run, as far as they need one.
+fn reopened_ancestors(state: &State, tenant: &str, id: &pb::WfRunId) -> Vec<Run> {
+    let mut reopened_runs = Vec::new();
+    let mut below = id;
+    while let Some(above) = below.parent_wf_run_id.as_deref()
+        && let Some(run) = state.run(&key::run(tenant, above)).filter(|run| !run.is_being_deleted())
+    {
+        let reopened = forced::reopen(run);
+        if !targets::failed_children(reopened.as_ref().unwrap_or(run)).contains(below) {
+            break;
+        }
+        reopened_runs.extend(reopened);
+        below = above;
+    }
+    reopened_runs
 }
 
 /// Undoes [`reopen_tree`] for the runs whose rescue was refused.
