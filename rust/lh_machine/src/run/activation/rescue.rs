@@ -296,12 +296,8 @@ pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
     }
     let is_complete = !skips && context.machine_version.retries_earlier_failures();
     // Without a correction or another version, only an error that the code has caught can turn out differently.
-    let retries_caught = is_complete
-        && is_from_worker
-        && !was_cancelled
-        && failure.operations.is_empty()
-        && whole::pending(run).is_none()
-        && !activations_mut(run).written.values().any(|is_corrected| *is_corrected);
+    let retries_caught =
+        is_complete && is_from_worker && !was_cancelled && failure.operations.is_empty() && is_unchanged(run);
     let mut undone = savepoint.map(|savepoint| return_to(run, savepoint, &skipped, context)).unwrap_or_default();
     let activations = activations_mut(run);
     undone.append(&mut activations.inbox);
@@ -344,6 +340,11 @@ pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
     prepare_next_activation(run, was_cancelled, is_complete);
     activations_mut(run).passed_savepoints = passed;
     rerun::record_retries(run, main, arrivals);
+}
+
+/// Returns whether a run continues on its version, and without a corrected variable.
+fn is_unchanged(run: &mut Run) -> bool {
+    whole::pending(run).is_none() && !activations_mut(run).written.values().any(|is_corrected| *is_corrected)
 }
 
 /// Ends a rescue. One that `is_complete` also retries the earlier failures that would end the run again.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     arrival, child_result,
-    open_nodes::{reopen, restart, with_handler, with_waited_threads, without_open_tasks},
+    open_nodes::{handles_failed_parent, reopen, restart, with_handler, with_waited_threads, without_open_tasks},
 };
 use crate::{
     admin, extensions,
@@ -593,9 +593,4 @@ impl<'a> Builder<'a> {
         let is_thrown = |event: &&pb::WorkflowEvent| event.id.as_ref().is_some_and(|id| thrown.contains(&id));
         self.run.events.workflow_events().filter(is_thrown).cloned().collect()
     }
-}
-
-/// Returns whether a node that waits for threads has started this handler, below the thread that has failed (03/E-452).
-fn handles_failed_parent(thread: &pb::ThreadRun) -> bool {
-    thread.r#type() == ThreadType::FailureHandler && thread.failure_being_handled.is_none()
 }

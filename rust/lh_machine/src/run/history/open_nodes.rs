@@ -3,7 +3,7 @@
 use crate::{
     internal::{NodeRecord, OperationRecord},
     pb::{
-        self, LhStatus,
+        self, LhStatus, ThreadType,
         node_run::NodeType,
         wait_for_threads_run::{WaitForThread, WaitingThreadStatus},
     },
@@ -114,4 +114,9 @@ pub(super) fn with_waited_threads(record: &NodeRecord, had_begun: impl Fn(i32) -
     let mut record = restart(record);
     record.node_run.as_mut()?.node_type = Some(NodeType::WaitForThreads(wait));
     Some(record)
+}
+
+/// Returns whether a node that waits for threads has started this handler, below the thread that has failed (03/E-452).
+pub(super) fn handles_failed_parent(thread: &pb::ThreadRun) -> bool {
+    thread.r#type() == ThreadType::FailureHandler && thread.failure_being_handled.is_none()
 }
