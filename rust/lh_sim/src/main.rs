@@ -35,7 +35,7 @@ const VIOLATIONS_PRINTED_MAX: usize = 5;
 const SEEDS_FOR_FULL_COVERAGE: u64 = 200;
 
 /// Rules which ensure that acknowledged work exists and was done once.
-const SAFETY_RULES: [&str; 11] = ["I1", "I2", "I3", "I4", "I7", "I8", "I10", "I12", "I15", "I17", "I26"];
+const SAFETY_RULES: [&str; 12] = ["I1", "I2", "I3", "I4", "I7", "I8", "I10", "I12", "I15", "I17", "I26", "I27"];
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();

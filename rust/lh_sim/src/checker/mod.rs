@@ -2,7 +2,7 @@
 //!
 //! `limits` I23 · `starts` I1-I3 · `searches` I18 · `deletions` I1, I10 · `tasks` I4, I7, I9, I26 · `states` with `edges` I13 and times ·
 //! `threads` handlers, children and stopped runs · `events` I15 · `user_tasks` user tasks · `timers` I10, I11 ·
-//! `heartbeats` I25 · `scripts` I26 · `liveness` whether everything finishes
+//! `heartbeats` I25 · `scripts` I27 · `liveness` whether everything finishes
 //!
 //! Calls about one run take effect in the order in which they were sent, or never.
 

@@ -1,5 +1,5 @@
 //! Checks the runs of scripted workflows: each request fits the state that the worker has stored, no task succeeds twice,
-//! and a completed workflow has got each result once (I26).
+//! and a completed workflow has got each result once (I27).
 
 use std::collections::BTreeSet;
 
@@ -65,5 +65,5 @@ pub(super) fn count_early(index: &HistoryIndex<'_>) -> usize {
 }
 
 fn report(violations: &mut Vec<Violation>, text: String) {
-    violations.push(Violation { rule: "I26", text });
+    violations.push(Violation { rule: "I27", text });
 }

@@ -242,11 +242,13 @@ impl Dispatcher {
                 streams.insert(reserved.poll.stream);
             }
         }
+        drop(state);
+        self.requeue(polls);
+        // Closing comes last, because it also withdraws the polls that have just returned.
+        let mut state = self.lock();
         for stream in streams {
             self.close_with_error(&mut state, stream, "A task may have been lost between two servers");
         }
-        drop(state);
-        self.requeue(polls);
     }
 
     /// Queues a poll of another server; returns whether no local worker has polled recently.

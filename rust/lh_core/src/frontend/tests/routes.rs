@@ -95,6 +95,7 @@ fn quotas_count_commands() {
         "RerunWfRun",
         "RunAndAwaitWf",
         "SetVariable",
+        "SettleClaims",
         "SignWfSpecCode",
         "StageRows",
         "StartWfRun",

@@ -167,9 +167,10 @@ mod tests {
 
     use super::*;
 
-    /// Fields whose values are not in records of runs, or do not become large.
-    const LEFT_OUT: [&str; 10] = [
+    /// Fields whose values are not in records of runs, do not become large, or stay only for a moment.
+    const LEFT_OUT: [&str; 12] = [
         "lhadmin.BranchStep.unread",
+        "lhinternal.Activations.supplied_result",
         "lhinternal.Decision.left",
         "lhinternal.QueuedThread.thread",
         "lhinternal.RerunStart.steps",
@@ -178,6 +179,7 @@ mod tests {
         "lhinternal.RunRecord.correlation",
         "lhinternal.RunRecord.schedule",
         "lhinternal.TaskState.return_type",
+        "lhinternal.ThreadState.limits",
         "littlehorse.WfRun.migration_variables",
     ];
 

@@ -175,13 +175,26 @@ impl Scenario<'_> {
         if self.model.runs[start.first].is_deleted || self.model.runs.iter().any(is_deleted) {
             return Ok(());
         }
+        let receiver = self.receiver_of_lost_event(&start);
         let (later, reply) = self.send_start("repeated start", &start.request);
         self.observe()?;
         require(self.client().wf_run(&later).is_none(), "a repeated start has no effect", || later.id.clone())?;
-        match reply {
-            Ok(Reply::Start(response)) => self.check_response(&start, &response, true),
-            other => require(false, "a repeated start has no effect", || format!("{other:?}")),
-        }
+        let Ok(Reply::Start(response)) = reply else {
+            return require(false, "a repeated start has no effect", || format!("{reply:?}"));
+        };
+        let Some(receiver) = receiver.filter(|_| !response.is_repeated) else {
+            return self.check_response(&start, &response, true);
+        };
+        self.keyed_starts[index] = KeyedStart { run: receiver, is_new: false, ..start };
+        self.check_response(&self.keyed_starts[index], &response, false)
+    }
+
+    /// Returns the open run that a repetition may reach, because a replaced run has not read its event (03/E-2324).
+    fn receiver_of_lost_event(&self, start: &KeyedStart) -> Option<usize> {
+        let earlier = &self.model.runs[start.run];
+        let event = self.client().external_event(&earlier.id, start.request.event.as_ref()?)?;
+        let is_lost = earlier.is_followed && !event.claimed;
+        self.holder(start.first).filter(|holder| is_lost && self.model.runs[*holder].is_open())
     }
 
     /// Repeats all requests after all runs have ended: each sender learns what has become of its event.
