@@ -1,12 +1,14 @@
-"""Serves the order of the benchmark, and counts its Python calls. Each input line prints and resets the count."""
+"""Serves the order of the benchmark, and counts its Python calls. Each input line prints and resets the counts."""
 
 import asyncio
+import json
 import logging
 import os
 import selectors
 import sys
 import threading
-from types import FrameType
+from collections import defaultdict
+from types import CodeType, FrameType
 
 from bench.peers.programs.own_workflows import checkout
 from littlehorse.worker import Workers
@@ -19,18 +21,18 @@ class CallCounter:
     """Counts each entry into a Python frame, which includes resuming a coroutine."""
 
     def __init__(self) -> None:
-        self.calls = 0
+        self.calls: defaultdict[CodeType, int] = defaultdict(int)
 
     def on_event(self, frame: FrameType, event: str, _: object) -> None:
         if event == "call" and not frame.f_code.co_filename.startswith(_EVENT_LOOP):
-            self.calls += 1
+            self.calls[frame.f_code] += 1
 
     def answer(self) -> None:
         """Returns at the end of the input."""
         sys.setprofile(None)
         for _ in sys.stdin:
-            calls, self.calls = self.calls, 0
-            print(calls, flush=True)
+            calls, self.calls = self.calls, defaultdict(int)
+            print(json.dumps({id(code): count for code, count in list(calls.items())}), flush=True)
 
 
 async def work() -> None:

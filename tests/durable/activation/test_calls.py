@@ -1,5 +1,6 @@
 """The usual path of a worker stays short (decision 062). Unlike a time, a count is stable on a busy machine."""
 
+import json
 import os
 import subprocess
 import sys
@@ -14,13 +15,13 @@ from littlehorse.durable.deploying.deployment import Deployment
 from tests.durable.activation.test_early import config_of
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess
 
-CALLS_PER_ORDER_MAX = 960
+CALLS_PER_ORDER_MAX = 940
 ORDERS = 30
 
 
 @pytest.mark.extension
 def test_an_order_takes_few_python_calls(tmp_path: Path, repository: Path) -> None:
-    """The cheaper orders count, because a slow machine adds timers, and activations that are not early."""
+    """Each function counts with its cheaper orders, because a slow machine adds timers and late activations."""
     server = ServerProcess(tmp_path / "data", "--shards", "1")
     server.start()
     try:
@@ -39,11 +40,14 @@ def test_an_order_takes_few_python_calls(tmp_path: Path, repository: Path) -> No
         ):
             assert worker.stdin is not None
             assert worker.stdout is not None
-            counts = []
+            orders: list[dict[str, int]] = []
             for number in range(ORDERS):
                 client.start(checkout, new_order(number)).result(timeout=DEADLINE_SECONDS)
                 print(file=worker.stdin, flush=True)
-                counts.append(int(worker.stdout.readline()))
+                orders.append(json.loads(worker.stdout.readline()))
     finally:
         server.kill()
-    assert CALLS_PER_ORDER_MAX / 2 < sorted(counts)[ORDERS // 10] <= CALLS_PER_ORDER_MAX, counts
+    functions = {function for order in orders for function in order}
+    counts = [sorted(order.get(function, 0) for order in orders) for function in functions]
+    calls = sum(of_function[ORDERS // 4] for of_function in counts)
+    assert CALLS_PER_ORDER_MAX / 2 < calls <= CALLS_PER_ORDER_MAX
