@@ -69,7 +69,7 @@ MOVED = {
     "durable.values.arguments": "values.passing.arguments",
     "durable.values.contents": "values.passing.contents",
     "durable.values.differences": "values.passing.differences",
-    "durable.values.direct_calls": "values.passing.direct_calls",
+    "durable.values.direct_calls": "values.compiled.direct_calls",
     "durable.values.losses": "values.passing.losses",
     "durable.values.passing": "values.passing.passage",
     "durable.values.types": "values.passing.types",
@@ -93,6 +93,7 @@ MOVED = {
     "story": "runs.story",
     "type_hints": "values.converter.type_hints",
     "typed_text": "text.typed_text",
+    "values.passing.direct_calls": "values.compiled.direct_calls",
     # `from littlehorse.dashboard import address` looks for the module under the present path of its package.
     "web.api.webhooks.definitions": "web_settings.webhooks",
     "web.api.webhooks.signatures": "web_settings.signatures",
