@@ -28,7 +28,7 @@ def passed(output: str) -> int:
 def test_the_cases_of_the_project(shop: Project) -> None:
     """The address in its settings is invalid, so no case can use it (09/E-2500)."""
     shop.environment["SHOP_LITTLEHORSE"] = json.dumps({"LHC_API_HOST": "not an address", "LHC_API_PROTOCOL": "TLS"})
-    assert passed(shop.manage("test", "--pattern=cases_*.py")) >= 12
+    assert passed(shop.manage("test", "--pattern=cases_*.py")) >= 16
 
 
 @pytest.mark.skipif(django.VERSION < (6, 0), reason="django.tasks needs Django 6")

@@ -135,6 +135,27 @@ def test_a_registered_type_is_passed_held_and_raised(tmp_path: Path) -> None:
     assert simulate(loaded(REGISTERED, body, tmp_path).main, mode=Mode.RELOADED) == "array('q', [1, 1, 2])"
 
 
+ONLY_PASSED = """
+import string
+from littlehorse.durable import register_type
+def as_text(template: string.Template) -> str: return template.template
+register_type(string.Template, as_text, None, name="tests.template")
+@task
+async def shout(text: str) -> str: return text.upper()
+"""
+
+
+@pytest.mark.parametrize("mode", list(Mode))
+def test_a_type_that_arrives_as_text_is_held_as_itself(mode: Mode, tmp_path: Path) -> None:
+    body = """
+    greeting = string.Template("hi $name")
+    await step()
+    await step()
+    return [await shout(greeting), greeting.substitute(name="Ada")]
+    """
+    assert simulate(loaded(ONLY_PASSED, body, tmp_path).main, mode=mode) == ["HI $NAME", "hi Ada"]
+
+
 def test_an_object_without_a_form_names_the_remedy(tmp_path: Path) -> None:
     module = loaded("import hashlib", "digest = hashlib.md5()\nawait step()\nreturn digest.hexdigest()", tmp_path)
     with pytest.raises(Failed, match="register_type"):

@@ -40,7 +40,11 @@ class Program(Entries):
 
     @functools.cached_property
     def uses_context(self) -> bool:
-        """Whether its code uses context variables, or a library that has registered some."""
+        """Whether its code uses context variables, or a library that has registered some. Django gets its own here."""
+        if "django" in self.packages:
+            from littlehorse.durable.activation.django_locale import keep_with_runs
+
+            keep_with_runs()
         return bool(self.facts["uses_context"]) or not context_packages().isdisjoint(self.packages)
 
     def own_name(self, value: object) -> str | None:

@@ -30,11 +30,10 @@ from littlehorse.durable.machine.copies import Copy
 from littlehorse.durable.machine.tracking import Tracked
 from littlehorse.durable.state import tracebacks
 from littlehorse.durable.state.shapes import BY_CLASS, BY_TAG, NotStorable, Shape, flat, pairs
-from littlehorse.durable.state.shapes.registered import REGISTERED
+from littlehorse.durable.state.shapes.registered import REGISTERED, held_form
 from littlehorse.text.class_names import cached_by_class
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.notes import records
-from littlehorse.values.registry import form_of
 
 LOCAL = "__lh_local__"
 """Attribute of a class that was loaded from a row."""
@@ -343,7 +342,7 @@ def shape_of_class(cls: type) -> Shape:
     """Returns the form of a class that `BY_CLASS` lacks. Raises NotStorable."""
     if is_pydantic_model(cls) and "_sa_class_manager" in vars(cls):
         return MAPPED_MODEL
-    form = None if issubclass(cls, (type, enum.Enum, BaseException)) else form_of(cls)
+    form = None if issubclass(cls, (type, enum.Enum, BaseException)) else held_form(cls)
     if form is None:
         return built_in_shape(cls)
     # Workers of earlier releases can load the built-in shapes of the classes of Python and Pydantic.

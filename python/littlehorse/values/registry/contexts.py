@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from littlehorse.values.registry.forms import load_library
 
-_BUILT_IN_PACKAGES = frozenset(("loguru", "opentelemetry", "structlog"))
+_BUILT_IN_PACKAGES = frozenset(("django", "loguru", "opentelemetry", "structlog"))
 """The packages whose modules in `libraries/` register context variables."""
 
 

@@ -15,6 +15,7 @@ T = TypeVar("T")
 
 LIBRARIES = {
     "dateutil": "dateutil",
+    "django": "django",
     "loguru": "loguru",
     "numpy": "numpy",
     "opentelemetry": "opentelemetry",
@@ -45,6 +46,8 @@ class TypeForm:
     """Whether clients must not see the details."""
     is_passed: bool = True
     """False if the form only serves the state of a run."""
+    held_as: TypeForm | None = None
+    """The form for the state of a run, if that keeps more than is passed."""
 
     def details(self, value: Any) -> Any:
         """Returns the details of a value, or None."""
@@ -88,7 +91,8 @@ def register_type(
             JSON. If the function is a class or has a return annotation, that is the type of the parameters and results
             with this class; otherwise they are objects `{"value": ...}`.
         from_data: Returns the instance for that value. It must treat the value as input from another program. With
-            None, the value arrives in place of the instance, as a lazy text should.
+            None, the value arrives in place of the instance, as a lazy text should, and a run holds the instance as if
+            its class were not registered.
         name: The name in stored data, by default that of the class with its module. Keep it if the class moves.
     """
     if not isinstance(cls, type) or cls.__module__ == "builtins":

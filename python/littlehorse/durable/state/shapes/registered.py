@@ -24,7 +24,7 @@ def _flattened(value: Any) -> Any:
         return "dict", *map(_flattened, flat(value))
     if cls in (list, tuple):
         return cls.__name__, *map(_flattened, value)
-    form = form_of(cls)
+    form = held_form(cls)
     is_standard = form is not None and form.cls is cls and "." not in form.name  # such as a datetime
     return ("form", *_parts(value)) if is_standard else value
 
@@ -41,9 +41,18 @@ def _restored(part: Any) -> Any:
     return dict(pairs(items)) if tag == "dict" else _CONTAINERS[tag](items)
 
 
+def held_form(cls: type) -> TypeForm | None:
+    """Returns the form in which a run holds the instances of a class. A form that cannot restore them is of no use."""
+    form = form_of(cls)
+    if form is not None and form.from_data is None:
+        return form.held_as
+    return form
+
+
 def _parts(value: Any) -> list[Any]:
-    form: TypeForm | None = form_of(type(value))
-    assert form is not None
+    form = held_form(type(value))
+    if form is None:
+        raise NotStorable(f"a {type(value).__qualname__} that was returned in place of a registered type")
     try:
         return [form.name, _flattened(form.to_data(value)), _flattened(form.details(value))]
     except Exception as error:  # the function of a registered type may raise anything

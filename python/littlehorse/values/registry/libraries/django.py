@@ -1,0 +1,66 @@
+"""Registers Django's lazy strings, and the variables in which a run has its active language and time zone.
+
+A lazy string is translated when it is passed, and arrives as text. A run that only holds it keeps it lazy.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextvars import ContextVar
+from datetime import tzinfo
+from typing import Any
+
+from django.urls import reverse
+from django.utils import functional, text, translation
+
+from littlehorse.values.registry.contexts import register_context_variable
+from littlehorse.values.registry.forms import TypeForm, add_form
+
+language: ContextVar[str | None] = ContextVar("language", default=None)
+time_zone: ContextVar[tzinfo | None] = ContextVar("time_zone", default=None)
+
+
+def _reverse(view: Any, urlconf: Any = None, *arguments: Any, **named: Any) -> Any:
+    """Stands for `reverse` in a loaded run. Stored data must not name a module to import."""
+    if urlconf is not None:
+        raise ValueError("a run cannot hold a lazy URL with its own urlconf: convert it with str() before the await")
+    return reverse(view, None, *arguments, **named)
+
+
+_REBUILDERS: dict[str, Callable[..., Any]] = {
+    "_lazy_proxy_unpickle": functional._lazy_proxy_unpickle,
+    "_lazy_number_unpickle": translation._lazy_number_unpickle,
+}
+_FUNCTIONS: dict[str, Callable[..., Any]] = {
+    "gettext": translation.gettext,
+    "ngettext": translation.ngettext,
+    "pgettext": translation.pgettext,
+    "npgettext": translation.npgettext,
+    "format": text._format_lazy,
+    "reverse": _reverse,
+}
+"""What Django's own lazy strings call. A run cannot hold the functions of a library themselves."""
+_FUNCTION_NAMES = {function: name for name, function in _FUNCTIONS.items()} | {reverse: "reverse"}
+
+
+def _plain_text(lazy: object) -> str:
+    return str.__str__(str(lazy))  # the first conversion may return a SafeString
+
+
+def _lazy_data(lazy: Any) -> list[Any]:
+    rebuild, (function, *arguments) = lazy.__reduce__()
+    return [rebuild.__name__, _FUNCTION_NAMES.get(function, function), arguments]
+
+
+def _lazy_string(data: list[Any]) -> Any:
+    rebuilder, function, arguments = data
+    if isinstance(function, str):
+        function = _FUNCTIONS[function]
+    return _REBUILDERS[rebuilder](function, *arguments)
+
+
+_HELD = TypeForm("django.lazy", functional.Promise, _lazy_data, _lazy_string, is_passed=False)
+add_form(_HELD)
+add_form(TypeForm("django.Promise", functional.Promise, _plain_text, None, str, held_as=_HELD))
+register_context_variable(language, "django.language")
+register_context_variable(time_zone, "django.time_zone")
