@@ -5,14 +5,15 @@ import json
 import socket
 from collections.abc import Iterator
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta
 from decimal import Decimal
 from pathlib import Path
 from typing import Any
+from zoneinfo import ZoneInfo
 
 import pytest
 import sqlalchemy as sa
-from pydantic import BaseModel
+from pydantic import BaseModel, SecretStr
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 
@@ -51,6 +52,31 @@ async def await_payment(reference: str) -> Decimal:
 def render(pages: list[int], dpi: int = 72, context: WorkerContext = CONTEXT) -> str:
     assert dpi > 0 or context.attempt_number == 1
     return f"{pages} at {dpi}"
+
+
+class Change(BaseModel):
+    note: str = ""
+    due: datetime | None = None
+    token: SecretStr | None = None
+    extras: dict[str, Any] = {}
+
+
+arrived_changes: list[str] = []
+
+
+def shown(changes: list[Change]) -> str:
+    tokens = [change.token and change.token.get_secret_value() for change in changes]
+    return repr([[change.model_dump(exclude_unset=True) for change in changes], tokens])
+
+
+@task
+def note_changes(first: Change, others: list[Change]) -> None:
+    arrived_changes.append(shown([first, *others]))
+
+
+@workflow
+async def change_all(first: Change, others: list[Change]) -> None:
+    await note_changes(first, [*others, await receive("changed", Change)])
 
 
 ORDER = Order(price=Decimal("9.90"))
@@ -174,6 +200,26 @@ def test_every_kind_has_one_effect_however_often_it_is_sent(
         results = [client.run(key).result(timeout=SECONDS) for key in (random_key, "replaced", "2026/1", "retried")]
     assert results == ["9.90", ["a", "a", "b"], "9.90", "[2] at 0"]
     assert [len(list(client.runs(name))) for name in ("onboard", "collect", "task-render")] == [1, 2, 2]
+
+
+@pytest.mark.parametrize("is_by_name", [False, True])
+def test_values_arrive_as_they_were_written(
+    database: Database, client: Client, lh_server: Server, is_by_name: bool
+) -> None:
+    """09/E-2520, 03/E-2200"""
+    arrived_changes.clear()
+    first = Change(due=datetime(2027, 7, 1, 9, tzinfo=ZoneInfo("Europe/Berlin")), token=SecretStr("open sesame"))
+    others = [Change(extras={"price": Decimal("1.10"), "size": (1, 2)}), Change(note="")]
+    with Session(database.engine) as session, session.begin():
+        outbox = database.without_server().of(session)
+        outbox.start("change-all" if is_by_name else change_all, first=first, others=others, key="run")  # type: ignore[arg-type]
+        outbox.run("run").send_event("changed", first)
+        outbox.run_task("note-changes" if is_by_name else note_changes, first=first, others=others, key="job")
+    with lh_server.workers(change_all, note_changes):
+        database.relay()
+        assert [row.error for row in database.rows()] == []
+        assert [client.run(key).wait(timeout=SECONDS) for key in ("run", "job")] == ["COMPLETED"] * 2
+    assert set(arrived_changes) == {shown([first, *others, first]), shown([first, *others])}
 
 
 def test_the_rows_of_a_key_keep_their_order_across_an_outage(

@@ -152,10 +152,11 @@ class JobCall:
     def _input(self, value: Any, parameter: Parameter | None, declared: VariableDef) -> VariableValue:
         """Converts an argument. Raises InvalidRequest."""
         annotation = Any if parameter is None else parameter.annotation
-        is_external = isinstance(self.task, TaskDefinition) and self.task.is_external
+        definition = self._definition()
+        is_external = definition is not None and definition.is_external
         if parameter is None or is_external or isinstance(value, VariableValue) or accepts_anything(annotation):
             return _to_value(value, annotation, declared)
-        if not isinstance(self.task, TaskDefinition):
+        if definition is None:
             if is_checked(annotation):
                 _require_no_notes(checked_input(_in_utc(value), annotation, parameter.name), parameter.name)
                 require_valid(_in_utc(value), parameter)
@@ -165,6 +166,11 @@ class JobCall:
         if has_type(written, declared.type_def):
             return written
         return with_notes(_to_value(value, annotation, declared), notes_of(written))  # the TaskDef is an earlier one
+
+    def _definition(self) -> TaskDefinition[..., Any] | None:
+        """Returns the decorated task, also if it is given by its name and this program executes it."""
+        found = getattr(self.function, "definition", None) if isinstance(self.task, str) else self.task
+        return found if isinstance(found, TaskDefinition) else None
 
     def _parameters(self) -> list[Parameter]:
         function = self.function

@@ -17,7 +17,7 @@ from littlehorse.utils import with_escaped_json
 from littlehorse.values.compiled import Reader, converter_for
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.converter.type_hints import to_typed_value
-from littlehorse.values.notes.format import notes_of
+from littlehorse.values.notes.format import notes_of, with_notes
 from littlehorse.values.passing.booleans import written_with_numbers
 from littlehorse.values.passing.sending import send_content
 from littlehorse.values.passing.unions import has_validators
@@ -25,6 +25,7 @@ from littlehorse.values.passing.unions import has_validators
 T = TypeVar("T")
 
 _ANY_TYPE = TypeDefinition()
+_NATIVE_CONTAINERS = ("inline_array_def", "inline_map_def")
 _ANNOTATIONS_MAX = 1024
 """Annotations that a cache holds. A program may create new ones for each call."""
 
@@ -47,6 +48,8 @@ def to_request_value(
     value: Any, name: str, definition: TypeDefinition = _ANY_TYPE, *, has_notes: bool = True
 ) -> VariableValue:
     """Converts a value for a request; raises InvalidRequest that contains `name`."""
+    if type(value) is VariableValue and definition.WhichOneof("defined_type") in _NATIVE_CONTAINERS:
+        return _as_native_container(value, name, definition)
     write = partial(send_content, declared=definition) if has_notes else partial(to_typed_value, definition=definition)
     try:
         written = written_with_numbers(write, value)
@@ -54,6 +57,15 @@ def to_request_value(
         raise InvalidRequest(f"{name} cannot be sent: {error}") from error
     require_valid_model(value, name)
     return written
+
+
+def _as_native_container(written: VariableValue, name: str, definition: TypeDefinition) -> VariableValue:
+    """Converts JSON that was written before its type was known. Its notes hold for each of its forms."""
+    if written.WhichOneof("value") not in ("json_arr", "json_obj"):
+        return written
+    converted = to_request_value(read(written), name, definition)
+    converted.DiscardUnknownFields()
+    return with_notes(converted, notes_of(written))
 
 
 @lru_cache(256)

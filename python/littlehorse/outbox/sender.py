@@ -21,7 +21,7 @@ from littlehorse.client.synchronous.bulk_start import CONCURRENCY_DEFAULT, BulkS
 from littlehorse.client.synchronous.prepared import JobStart, NamedStart, PreparedStart
 from littlehorse.client.synchronous.run_of_key import latest_of_key
 from littlehorse.client.synchronous.sending import follow_event, post_to_run, send_to_key, warn_if_lost
-from littlehorse.client.values import read, to_request_value
+from littlehorse.client.values import to_request_value
 from littlehorse.config import LHConfig
 from littlehorse.durable.deploying.job_workflow import Job
 from littlehorse.durable.options import Backoff
@@ -104,8 +104,7 @@ class Sender:
         if delay := _remaining_delay(message):
             options["delay"] = delay
         if message.is_untyped:
-            inputs = {name: _as_written(value) for name, value in message.values.items()}
-            return NamedStart(self.connection, message.key, message.name, inputs)._with(options)
+            return NamedStart(self.connection, message.key, message.name, message.values)._with(options)
         return _StoredStart(self.connection, message)._with(options)
 
     def _send_event(self, message: Message) -> None:
@@ -131,11 +130,6 @@ def _confirmed(start: PreparedStart[Any]) -> object:
 def _remaining_delay(message: Message) -> float:
     elapsed_seconds = max(now_ms() - message.created_ms, 0) / 1000
     return max(message.delay_seconds - elapsed_seconds, 0)
-
-
-def _as_written(value: VariableValue) -> Any:
-    """Returns a list or a dict again, which the receiver may have declared as a native array or map."""
-    return read(value) if value.WhichOneof("value") in ("json_arr", "json_obj") else value
 
 
 class _StoredStart(PreparedStart[Any]):
@@ -199,5 +193,5 @@ class _StoredJobCall(JobCall):
         new_names = dict(zip(unknown_names, free_names, strict=False))
         inputs = {new_names.get(name, name): value for name, value in message.values.items()}
         if message.is_untyped:
-            return {name: to_request_value(_as_written(value), name, declared[name]) for name, value in inputs.items()}
+            return {name: to_request_value(value, name, declared[name]) for name, value in inputs.items()}
         return inputs
