@@ -1,12 +1,17 @@
 """A record is never changed by a second call of its constructor or validators, and never loses data silently."""
 
+from datetime import datetime
 from pathlib import Path
 from typing import Any
+from zoneinfo import ZoneInfo
 
 import pytest
+from pydantic import AliasChoices, BaseModel, Field
 
+from littlehorse.values.compiled import converter_for
 from tests.durable.simulated.runs import simulate
 from tests.durable.simulated.workers import Mode
+from tests.durable.values.borders import as_argument
 from tests.durable.values.modules import main_with, module_of, result_of
 
 pytestmark = pytest.mark.anyio
@@ -129,3 +134,22 @@ async def test_a_run_keeps_a_record_without_running_its_code(body: str, tmp_path
 def test_a_workflow_knows_which_fields_of_a_result_were_set(tmp_path: Path) -> None:
     module = module_with("return (await make()).changes()", "User", tmp_path, "User(age=0)")
     assert simulate(module.main) == "{'age': 0}"
+
+
+class Contact(BaseModel):
+    mail: str = ""
+    due: datetime | None = None
+
+
+class RenamedContact(BaseModel):
+    email: str = Field(default="", validation_alias=AliasChoices("email", "mail"))
+    deadline: datetime | None = Field(default=None, validation_alias=AliasChoices("deadline", "due"))
+
+
+def test_the_notes_of_a_renamed_field_apply() -> None:
+    """03/E-2200: otherwise a partial update of an open run would erase the column after a release."""
+    read = converter_for(RenamedContact).read
+    assert read(as_argument(Contact, Contact(mail="a"))).model_dump(exclude_unset=True) == {"email": "a"}
+    due = datetime(2027, 1, 1, tzinfo=ZoneInfo("Asia/Tokyo"))
+    arrived = read(as_argument(Contact, Contact(due=due)))
+    assert repr(arrived.model_dump(exclude_unset=True)) == repr({"deadline": due})

@@ -66,10 +66,9 @@ class _Corrector(ast.NodeTransformer):
     def visit_Call(self, node: ast.Call) -> ast.AST:
         self.generic_visit(node)
         match node:
-            case ast.Call(args=[ast.Call(func=ast.Attribute(attr="__anext__")) as step, _, _]) if ast.unparse(
-                node.func
-            ).endswith("Awaiting"):
-                node.args[0] = _call("next_item", step.func)
+            case ast.Call(args=[ast.Call(func=ast.Attribute(attr="__anext__")) as step, _, _]):
+                if ast.unparse(node.func).endswith("Awaiting"):
+                    node.args[0] = _call("next_item", step.func)
         return _call("unawaited", node) if node in self._forgotten else node
 
 

@@ -71,7 +71,11 @@ def apply_unset(value: Any, notes: bytes) -> Any:
         if note is None:
             continue
         if "unset" in note:
-            part.__pydantic_fields_set__.difference_update(note["unset"])
+            fields_set = part.__pydantic_fields_set__
+            remaining = len(fields_set) - len(note["unset"])
+            fields_set.difference_update(note["unset"])
+            if len(fields_set) != remaining:
+                raise ValueError("the sender may know a field by a former name")
         if "parts" in note:
             fields = part if type(part) is dict else part.__dict__
             pending += zip(map(fields.__getitem__, note["parts"]), note["parts"].values(), strict=True)

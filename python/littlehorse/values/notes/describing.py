@@ -290,15 +290,17 @@ class Describer:
             note |= self._keys(dict(zip(texts, value, strict=True)), key_codec)
         shared = _of_items(list(notes.values()))
         is_uniform = len(notes) > 1 and shared and not shared["at"]
-        return _shortest(note | (shared if is_uniform else {"parts": {text: it for text, it in notes.items() if it}}))
+        if is_uniform:
+            return _shortest(note | shared)
+        return _shortest(note | {"parts": {text: inner for text, inner in notes.items() if inner}})
 
     def _keys(self, keys: dict[str, Any], codec: TypeCodec) -> dict[str, Any]:
         self._depends()
         embedded = {text: self._embedded(key, codec) for text, key in keys.items()}
-        if all(len(it) == 1 and type(it[0]) is not str and compact(it[0]) == text for text, it in embedded.items()):
+        if all(_is_number_key(text, key) for text, key in embedded.items()):
             return {"key": NUMBER_KEY}
-        notes = [it[1] if len(it) > 1 else AS_WRITTEN for it in embedded.values()]
-        is_uniform = notes.count(notes[0]) == len(notes) and all(it[0] == text for text, it in embedded.items())
+        notes = [key[1] if len(key) > 1 else AS_WRITTEN for key in embedded.values()]
+        is_uniform = notes.count(notes[0]) == len(notes) and all(key[0] == text for text, key in embedded.items())
         return {"key": notes[0]} if is_uniform else {"keys": embedded}
 
     def _mapping_as_record(self, value: abc.Mapping[Any, Any], part: Part) -> Note:
@@ -373,6 +375,12 @@ class Describer:
             except Unpassable:
                 continue
         return found
+
+
+def _is_number_key(text: str, embedded: list[Any]) -> bool:
+    """Returns whether a key is the number, the boolean or the null that its text spells."""
+    data, *note = embedded
+    return not note and type(data) is not str and compact(data) == text
 
 
 def _is_converted_to_record(part: Part) -> bool:

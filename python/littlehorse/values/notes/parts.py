@@ -101,7 +101,7 @@ class Part(NamedTuple):
         """Returns the part as that of a record. Only a class that the annotation names reads it."""
         origin = records.origin_of(cls)
         members = (member for member in _members(self.codec) if isinstance(member, ObjectCodec))
-        codec: TypeCodec | None = next((it for it in members if records.origin_of(it.kind) is origin), None)
+        codec: TypeCodec | None = next((member for member in members if records.origin_of(member.kind) is origin), None)
         if codec is None and self.names(cls):
             with contextlib.suppress(UnsupportedAnnotation):  # its fields may still hold what can be passed
                 codec = full_codec_for(cls)

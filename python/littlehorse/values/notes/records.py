@@ -116,7 +116,9 @@ def fields_of(record: Any) -> dict[str, Any]:
 
 def extra_fields(record: Any) -> dict[str, Any]:
     """Returns the fields of a model that its class does not declare."""
-    return getattr(record, "__pydantic_extra__", None) or {} if is_pydantic_model(type(record)) else {}
+    if not is_pydantic_model(type(record)):
+        return {}
+    return getattr(record, "__pydantic_extra__", None) or {}
 
 
 def other_attributes(record: Any) -> dict[str, Any]:
@@ -134,7 +136,9 @@ def may_be_attribute(cls: type, name: str) -> bool:
 
 def private_attributes(record: Any) -> dict[str, Any]:
     """Returns the private attributes that the class of a model declares."""
-    return getattr(record, "__pydantic_private__", None) or {} if is_pydantic_model(type(record)) else {}
+    if not is_pydantic_model(type(record)):
+        return {}
+    return getattr(record, "__pydantic_private__", None) or {}
 
 
 def unset_fields(record: Any) -> list[str]:
@@ -191,7 +195,8 @@ def add_missing_defaults(record: Any) -> None:
     cls = type(record)
     is_model = is_pydantic_model(cls)
     for name, field in declared_fields(cls).items():
-        if name in record.__dict__ if is_model else hasattr(record, name):
+        has_value = name in record.__dict__ if is_model else hasattr(record, name)
+        if has_value:
             continue
         if is_model and not field.is_required():
             set_field(record, name, field.get_default(call_default_factory=True, validated_data=record.__dict__))
@@ -207,7 +212,8 @@ def _defaults_of(field: Any, record: Any) -> list[Any]:
             return [field.default_factory()]
         return [] if field.default is dataclasses.MISSING else [field.default]
     if hasattr(field.default, "takes_self"):
-        return [field.default.factory(*[record] if field.default.takes_self else [])]
+        factory = field.default.factory
+        return [factory(record) if field.default.takes_self else factory()]
     return [] if type(field.default).__name__ == "_Nothing" else [field.default]
 
 

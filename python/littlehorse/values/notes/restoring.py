@@ -97,7 +97,7 @@ class _Restorer:
         if isinstance(target, TypeForm):
             return self._registered(target, note, part)
         if isinstance(target, str):
-            return part.data if target == AS_WRITTEN else int(part.data) if target == LONG_INT else float(target)
+            return _scalar(target, part.data)
         if target is not None and issubclass(target, Enum):
             return self._member(target, note, part)
         return self._composite(target, note, part)
@@ -218,33 +218,30 @@ class _Restorer:
         # The fields of another class of the same shape are only hints.
         is_raw = bool(note.get("raw")) and "class" in note and note["class"] == name_of_class(cls)
         is_read = records.origin_of(type(whole.current)) is records.origin_of(cls)
-        record = whole.current if is_read else records.blank_record(cls) if is_raw else _as_read(whole)
+        record = records.blank_record(cls) if is_raw and not is_read else _as_read(whole)
         read_fields = None if is_raw else records.fields_of(record)
-        former_names = getattr(whole.codec, "aliases", {})
         notes = dict(note.get("parts", {}))
         if "each" in note and type(part.data) is dict:  # it was sent as a dict
             notes = dict.fromkeys(part.data, note["each"][0])
         if is_raw:
             notes = dict.fromkeys(["root"] if records.is_root_model(cls) else _keys_of(part.data)) | notes
         for written_name, inner_note in notes.items():
-            name: str = (
-                written_name
-                if written_name in records.declared_fields(cls)
-                else former_names.get(written_name) or written_name
-            )
+            name = _current_name(cls, whole.codec, written_name)
             inner = whole.field(cls, written_name, read_fields)
-            inner = whole.field(cls, name, read_fields) if inner.data is MISSING or inner.current is MISSING else inner
+            if inner.data is MISSING or inner.current is MISSING:
+                renamed = whole.field(cls, name, read_fields)
+                inner = renamed._replace(data=inner.data) if renamed.data is MISSING else renamed
             if inner.data is not MISSING:
                 records.set_field(record, name, self._part(inner_note, inner, name))
         own = note.get("own", {})
         for name, embedded in own.items():
             records.set_field(record, name, self._embedded(embedded, whole.field(cls, name, None).codec))
-        self._complete(record, note, is_raw)
+        self._complete(record, whole.codec, note, is_raw)
         if (is_raw or own) and self._rules.checks_records and part.names(cls):
             records.require_valid(record, own.keys())
         return record
 
-    def _complete(self, record: Any, note: dict[str, Any], is_raw: bool) -> None:
+    def _complete(self, record: Any, codec: TypeCodec, note: dict[str, Any], is_raw: bool) -> None:
         """Restores what a record has besides the values of its fields."""
         cls = type(record)
         if is_pydantic_model(cls):
@@ -255,7 +252,7 @@ class _Restorer:
                     fields_set.discard(name)
             given = [*record.__dict__, *records.extra_fields(record)] if is_raw else note.get("own", ())
             fields_set.update(records.fields_of(record).keys() & given)
-            fields_set.difference_update(note.get("unset", ()))
+            fields_set.difference_update(_current_name(cls, codec, name) for name in note.get("unset", ()))
             for name in note.get("private", {}).keys() & cls.__private_attributes__.keys():
                 record.__pydantic_private__[name] = self._embedded(note["private"][name])
         for name, embedded in note.get("attributes", {}).items():
@@ -263,6 +260,21 @@ class _Restorer:
                 record.__dict__[name] = self._embedded(embedded)
         if is_raw:
             records.add_missing_defaults(record)
+
+
+def _scalar(name: str, data: Any) -> Any:
+    """Returns the value of a part whose note names one of `SCALARS`."""
+    if name == AS_WRITTEN:
+        return data
+    return int(data) if name == LONG_INT else float(name)
+
+
+def _current_name(cls: type, codec: TypeCodec, written_name: str) -> str:
+    """Returns the name of a field that its sender may know by a former one, which the class keeps as an alias."""
+    if written_name in records.declared_fields(cls):
+        return written_name
+    former_names: dict[str, str] = getattr(codec, "aliases", {})
+    return former_names.get(written_name, written_name)
 
 
 def _keys_of(data: Any) -> list[str]:
@@ -273,6 +285,6 @@ def _class_of(target: Any, data: Any) -> type:
     if isinstance(target, TypeForm):
         return target.cls
     if isinstance(target, str):
-        return type(data) if target == AS_WRITTEN else int if target == LONG_INT else float
+        return {AS_WRITTEN: type(data), LONG_INT: int}.get(target, float)
     cls: type = target
     return cls
