@@ -9,6 +9,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 from decimal import Decimal
+from typing import Any
+
+from pydantic import BaseModel, SecretStr
 
 from littlehorse.durable import ask, each, receive, task, workflow
 
@@ -107,6 +110,23 @@ async def export(hours: int, limit: int | None = 100, price: Decimal = Decimal("
     return f"{hours} {limit} {price}"
 
 
+class Booking(BaseModel):
+    note: str = ""
+    extras: dict[str, Any] = {}
+
+
+class Login(BaseModel):
+    password: SecretStr
+
+
+@workflow
+async def book(booking: Booking, moment: datetime, login: Login | None = None) -> str:
+    given = f"{booking.model_dump(exclude_unset=True)} {moment.tzinfo} {login and login.password.get_secret_value()}"
+    booking, moment = Booking(note="done"), datetime.min
+    await work(0)
+    return given
+
+
 @workflow
 async def countdown(left: int) -> None:
     left -= 1
@@ -191,6 +211,7 @@ async def sign_in(token, at: datetime) -> None:  # type: ignore[no-untyped-def] 
 WORKFLOWS = (
     sign_in,
     paged,
+    book,
     fan,
     nested,
     rounds,

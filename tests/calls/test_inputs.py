@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import json
 from datetime import UTC, datetime
+from decimal import Decimal
 from typing import Any
+from zoneinfo import ZoneInfo
+
+from pydantic import SecretStr
 
 from littlehorse.client import Client, Run
 from tests.calls import shapes
@@ -16,14 +20,38 @@ def input_of(browser: Browser, run: Run[Any]) -> Any:
     return browser.request("GET", f"/v1/runs/{run.id}/calls").json["input"]
 
 
+def start_like(browser: Browser, run: Run[Any], workflow: str, id: str) -> int:
+    """Submits the unchanged form for another run with the input of a run, and returns the status."""
+    form = {"request": {"wfSpecName": workflow, "id": id}, "texts": {}, "like": run.id}
+    headers = {"origin": f"http://{browser.host}", "content_type": "application/json", "x_littlehorse_dashboard": "1"}
+    return browser.request("POST", "/api/form/RunWf", json.dumps(form).encode(), **headers).status
+
+
 def test_another_run_gets_the_same_input(client: Client, browser: Browser) -> None:
     """Although the workflow has assigned to its parameters, and None is not the default."""
     first = ended(client.start(shapes.export, 48, None))
     assert input_of(browser, first) == {"hours": 48, "limit": None, "price": "1.50"}
-    form = {"request": {"wfSpecName": "export", "id": "same-export"}, "texts": {}, "like": first.id}
-    headers = {"origin": f"http://{browser.host}", "content_type": "application/json", "x_littlehorse_dashboard": "1"}
-    assert browser.request("POST", "/api/form/RunWf", json.dumps(form).encode(), **headers).status == 200
+    assert start_like(browser, first, "export", "same-export") == 200
     assert client.run("same-export").result() == first.result() == "49 49 1.50"
+
+
+TOKYO = datetime(2027, 1, 1, tzinfo=ZoneInfo("Asia/Tokyo"))
+
+
+def test_the_input_keeps_its_type_notes(client: Client, browser: Browser) -> None:
+    """03/E-2200"""
+    first = ended(client.start(shapes.book, shapes.Booking(extras={"price": Decimal("1.10")}), TOKYO))
+    assert start_like(browser, first, "book", "same-booking") == 200
+    expected = "{'extras': {'price': Decimal('1.10')}} Asia/Tokyo None"
+    assert client.run("same-booking").result() == first.result() == expected
+
+
+def test_another_run_does_not_get_the_stars_of_a_secret(client: Client, browser: Browser) -> None:
+    """03/E-2205: the form asks for the value again."""
+    first = ended(client.start(shapes.book, shapes.Booking(), TOKYO, shapes.Login(password=SecretStr("sesame"))))
+    assert "sesame" not in str(input_of(browser, first))
+    assert start_like(browser, first, "book", "same-login") == 200
+    assert client.run("same-login").result() == "{} Asia/Tokyo None"
 
 
 def test_a_rerun_has_the_input_of_its_original(client: Client, browser: Browser) -> None:

@@ -6,7 +6,11 @@ import random
 import zlib
 from collections.abc import Iterator
 from contextlib import contextmanager
+from datetime import datetime
+from decimal import Decimal
 from pathlib import Path
+from typing import Any
+from zoneinfo import ZoneInfo
 
 import pytest
 from anyio.from_thread import start_blocking_portal
@@ -59,6 +63,27 @@ async def chat(turns: int, pauses: bool) -> int:
     return checksum(messages)
 
 
+def entry_of(turn: int) -> dict[str, Any]:
+    """Returns an entry whose type notes differ from those of its neighbours."""
+    zone = ZoneInfo(("Asia/Tokyo", "Europe/Berlin", "America/Lima")[turn % 3])
+    return {"text": text_of(turn), "price": Decimal(turn), "at": datetime(2027, 1, 1, tzinfo=zone)}
+
+
+@task
+async def next_entry(entries: list[dict[str, Any]]) -> dict[str, Any]:
+    assert repr(entries) == repr([entry_of(turn) for turn in range(len(entries))])
+    return entry_of(len(entries))
+
+
+@workflow
+async def ledger(turns: int) -> list[dict[str, Any]]:
+    entries: list[dict[str, Any]] = []
+    for _ in range(turns):
+        entries.append(await next_entry(entries))
+    await receive("go", str)
+    return [*entries, await next_entry(entries)]
+
+
 def result_of_chat(turns: int) -> int:
     """Returns the result of a direct call."""
     return asyncio.run(chat(turns, False))
@@ -75,7 +100,7 @@ def connect(address: str, monkeypatch: pytest.MonkeyPatch) -> None:
 def serving_chat(address: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
     """Deploys the chat, and yields a client while its workers run."""
     connect(address, monkeypatch)
-    definitions = [chat, question, model]
+    definitions = [chat, question, model, ledger]
     deploy(*definitions)
     with (
         start_blocking_portal() as portal,
@@ -105,6 +130,26 @@ def test_ten_times_the_turns_take_about_ten_times_the_space(tmp_path: Path, monk
     print(f"30 and 300 turns: {sizes} bytes")
     assert sizes[1] <= 15 * sizes[0]
     assert sizes[1] <= 15 * 300 * 2 * MESSAGE_BYTES
+
+
+def test_a_growing_value_keeps_its_type_notes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """03/E-2200: after a restart, the server has only the slices. A rerun reads the earlier versions, too."""
+    turns = 80
+    expected = repr([entry_of(turn) for turn in range(turns + 1)])
+    server = ServerProcess(tmp_path / "data", "--shards", "1")
+    try:
+        with serving_chat(server.start(), monkeypatch) as client:
+            run = client.start(ledger, turns, key="ledger")
+            eventually(lambda: [reason.subject for reason in run.waits_for()] == ["go"], "the last turn", 600, pause=1)
+        assert stored_bytes(server) <= 10 * turns * MESSAGE_BYTES, "whole copies take 40 times its size"
+        with serving_chat(server.start(), monkeypatch) as client:
+            run = client.run("ledger")
+            assert repr(run.variable("entries")) == repr([entry_of(turn) for turn in range(turns)])
+            run.send_event("go", "")
+            assert repr(run.result(timeout=120)) == expected
+            assert repr(run.rerun("next-entry", force=True).result(timeout=120)) == expected
+    finally:
+        server.kill()
 
 
 def test_the_conversation_of_an_agent_is_stored_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
