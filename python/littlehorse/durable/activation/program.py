@@ -42,7 +42,7 @@ class Program(Entries):
     def uses_context(self) -> bool:
         """Whether its code uses context variables, or a library that has registered some. Django gets its own here."""
         if "django" in self.packages:
-            from littlehorse.durable.activation.django_locale import keep_with_runs
+            from littlehorse.durable.machine.django_locale import keep_with_runs
 
             keep_with_runs()
         return bool(self.facts["uses_context"]) or not context_packages().isdisjoint(self.packages)
