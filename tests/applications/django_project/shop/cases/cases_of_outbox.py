@@ -15,6 +15,7 @@ from django.utils import timezone
 from littlehorse.django import outbox, testing
 from littlehorse.django.models import OutboxRow
 from littlehorse.durable import deploy, workflow
+from littlehorse.outbox.delivery import Delivery
 from littlehorse.outbox.sender import Sender
 from shop.models import Order, client, count_orders
 from shop.tasks import orders
@@ -103,6 +104,8 @@ class AfterCommits(django.test.TransactionTestCase):
 
     def test_the_rows_of_a_transaction_are_sent_together(self):
         with mock.patch("littlehorse.outbox.delivery.AFTER_COMMIT_SECONDS", 60):
+            # The deadline of each call is fixed when the connections are created.
+            self.enterContext(mock.patch("littlehorse.django.transactions.delivery", return_value=Delivery()))
             queries = self.enterContext(CaptureQueriesContext(connection))
             with transaction.atomic():
                 for _ in range(250):
