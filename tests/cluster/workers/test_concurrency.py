@@ -3,16 +3,30 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+from functools import partial
 from pathlib import Path
 
+import grpc
 import pytest
 
 from littlehorse.client import AsyncClient
 from littlehorse.worker import Workers
-from tests.cluster.servers import cluster
+from tests.cluster.servers import Cluster, cluster
 from tests.sdk.worker.runs import SECONDS
+from tests.support.driver import eventually
 
 JOBS = 60
+
+
+def leads_own_shard(servers: Cluster, position: int) -> bool:
+    """Returns whether a server leads the shard with the number of its position. Otherwise it asks for that."""
+    shard = str(position)
+    leader = servers.leader(shard)
+    if leader != position:
+        with contextlib.suppress(grpc.RpcError):  # the server is behind, or the cluster has moved the leader itself
+            servers.call_admin(servers.servers[leader], "TransferShard", shard=shard, to=servers.number(position))
+    return leader == position
 
 
 @pytest.mark.slow
@@ -41,8 +55,7 @@ def test_a_concurrency_applies_to_all_servers_together(
         servers.start_first()
         servers.grow()
         for position in range(3):
-            leader = servers.servers[servers.leader(str(position))]
-            servers.command(leader, "transfer", position, "--to", servers.number(position))
+            eventually(partial(leads_own_shard, servers, position), f"shard {position} has its leader", SECONDS, 0.25)
         monkeypatch.setenv("LHC_API_HOST", servers.addresses)
         asyncio.run(scenario())
     assert (len(peaks), max(peaks)) == (JOBS, concurrency)
