@@ -2,7 +2,7 @@
 //! (03, 04 section 7).
 
 use std::{
-    collections::BTreeMap,
+    collections::BTreeSet,
     ops::Bound,
     sync::{
         Arc, Mutex, MutexGuard, OnceLock,
@@ -52,9 +52,12 @@ pub struct Timers {
 
 /// Timers with the shards that set them, by the key that the store has for them. The key begins with the deadline, is
 /// compact (there may be millions), and identifies exactly the timer to remove.
+///
+/// While a run moves, two shards have a timer with the same key. Each has its own entry, because the former shard sets
+/// its timer again after an election, and removes it when it releases the run.
 #[derive(Default)]
 struct TimerQueue {
-    entries: BTreeMap<Vec<u8>, u32>,
+    entries: BTreeSet<(Vec<u8>, u32)>,
     epochs: LeadershipEpochs,
 }
 
@@ -93,10 +96,9 @@ impl Timers {
         for update in updates {
             let key = key::timer(update.due_ms, &update.tenant, &update.wf_run_id);
             if update.is_armed {
-                queue.entries.insert(key, shard);
-            } else if queue.entries.get(&key) == Some(&shard) {
-                // Otherwise the run has moved to another shard, which has set its timer again.
-                queue.entries.remove(&key);
+                queue.entries.insert((key, shard));
+            } else {
+                queue.entries.remove(&(key, shard));
             }
         }
         let is_earlier = match (queue.next_due(), first_before) {
@@ -118,7 +120,7 @@ impl Timers {
     pub fn on_leadership_lost(&self, shard: u32) {
         let mut queue = self.lock();
         queue.epochs.advance(shard);
-        queue.entries.retain(|_, owner| *owner != shard);
+        queue.entries.retain(|(_, owner)| *owner != shard);
     }
 
     /// Returns the time that determines when timers fire, in ms since the epoch.
@@ -242,9 +244,7 @@ impl Timers {
         tokio::spawn(async move {
             sleep(Duration::from_millis(RETRY_MS as u64)).await;
             let queue = self.lock();
-            let key = key::timer(entry.timer.due_ms, &entry.timer.tenant, &entry.timer.wf_run_id);
-            // If the run has moved in the meantime, its new shard has the timer.
-            if queue.epochs.get(entry.shard) == entry.epoch && !queue.entries.contains_key(&key) {
+            if queue.epochs.get(entry.shard) == entry.epoch {
                 self.update_locked(queue, entry.shard, vec![entry.timer]);
             }
             self.firing.fetch_sub(1, Ordering::Relaxed);
@@ -265,13 +265,13 @@ async fn must_retry(reply: oneshot::Receiver<Result<lh_machine::Reply, ShardErro
 
 impl TimerQueue {
     fn next_due(&self) -> Option<i64> {
-        self.entries.first_key_value().and_then(|(key, _)| key::timer_due_ms(key))
+        self.entries.first().and_then(|(key, _)| key::timer_due_ms(key))
     }
 
     /// Returns the next timers of a shard after this key, with their commands.
     fn timers_after(&self, shard: u32, after: &[u8]) -> Vec<(Vec<u8>, Command)> {
-        let all = self.entries.range::<[u8], _>((Bound::Excluded(after), Bound::Unbounded));
-        let found = all.filter(|(_, owner)| **owner == shard).filter_map(|(key, _)| {
+        let all = self.entries.range((Bound::Excluded((after.to_vec(), shard)), Bound::Unbounded));
+        let found = all.filter(|(_, owner)| *owner == shard).filter_map(|(key, _)| {
             let (due_ms, tenant, wf_run_id) = key::parse_timer(key)?;
             Some((key.clone(), timer_due(due_ms, tenant, wf_run_id, false)))
         });

@@ -176,3 +176,20 @@ async fn all_timers_are_rechecked() {
         }
     }
 }
+
+/// Decision 036: shard 0 has imported two runs. Their former shards set the same timers again after elections on this
+/// server. Shard 1 then releases its run, and shard 2 loses its leadership.
+#[tokio::test(start_paused = true)]
+async fn a_moved_run_keeps_its_timer_whatever_its_former_shard_does() {
+    let mut bench = Bench::new();
+    let due_ms = bench.clock.wall_ms() + 50;
+    bench.timers.update(0, vec![update(due_ms, "released", true), update(due_ms + 1, "still frozen", true)]);
+    bench.timers.update(1, vec![update(due_ms, "released", true)]);
+    bench.timers.update(2, vec![update(due_ms + 1, "still frozen", true)]);
+    bench.timers.update(1, vec![update(due_ms, "released", false)]);
+    bench.timers.on_leadership_lost(2);
+    bench.set(10_000, "sentinel");
+    for expected in ["released", "still frozen", "sentinel"] {
+        assert_eq!(bench.next_fired().await.0, expected);
+    }
+}
