@@ -119,6 +119,18 @@ async def test_a_forced_rescue_can_fail_again_and_take_the_latest_version(compan
     assert len(WORLD.keys["bank"]) == 1
 
 
+async def test_a_parent_that_has_only_passed_on_a_wrapped_error_moves_with_its_rescue(company: Company) -> None:
+    """03/E-2411. No worker has stored a state of it, but it has begun, and must keep its savepoint."""
+    edits = IN_CHILD | WRAPPED
+    doubled = edits | {"    return paid\n": "    return paid * 2\n"}
+    run = await failed_payment(company, edits)
+    await company.deploy(doubled)
+    async with company.workers(doubled):
+        await run.rescue(force=True, migrate=True)
+        assert await result_of(run) == 200
+    assert len(WORLD.keys["bank"]) == 1
+
+
 RECEIPT = {
     "class PaymentFailed": "from typing import Any\n\nclass PaymentFailed",
     "CONTEXT) -> int:": "CONTEXT) -> dict[str, Any]:",

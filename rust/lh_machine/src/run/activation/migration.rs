@@ -58,7 +58,9 @@ pub fn move_if_not_begun(run: &mut Run, context: &mut Context<'_>) -> bool {
     let has_begun = activations.state.is_some()
         || branch(run, 0).is_some_and(|main| main.follows_shortcuts)
         || activations.inbox.iter().flat_map(|pending| &pending.outcome).any(|outcome| outcome.follows_shortcuts);
-    if has_begun || activations.current.is_some() || activations.failure.is_some() || run.history.start.is_some() {
+    // A run that has wrapped an error has no failure, but a forced rescue needs its savepoint (03/E-2404).
+    let has_failed = activations.failure.is_some() || run.wf_run.status() == pb::LhStatus::Exception;
+    if has_begun || has_failed || activations.current.is_some() || run.history.start.is_some() {
         return false;
     }
     let entrypoint = |spec: &CompiledWfSpec| {
