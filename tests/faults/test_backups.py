@@ -57,7 +57,6 @@ def test_a_backup_is_refused_in_words(scripted: ScriptedServer, tmp_path: Path) 
     before = set(tmp_path.iterdir())
     for directory, words in {
         tmp_path / "there": "already exists",
-        tmp_path / "no" / "parent": "No such file or directory",
         tmp_path / "file" / "x": "Not a directory",
         tmp_path / "data" / "backup": "is inside the data directory",
     }.items():
@@ -68,6 +67,14 @@ def test_a_backup_is_refused_in_words(scripted: ScriptedServer, tmp_path: Path) 
         assert "Traceback" not in failed.stderr
     assert set(tmp_path.iterdir()) == before
     assert scripted.server.terminate() == 0
+
+
+def test_missing_parents_are_created(scripted: ScriptedServer, tmp_path: Path) -> None:
+    """Both for a backup and for the data directory that is restored from it."""
+    backup, restored = tmp_path / "backups/daily/monday", tmp_path / "new/disk/data"
+    run_lh("backups", "create", backup, address=scripted.server.address)
+    run_lh("backups", "restore", backup, restored, address=scripted.server.address)
+    assert doctor(restored).returncode == 0
 
 
 def test_a_backup_is_no_data_directory(scripted: ScriptedServer, tmp_path: Path) -> None:

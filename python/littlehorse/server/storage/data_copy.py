@@ -81,6 +81,7 @@ def new_data_dir(data_dir: Path, original: Path) -> Iterator[Path]:
     is_new = not data_dir.exists()
     if not is_new and _parts(data_dir):
         raise CopyError(f"{data_dir} is not empty: choose a new directory.")
+    _create_parents(data_dir)
     data_dir.mkdir(exist_ok=True)
     hide_directory(data_dir)
     unfinished = data_dir / RESTORING
@@ -101,6 +102,14 @@ def new_data_dir(data_dir: Path, original: Path) -> Iterator[Path]:
         if is_new:
             data_dir.rmdir()
         raise
+
+
+def _create_parents(path: Path) -> None:
+    """Creates the missing directories above a path, so that they survive a power cut."""
+    for parent in reversed(path.parents):
+        if not parent.exists():
+            parent.mkdir(exist_ok=True)
+            sync(parent.parent)
 
 
 def _parts(data_dir: Path) -> list[Path]:
@@ -258,6 +267,7 @@ def staging_directory(target: Path) -> Iterator[Path]:
         raise CopyError(
             f"{unfinished} belongs to a copy in progress, or to one whose process was killed: in that case delete it."
         )
+    _create_parents(target)
     unfinished.mkdir(mode=0o700)
     try:
         with private_files():
