@@ -55,7 +55,7 @@ class Office:
 
 @contextmanager
 def open_office(folder: Path) -> Iterator[Office]:
-    """Starts the server with the workflows `routine` and `urgent`, whose task is cancelled after an hour."""
+    """Starts the server with the workflows `routine`, `urgent` (due in an hour) and `patient` (due in three days)."""
     with Provider() as provider:
         server = ServerProcess(folder / "data", "--shards", "2", *provider.flags)
         try:
@@ -63,8 +63,8 @@ def open_office(folder: Path) -> Iterator[Office]:
                 callers.lock()
                 callers.put(ADMIN, "group:staff", acls(("ACL_USER_TASK", "RUN"), name="inbox/"))
                 callers.call(ADMIN, "PutUserTaskDef", FORM)
-                for workflow in (_workflow("routine", None), _workflow("urgent", 3600)):
-                    callers.call(ADMIN, "PutWfSpec", workflow.compile())
+                for name, deadline_seconds in {"routine": None, "urgent": 3600, "patient": 3 * 86_400}.items():
+                    callers.call(ADMIN, "PutWfSpec", _workflow(name, deadline_seconds).compile())
                 dashboard = serve("127.0.0.1:0", server.address)
                 assert dashboard is not None
                 try:

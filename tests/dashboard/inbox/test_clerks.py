@@ -33,6 +33,14 @@ def test_a_clerk_sees_only_the_inbox_and_finishes_a_task_without_a_claim(team: T
     assert "Salaries" not in page.locator("#app").text_content()
 
 
+def test_a_deadline_is_not_rounded_down_by_a_day(team: Team) -> None:
+    team.add_task("Acme", "urgent")
+    team.add_task("Bolt", "patient")
+    page = team.open()
+    page.get_by_text("Bolt").wait_for()
+    assert page.locator(".tasks .due time").all_inner_texts() == ["in 59 min", "in 2 d 23 h"]
+
+
 def test_the_most_urgent_task_is_on_top_of_all_pages(team: Team, monkeypatch: pytest.MonkeyPatch) -> None:
     """Each task is on one page, the search covers all of them, and the numbers are those of the whole list."""
     monkeypatch.setattr(inbox, "TASKS_MAX", 4)

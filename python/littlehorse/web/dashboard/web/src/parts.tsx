@@ -66,7 +66,9 @@ export function Took({ from, to: end }: { from: number; to: number | null }) {
 /** The time until a moment. */
 export function Until({ at }: { at: number }) {
   useClock();
-  return <time dateTime={new Date(at).toISOString()} title={clock(at, true)}>{at > Date.now() ? `in ${duration(at - Date.now(), true)}` : "now"}</time>;
+  const left = at - Date.now();
+  // With one unit, almost three days would read as two.
+  return <time dateTime={new Date(at).toISOString()} title={clock(at, true)}>{left > 0 ? `in ${duration(left, left < 3_600_000)}` : "now"}</time>;
 }
 
 /** The time since a moment, with the exact time as a tooltip. */
