@@ -96,7 +96,7 @@ def test_an_external_task_must_match_the_other_program(lh_server: Server) -> Non
     with pytest.raises(DeploymentError, match="invoice has no TaskDef"):
         deploy(bill)
     create_task_def(other_result, "invoice", config)
-    with pytest.raises(DeploymentError, match="The result is INT there and STR here"):
+    with pytest.raises(DeploymentError, match="The result is INT on the server and STR in your code"):
         deploy(bill)
     config.close()
     lh_server.forget_everything()

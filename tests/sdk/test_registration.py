@@ -220,10 +220,10 @@ def test_a_refused_task_def_says_what_differs() -> None:
         if servicer.registered.id.name:
             assert refusal.details() == str(refusal)
             for part in (
-                "Input 1 is 'cents' (INT) there and 'cents' (DOUBLE) here",
-                "Input 2 is 'cards' (STR) there and 'cards' (ARRAY of STR) here",
-                "Input 3 is missing there and 'note' (STR) here",
-                "The result is masked STR there and nothing here",
+                "Input 1 is 'cents' (INT) on the server and 'cents' (DOUBLE) in your code",
+                "Input 2 is 'cards' (STR) on the server and 'cards' (ARRAY of STR) in your code",
+                "Input 3 is missing on the server and 'note' (STR) in your code",
+                "The result is masked STR on the server and nothing in your code",
                 "as 'charge-2'",
                 "lh task-defs delete charge",
             ):

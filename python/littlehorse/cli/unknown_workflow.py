@@ -9,7 +9,7 @@ import grpc
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.errors import CliError
-from littlehorse.model import SearchWfSpecRequest
+from littlehorse.model import SearchWfSpecRequest, TaskDefId
 from littlehorse.runs.display.spelling import is_current
 from littlehorse.runs.fallback.refusals import refusal_reason
 
@@ -31,6 +31,18 @@ def raise_if_unknown(connection: Connection, arguments: argparse.Namespace, erro
         return
     if name not in names:
         near = [f"Did you mean {it}?" for it in difflib.get_close_matches(name, names, n=1, cutoff=0.75)]
-        raise CliError(f"There is no workflow {name!r}. {_ADVICE}", details=near) from error
+        raise CliError(
+            f"There is no workflow {name!r}. {_ADVICE}", details=_as_task(connection, name) or near
+        ) from error
     if version := [str(it) for flag in ("major", "revision") if (it := getattr(arguments, flag, None)) is not None]:
         raise CliError(f"Workflow {name} has no version {'.'.join(version)}. {_ADVICE}") from error
+
+
+def _as_task(connection: Connection, name: str) -> list[str]:
+    """Suggests the workflow of a task's jobs, if a task has this name."""
+    task = name.replace("_", "-")
+    try:
+        connection.call("GetTaskDef", TaskDefId(name=task))
+    except grpc.RpcError:  # there is no such task, or the caller may not read it
+        return []
+    return [f"{task} is a task. To start or schedule it like a workflow, write task-{task}."]

@@ -172,10 +172,10 @@ def check_declaration(function: Callable[..., Any], task_def: TaskDef) -> None:
     expected = contract_type(signature.return_annotation, is_decorated=True)
     declared = task_def.return_type
     if not declared.HasField("return_type"):
-        raise TaskSchemaMismatchException(f"It has no result there, and {type_text(expected)} here")
+        raise TaskSchemaMismatchException(f"It has no result on the server, and {type_text(expected)} in your code")
     if not (_is_accepted(declared.return_type, expected) and _is_accepted(expected, declared.return_type)):
         raise TaskSchemaMismatchException(
-            f"The result is {type_text(declared.return_type)} there and {type_text(expected)} here"
+            f"The result is {type_text(declared.return_type)} on the server and {type_text(expected)} in your code"
         )
 
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 import grpc
 
-from littlehorse.definitions.numbers import take_numbers
+from littlehorse.definitions.numbers import take_numbers, widened
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.common_wfspec_pb2 import VariableDef
 from littlehorse.model.object_id_pb2 import TaskDefId
@@ -140,12 +140,12 @@ def differences(registered: TaskDef, request: PutTaskDefRequest) -> list[str]:
     for position, (old, new) in enumerate(pairs, start=1):
         registered_text, requested_text = _input_text(old), _input_text(new)
         if registered_text != requested_text:
-            found.append(f"Input {position} is {registered_text} there and {requested_text} here")
+            found.append(f"Input {position} is {registered_text} on the server and {requested_text} in your code")
     registered_text, requested_text = _result_text(registered.return_type), _result_text(request.return_type)
     if registered_text != requested_text:
-        found.append(f"The result is {registered_text} there and {requested_text} here")
+        found.append(f"The result is {registered_text} on the server and {requested_text} in your code")
     if registered.HasField("description"):
-        found.append("It has a description there and none here")
+        found.append("It has a description on the server and none in your code")
     return found
 
 
@@ -159,7 +159,9 @@ def fixed_differences(registered: TaskDef, function: Callable[..., Any]) -> list
         known.input_vars.pop()
     request = PutTaskDefRequest(input_vars=[each for _, each in inputs], return_type=task_result(function))
     for new, old in zip(request.input_vars, known.input_vars, strict=False):
-        take_numbers(new.type_def, old.type_def)
+        # A change between INT and DOUBLE is allowed. An input that differs otherwise is described with its real type.
+        if new.name == old.name and type_text(widened(new.type_def)) == type_text(widened(old.type_def)):
+            take_numbers(new.type_def, old.type_def)
     return differences(known, request)
 
 

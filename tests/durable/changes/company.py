@@ -82,10 +82,15 @@ class Company:
 
     async def lh(self, *words: object, exit_code: int = 0) -> str:
         """Returns both outputs of a command, with single spaces between their words."""
+        lines = await self.lh_lines(*words, exit_code=exit_code)
+        return " ".join(word for line in lines for word in line.split())
+
+    async def lh_lines(self, *words: object, exit_code: int = 0) -> list[str]:
+        """Returns the lines of both outputs of a command."""
         code = await asyncio.to_thread(main, list(map(str, words)))
         output = self._capsys.readouterr()
         assert code == exit_code, output
-        return " ".join((output.out + output.err).split())
+        return (output.out + output.err).splitlines()
 
     async def json(self, *words: object, exit_code: int = 0) -> Any:
         code = await asyncio.to_thread(main, [*map(str, words), "-o", "json"])

@@ -13,7 +13,7 @@ from littlehorse.cli.display.wait_reasons import current_reasons, obstacle
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.get_kinds import correlated_event_id
 from littlehorse.cli.input.questions import agrees, can_ask
-from littlehorse.cli.input.values import parse_value, parse_wf_run_id
+from littlehorse.cli.input.values import parse_result, parse_wf_run_id
 from littlehorse.cli.lookup import find, if_permitted
 from littlehorse.cli.parser import add_command, whole_number
 from littlehorse.client.errors import Conflict
@@ -252,8 +252,7 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
 
 def _supply_result(connection: Connection, wf_run_id: WfRunId, arguments: argparse.Namespace) -> None:
     plan = rescue_plan(connection.call, wf_run_id, force=arguments.force)
-    role = "the result of task"
-    write = partial(parse_value, arguments.result, name=plan.task_def, role=role, struct_defs=connection.struct_def)
+    write = partial(parse_result, arguments.result, task=plan.task_def, struct_defs=connection.struct_def)
     try:
         supply_result(connection.call, plan, write, force=arguments.force, migrate=arguments.migrate)
     except Conflict as error:

@@ -19,7 +19,7 @@ from littlehorse.cli.commands.post import event_content
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.display.run_status import run_status
-from littlehorse.cli.display.wait_reasons import current_reasons
+from littlehorse.cli.display.wait_reasons import current_reasons, new_reasons
 from littlehorse.cli.errors import CliError, explain
 from littlehorse.cli.input import json_file
 from littlehorse.cli.input.parameters import fetch_parameters
@@ -77,7 +77,8 @@ class RunProgress:
         self._name = run_name(wf_run.id)
         self._is_silent = form == "json" and not sys.stderr.isatty()
         self._is_id_printed = not is_new
-        self._wait_reasons = ""
+        self._status = wf_run.status
+        self._printed_reasons: set[str] = set()
 
     def print_id(self) -> None:
         """Prints the id, once."""
@@ -86,12 +87,15 @@ class RunProgress:
         self._is_id_printed = True
 
     def print_wait_reasons(self, connection: Connection, wf_run: WfRun) -> None:
-        """Prints what the run waits for, if that has changed."""
+        """Prints what the run waits for, except what it has printed since the status last changed."""
         self.print_id()
-        text = "" if self._is_silent else current_reasons(connection, wf_run)
-        if text and text != self._wait_reasons:
+        if self._is_silent:
+            return
+        if wf_run.status != self._status:
+            self._status = wf_run.status
+            self._printed_reasons.clear()
+        if text := new_reasons(connection, wf_run, self._printed_reasons):
             self._write(f"{status_word(LHStatus.Name(wf_run.status))}: {text}")
-        self._wait_reasons = text
 
     def follow(self, connection: Connection, wf_run: WfRun) -> None:
         """Prints steps and the progress of tasks until the run ends."""

@@ -99,7 +99,7 @@ def scheduled_wf_run(scheduled: ScheduledWfRun, details: list[tuple[str, str]]) 
         ("Created", time_text(scheduled.created_at)),
     ]
     inputs = [[name, value_text(value)] for name, value in sorted(scheduled.variables.items())]
-    return [FieldList(facts), Table(["VARIABLE", "VALUE"], inputs)]
+    return [FieldList(facts), Table(["VARIABLE", "VALUE"], inputs)] if inputs else [FieldList(facts)]
 
 
 def node_runs(runs: Iterable[NodeRun], program: Program | None = None) -> Table:

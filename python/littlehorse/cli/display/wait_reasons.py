@@ -17,9 +17,28 @@ REASONS_MAX = 5
 
 def reasons(story: Story) -> str:
     """Returns a line for each reason why the run waits or failed; empty if it has completed or is about to continue."""
-    waits = wait_reasons(story)
-    lines = [wait.sentence(time_text) for wait in waits[:REASONS_MAX]]
-    return "\n".join([*lines, f"and {len(waits) - REASONS_MAX} more"] if len(waits) > REASONS_MAX else lines)
+    sentences = (wait.sentence(time_text) for wait in wait_reasons(story))
+    return _first_lines(list(dict.fromkeys(sentences)))  # the branches of a fan-out often have the same reason
+
+
+def _first_lines(sentences: list[str]) -> str:
+    """Returns the first sentences, each on a line of its own, and the number of the others."""
+    lines = sentences[:REASONS_MAX]
+    if len(sentences) > REASONS_MAX:
+        lines.append(f"and {len(sentences) - REASONS_MAX} more")
+    return "\n".join(lines)
+
+
+def new_reasons(connection: Connection, run: WfRun, known: set[str]) -> str:
+    """Returns the reasons that are not `known` yet, and adds them. All running calls of a task count as one reason."""
+    sentences = []
+    for wait in wait_reasons(describe_run(fetch_failed_steps(connection.call, run))):
+        sentence = wait.sentence(time_text)
+        key = wait.words if wait.kind == "worker" else sentence
+        if key not in known:
+            known.add(key)
+            sentences.append(sentence)
+    return _first_lines(sentences)
 
 
 def current_reasons(connection: Connection, run: WfRun) -> str:

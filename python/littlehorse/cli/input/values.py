@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import json
+from contextlib import suppress
+
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.ids import id_number, id_parts, parse_user_task_run_id, parse_wf_run_id
-from littlehorse.model import ThreadVarDef, TypeDefinition, VariableValue, WfSpec
+from littlehorse.model import ThreadVarDef, TypeDefinition, VariableType, VariableValue, WfSpec
 from littlehorse.runs.fallback.names import named_variables
 from littlehorse.text.typed_text import quoted
 from littlehorse.values.readers.composites import StructDefs, type_text
@@ -16,6 +19,7 @@ __all__ = [
     "id_number",
     "id_parts",
     "json_value",
+    "parse_result",
     "parse_time",
     "parse_user_task_run_id",
     "parse_value",
@@ -25,6 +29,9 @@ __all__ = [
     "time_text",
     "value_text",
 ]
+
+# The types whose values are strings in JSON.
+_QUOTED_TYPES = (VariableType.STR, VariableType.TIMESTAMP, VariableType.BYTES)
 
 
 def find_variable(wf_spec: WfSpec, name: str) -> ThreadVarDef:
@@ -51,3 +58,14 @@ def parse_value(
     except ValueError as error:
         expected = type_text(declared)
         raise CliError(f"{quoted(text)} is not a value of type {expected} for {role} {name!r}: {error}.") from error
+
+
+def parse_result(text: str, declared: TypeDefinition, task: str, struct_defs: StructDefs) -> VariableValue:
+    """Parses the result of a task. A string may be written as JSON, as `lh runs result` prints it. Raises CliError."""
+    is_untyped = declared.WhichOneof("defined_type") is None
+    if text.lstrip().startswith('"') and (is_untyped or declared.primitive_type in _QUOTED_TYPES):
+        with suppress(json.JSONDecodeError):  # plain text that begins with a quote
+            text = json.loads(text)
+            if is_untyped:
+                declared = TypeDefinition(primitive_type=VariableType.STR)
+    return parse_value(text, declared, task, "the result of task", struct_defs)

@@ -1,11 +1,11 @@
-"""Says which completed steps a rerun would execute again, with new idempotency keys."""
+"""Says which steps a rerun would execute again."""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
 
-from littlehorse.model import COMPLETED, NodeRun
+from littlehorse.model import COMPLETED, ERROR, EXCEPTION, NodeRun
 from littlehorse.runs.fallback.names import is_internal, node_title
 
 _WORK = ("task", "run_child_wf", "user_task", "throw_event")
@@ -17,13 +17,66 @@ def repeated_steps(nodes: Sequence[NodeRun], thread: int, position: int) -> list
 
     A rerun from a failed step may keep some of those in other branches (03/E-1414).
     """
-    by_place = {(node.id.thread_run_number, node.id.position): node for node in nodes}
-    if (first := by_place.get((thread, position))) is None:
+    if (first := _node_at(nodes, thread, position)) is None:
         return []
-    work = (node for node in nodes if node.status == COMPLETED and node.WhichOneof("node_type") in _WORK)
-    later = (node for node in work if _order(node) > _order(first))
-    names = (node.node_name for node in sorted(later, key=_order))
-    return [name for name in names if not name.startswith("@") and not is_internal(name)]
+    return [node.node_name for node in _steps_after(first, nodes) if node.status == COMPLETED and _kind(node) in _WORK]
+
+
+def describe_repeats(nodes: Sequence[NodeRun], thread: int, position: int, *, has_failed: bool) -> list[str]:
+    """Returns sentences about the work that a rerun from a step does again, and the answers that it needs again.
+
+    A task that has failed or is still open counts too, because it may have had its effect. Only the rerun of a run that
+    `has_failed` keeps any idempotency key (04/E-2410).
+    """
+    if (first := _node_at(nodes, thread, position)) is None:
+        return []
+    later = _steps_after(first, nodes)
+    is_task = _kind(first) == "task" and not is_internal(first.node_name)
+    keeps_keys = has_failed and is_task and first.status == ERROR
+    retried = _unanswered_tasks(later, thread) if keeps_keys else set()
+    work = [
+        node.node_name
+        for node in later
+        if _kind(node) in ("task", "run_child_wf", "throw_event") and _order(node) not in retried
+    ]
+    answered = [node for node in (first, *later) if node.status == COMPLETED and not is_internal(node.node_name)]
+    forms = [node.node_name for node in answered if _kind(node) == "user_task"]
+    events = [node.node_name for node in answered if _kind(node) == "external_event"]
+    sentences = []
+    if is_task:
+        key = "the same idempotency key unless its arguments change" if keeps_keys else "a new idempotency key"
+        sentences.append(f"{node_title(first.node_name)} runs again, with {key}")
+    if work:
+        sentences.append(f"These later steps run again, with new idempotency keys: {counted_titles(work)}")
+    if forms:
+        sentences.append(f"These forms must be answered again: {counted_titles(forms)}")
+    if events:
+        sentences.append(f"The rerun waits again for these events: {counted_titles(events)}")
+    return sentences
+
+
+def _node_at(nodes: Sequence[NodeRun], thread: int, position: int) -> NodeRun | None:
+    return next((node for node in nodes if (node.id.thread_run_number, node.id.position) == (thread, position)), None)
+
+
+def _steps_after(first: NodeRun, nodes: Sequence[NodeRun]) -> list[NodeRun]:
+    """Returns the steps of the source that have begun after a node, in that order."""
+    later = (node for node in nodes if _order(node) > _order(first) and not is_internal(node.node_name))
+    return sorted(later, key=_order)
+
+
+def _unanswered_tasks(steps: Sequence[NodeRun], own_thread: int) -> set[tuple[int, int, int]]:
+    """Returns the places of the tasks of other threads that keep their keys in a rerun from an error (04/E-2410)."""
+    tasks: dict[int, list[NodeRun]] = {}
+    for node in steps:
+        if _kind(node) == "task" and node.id.thread_run_number != own_thread:
+            tasks.setdefault(node.id.thread_run_number, []).append(node)
+    only_tasks = (of_thread[0] for of_thread in tasks.values() if len(of_thread) == 1)
+    return {_order(node) for node in only_tasks if node.status not in (COMPLETED, EXCEPTION)}
+
+
+def _kind(node: NodeRun) -> str | None:
+    return node.WhichOneof("node_type")
 
 
 def _order(node: NodeRun) -> tuple[int, int, int]:

@@ -17,6 +17,7 @@ from littlehorse.cli.parser import Assignments, add_command, whole_number
 from littlehorse.connection.admin.admin_pb2 import RerunWfRunRequest, SetVariableRequest
 from littlehorse.model import (
     ERROR,
+    EXCEPTION,
     HALTED,
     RUNNING,
     Variable,
@@ -32,7 +33,7 @@ from littlehorse.runs.story.declared_variables import declared_variables
 from littlehorse.runs.story.event_schema import fetch_variable_schema
 from littlehorse.runs.story.find_step import find_step
 from littlehorse.runs.story.kept_values import kept_values
-from littlehorse.runs.story.repeated_steps import counted_titles, repeated_steps
+from littlehorse.runs.story.repeated_steps import describe_repeats, repeated_steps
 from littlehorse.runs.story.rescue_target import rescue_plan
 from littlehorse.runs.story.run_data import fetch_program, list_node_runs
 from littlehorse.text.run_ids import run_name
@@ -79,7 +80,7 @@ def add_rerun_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--force", action="store_true", help="even if that repeats an earlier rerun, or the work of other branches"
     )
-    parser.add_argument("--dry-run", action="store_true", help="only list the later steps that would run again")
+    parser.add_argument("--dry-run", action="store_true", help="only list the steps that would run again")
 
 
 def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -89,11 +90,13 @@ def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResul
         step = find_step(connection.call, wf_run_id, arguments.step)
     except ValueError as error:
         raise CliError(str(error)) from error
-    repeated = repeated_steps(list_node_runs(connection.call, wf_run_id), step.thread_run_number, step.position)
-    repeats = f"These later steps run again, with new idempotency keys: {counted_titles(repeated)}" if repeated else ""
+    nodes = list_node_runs(connection.call, wf_run_id)
+    status = if_permitted(lambda: connection.call("GetWfRun", wf_run_id).status, otherwise=None)
+    repeats = describe_repeats(nodes, step.thread_run_number, step.position, has_failed=status in (ERROR, EXCEPTION))
     if arguments.dry_run:
-        content = struct_of({"repeats": [node_title(name) for name in repeated]})
-        return CommandResult(content, [], repeats or "No later step has completed, so none runs again.")
+        completed = repeated_steps(nodes, step.thread_run_number, step.position)
+        content = struct_of({"repeats": [node_title(name) for name in completed]})
+        return CommandResult(content, [], "\n".join(repeats) or "The rerun would repeat no task, form or event.")
     request = RerunWfRunRequest(wf_run_id=wf_run_id, thread_run_number=step.thread_run_number, position=step.position)
     request.avoids_repeats = not arguments.force
     declared = declared_variables(connection.call, wf_run_id, step.thread_run_number) if arguments.var else {}
@@ -106,7 +109,7 @@ def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResul
         request.variables[name].CopyFrom(_parse(connection, wf_run_id, declared, name, value))
     wf_run: WfRun = connection.call_admin("RerunWfRun", request)
     note = f"Next: lh runs describe {run_name(wf_run.id)}"
-    if if_permitted(lambda: connection.call("GetWfRun", wf_run_id).status, otherwise=None) in (RUNNING, HALTED):
+    if status in (RUNNING, HALTED):
         note = (
             f"Run {arguments.wf_run} has not ended, so both runs can execute the same steps. "
             f"To end it: lh runs cancel {arguments.wf_run}\n{note}"
@@ -115,7 +118,7 @@ def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResul
     return CommandResult(
         wf_run,
         run_status(connection, wf_run, arguments.output, obstacle(connection, wf_run, arguments)),
-        "\n".join(filter(None, [*kept, repeats, note])),
+        "\n".join([*kept, *repeats, note]),
     )
 
 
