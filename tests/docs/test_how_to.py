@@ -29,8 +29,9 @@ def test_the_task_pages_can_be_followed(repository: Path, tmp_path: Path) -> Non
 
 @pytest.mark.slow
 def test_the_example_of_a_test_passes(repository: Path, tmp_path: Path) -> None:
-    """The first blocks of docs/testing.md."""
+    """The file of docs/testing.md, with the test that replaces a task."""
     reader = Reader(tmp_path)
-    for block in all_blocks(repository / "docs/testing.md")[:2]:
+    program, command, addition = all_blocks(repository / "docs/testing.md")
+    for block in (program, addition, command):
         reader.follow(block)
-    assert "1 passed" in reader.printed
+    assert "2 passed" in reader.printed
