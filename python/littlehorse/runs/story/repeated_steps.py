@@ -76,7 +76,8 @@ def _unanswered_tasks(steps: Sequence[NodeRun], own_thread: int) -> set[tuple[in
 
 
 def _kind(node: NodeRun) -> str | None:
-    return node.WhichOneof("node_type")
+    kind: str | None = node.WhichOneof("node_type")
+    return kind
 
 
 def _order(node: NodeRun) -> tuple[int, int, int]:
