@@ -36,6 +36,7 @@ from littlehorse.model import (
 )
 from littlehorse.runs.fallback.names import with_titles
 from littlehorse.runs.story.rescue_target import (
+    dismissing_request,
     plan_request,
     planned_request,
     refusal_of_request,
@@ -56,6 +57,8 @@ _FAILED_CHILDREN_MAX = 50
 
 _REFUSALS = (grpc.StatusCode.FAILED_PRECONDITION, grpc.StatusCode.INVALID_ARGUMENT)
 
+UNRETRIED_HANDLERS = "Its failed handlers of events were not retried. A second rescue retries those that are waiting."
+
 
 def rescue_run(
     call: Call, id: WfRunId, *, skip: bool = False, result: object = ..., force: bool = False, migrate: bool = False
@@ -74,8 +77,33 @@ def rescue_run(
         execute_rescue(call, plan, request, force=force, migrate=migrate)
     else:
         supply_result(call, plan, partial(to_request_value, result, "The result"), force=force, migrate=migrate)
+    if has_unretried_handlers(call, id, plan):
+        _log.warning("Run %s was rescued. %s", run_name(id), UNRETRIED_HANDLERS)
     if not migrate and (versions := staying_runs(plan)):
         _log.warning("Run %s was rescued. %s To continue with that one, pass migrate=True", run_name(id), versions)
+
+
+def has_unretried_handlers(call: Call, id: WfRunId, plan: RescuePlan) -> bool:
+    """Returns whether a plan has rescued a failed run that also has failed handlers.
+
+    We send no second rescue for them: if the run had failed again by then, it would repeat the run's own step.
+    """
+    with ignoring(*ABSENT_CODES):
+        return bool(plan.node_name and fetch_history(call, id).failed_handlers)
+    return False
+
+
+def dismiss_handlers(call: Call, id: WfRunId) -> WfRun:
+    """Gives up the failed handlers of a run. Raises Conflict if it has none, or has failed itself."""
+    if not fetch_history(call, id).failed_handlers:
+        raise Conflict(f"Run {run_name(id)} has no failed handlers of events.")
+    try:
+        response: WfRun = call("RescueThreadRun", dismissing_request(id))
+    except grpc.RpcError as error:
+        if error.code() in _REFUSALS and call("GetWfRun", id).status == ERROR:
+            raise Conflict(f"Run {run_name(id)} has failed itself. Rescue or cancel it first.") from error
+        raise
+    return response
 
 
 def supply_result(

@@ -4,14 +4,29 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
+from enum import Enum
 
-from littlehorse.connection.admin.admin_pb2 import FailedHandler
+from littlehorse.connection.admin.admin_pb2 import FailedHandler, WfRunHistory
 from littlehorse.text.run_ids import run_name
+
+
+class HandlerState(Enum):
+    """What has become of a failed handler, in the words for an operator.
+
+    The server reports no handler of a failed run as held, although it waits again after a rescue of the run.
+    """
+
+    HELD = "It waits at the failed call."
+    RUN_FAILED = "It may still be waiting at the failed call, so do not send its event again. Repair the run first."
+    ENDED = "It has ended, so its event may need to be sent again."
+    RUN_ENDED = "The run has ended too and takes no more events, so the handler's work must be done in another way."
+    UNKNOWN = "It has ended, or its run has failed and it is still waiting. Check the run before you repeat the event."
+    """For the lists of a tenant, which lack the status of the runs."""
 
 
 @dataclass(frozen=True, slots=True)
 class HandlerIncident:
-    """The failed handlers of one event of a workflow, which either all wait for a rescue or have all ended."""
+    """The failed handlers of one event of a workflow, of which a rescue can now retry either all or none."""
 
     workflow: str
     event: str
@@ -31,9 +46,14 @@ class HandlerIncident:
         return f"The handler of {self.event} in {self.workflow} fails{events}"
 
     @property
+    def state(self) -> HandlerState:
+        """What is known about all of them."""
+        return HandlerState.HELD if self.is_held else HandlerState.UNKNOWN
+
+    @property
     def advice(self) -> str:
         """Says what an operator can do for the latest run."""
-        return advice_for(self.runs[0], self.is_held)
+        return advice_for(self.runs[0], self.state)
 
 
 def incidents_of(handlers: Iterable[FailedHandler]) -> list[HandlerIncident]:
@@ -56,8 +76,22 @@ def incidents_of(handlers: Iterable[FailedHandler]) -> list[HandlerIncident]:
     ]
 
 
-def advice_for(run: str, is_held: bool) -> str:
-    """Returns what an operator can do about a failed handler of a run."""
-    if is_held:
-        return f"It waits at the failed call. Retry that with: lh runs rescue {run} (--migrate uses the latest version)"
-    return f"It has ended, so its event may need to be sent again. Dismiss this with: lh runs rescue {run} --skip"
+def advice_for(run: str, state: HandlerState) -> str:
+    """Returns what an operator can do about a failed handler of a run: its state, and a command."""
+    commands = {
+        HandlerState.HELD: f"Retry that with: lh runs rescue {run} (--migrate uses the latest version)",
+        HandlerState.RUN_FAILED: f"Then: lh runs describe {run}",
+        HandlerState.ENDED: f"Dismiss this with: lh runs rescue {run} --dismiss",
+        HandlerState.RUN_ENDED: f"Then dismiss this with: lh runs rescue {run} --dismiss",
+        HandlerState.UNKNOWN: f"Next: lh runs describe {run}",
+    }
+    return f"{state.value} {commands[state]}"
+
+
+def state_of(handler: FailedHandler, status: str, history: WfRunHistory) -> HandlerState:
+    """Returns the state of a handler in the history of a run that has this status."""
+    if handler.is_held:
+        return HandlerState.HELD
+    if status == "ERROR" or history.HasField("forced_rescue"):
+        return HandlerState.RUN_FAILED
+    return HandlerState.RUN_ENDED if status in ("COMPLETED", "EXCEPTION") else HandlerState.ENDED

@@ -11,8 +11,10 @@ import pytest
 from littlehorse.client import AsyncRun
 from littlehorse.web.dashboard import ServerTarget
 from littlehorse.web.dashboard.query import Query
+from littlehorse.web.dashboard.response import RequestError
 from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.dashboard.views import overview
+from littlehorse.web.dashboard.views import run as run_view
 from littlehorse.web.dashboard.writes import write
 from tests.durable.changes.company import WORLD, Company, failure_of, result_of
 from tests.support.driver import DEADLINE_SECONDS
@@ -136,3 +138,67 @@ async def test_a_failed_handler_does_not_prevent_a_forced_rescue(company: Compan
         WORLD.down.clear()
         await run.rescue(force=True)
         assert await result_of(run) == []
+
+
+SUBSCRIPTION = """
+@task
+async def pay_N(what: str) -> None:
+    WORLD.call("bank", what)
+
+@workflow
+async def main_N() -> None:
+    @on("paid")
+    async def paid(cents: int) -> None:
+        await pay_N("refund")
+
+    if await receive("close", bool):
+        await pay_N("charge")
+"""
+
+
+def check_pages_of_failed_run(workflow: str, run: str) -> None:
+    """Reads the advice of Now and of the run's page, and presses Dismiss."""
+    client = ServerClient(ServerTarget(f"{os.environ['LHC_API_HOST']}:{os.environ['LHC_API_PORT']}"))
+    try:
+        [entry] = [entry for entry in overview.view(client, Query({}))["handlers"] if entry["workflow"] == workflow]
+        assert "Check the run before" in entry["state"]
+        [handler] = run_view.view(client, Query({"id": [run]}))["failedHandlers"]
+        assert "do not send its event again" in handler["state"]
+        with pytest.raises(RequestError) as refusal:
+            write(client, "RescueThreadRun", json.dumps({"wfRunId": {"id": run}, "dismiss": True}).encode(), "operator")
+        assert refusal.value.status == 409
+    finally:
+        client.close()
+
+
+async def test_one_outage_fails_a_handler_and_then_its_run(company: Company) -> None:
+    """03/E-2322: the advice neither skips the charge nor repeats the refund."""
+    company.program = SUBSCRIPTION + '        await receive("close", bool)\n'
+    WORLD.down.add("bank")
+    run = await paid_account(company)
+    async with company.workers():
+        await run.send_event("close", True)
+        await failure_of(run)
+        WORLD.reset()
+        advice = await company.lh("runs", "describe", run.id)
+        assert "do not send its event again" in advice
+        assert "--skip" not in advice
+        assert "has failed itself" in await company.lh("runs", "rescue", run.id, "--dismiss", exit_code=1)
+        await asyncio.to_thread(check_pages_of_failed_run, company.workflow, run.id)
+        assert await run.status() == "ERROR"
+        assert "A second rescue retries" in await company.lh("runs", "rescue", run.id)
+        assert "A second rescue retries" not in await company.lh("runs", "rescue", run.id)
+        await closed(run)
+    assert sorted(WORLD.subjects("bank")) == ["charge", "refund"]
+    assert "no failed handlers" in await company.lh("runs", "rescue", run.id, "--dismiss", exit_code=1)
+
+
+async def test_no_event_is_advised_for_a_run_that_has_ended(company: Company) -> None:
+    company.program = ACCOUNT
+    run = await paid_account(company)
+    await run.cancel(force=True)
+    advice = await company.lh("runs", "describe", run.id)
+    assert "takes no more events" in advice
+    assert f"lh runs rescue {run.id} --dismiss" in advice
+    assert "dismissed" in await company.lh("runs", "rescue", run.id, "--dismiss")
+    assert "The handler of" not in await company.lh("runs", "describe", run.id)

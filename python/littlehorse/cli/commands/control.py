@@ -17,7 +17,16 @@ from littlehorse.cli.input.values import parse_result, parse_wf_run_id
 from littlehorse.cli.lookup import find, if_permitted
 from littlehorse.cli.parser import add_command, whole_number
 from littlehorse.client.errors import Conflict
-from littlehorse.client.repairs import execute_rescue, pending_cleanup, skipped_cleanup, staying_runs, supply_result
+from littlehorse.client.repairs import (
+    UNRETRIED_HANDLERS,
+    dismiss_handlers,
+    execute_rescue,
+    has_unretried_handlers,
+    pending_cleanup,
+    skipped_cleanup,
+    staying_runs,
+    supply_result,
+)
 from littlehorse.connection.admin.admin_pb2 import CancelWfRunRequest, RescuePlan
 from littlehorse.connection.reads import UNIMPLEMENTED, ignoring
 from littlehorse.model import (
@@ -50,6 +59,7 @@ from littlehorse.text.run_ids import run_name
 
 # Maximum number of child runs that `lh runs cancel` examines for tasks that workers still have. Each takes some calls.
 EXAMINED_CHILDREN_MAX = 50
+_DISMISSED = "Its failed handlers of events were dismissed"
 
 
 def add_thread_arguments(parser: argparse.ArgumentParser) -> None:
@@ -80,6 +90,9 @@ def add_rescue_arguments(parser: argparse.ArgumentParser) -> None:
     )
     instead.add_argument(
         "--result", metavar="VALUE", help="continue with this result of the failed task instead of retrying it"
+    )
+    instead.add_argument(
+        "--dismiss", action="store_true", help="give up the failed handlers of events; never skips a step of the run"
     )
     parser.add_argument(
         "--force",
@@ -209,8 +222,14 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     `--skip` skips the step of the given thread.
     """
     wf_run_id, note = parse_wf_run_id(arguments.wf_run), f"Next: lh runs describe {arguments.wf_run}"
-    if arguments.result is not None:
-        _supply_result(connection, wf_run_id, arguments)
+    if arguments.dismiss or arguments.result is not None:
+        if arguments.dismiss:
+            _dismiss(connection, wf_run_id)
+            note = f"{_DISMISSED}\n{note}"
+        else:
+            followed = _supply_result(connection, wf_run_id, arguments)
+            if has_unretried_handlers(connection.call, wf_run_id, followed):
+                note = f"{UNRETRIED_HANDLERS}\n{note}"
         run: WfRun = connection.call("GetWfRun", wf_run_id)
         return CommandResult(
             run, run_status(connection, run, arguments.output, obstacle(connection, run, arguments)), note
@@ -229,7 +248,7 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         if not arguments.skip:
             request = origin
         elif not plan.node_name and _has_failed_handlers(connection, wf_run_id):
-            note = f"Its failed handlers of events were dismissed\n{note}"
+            note = f"{_DISMISSED}\n{note}"
         elif origin == request:
             note = f"The skipped step has no result; in those of `gather` and `each`, it is None\n{note}"
         else:
@@ -243,6 +262,8 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         raise CliError(error.message) from error
     if request.wf_run_id != wf_run_id or plan.further or arguments.migrate:
         reply = connection.call("GetWfRun", wf_run_id)
+    if has_unretried_handlers(connection.call, wf_run_id, plan):
+        note = f"{UNRETRIED_HANDLERS}\n{note}"
     if not arguments.migrate and (versions := staying_runs(plan)):
         note = f"{versions} If it fails again: lh runs rescue {arguments.wf_run} --migrate\n{note}"
     return CommandResult(
@@ -250,13 +271,22 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     )
 
 
-def _supply_result(connection: Connection, wf_run_id: WfRunId, arguments: argparse.Namespace) -> None:
+def _dismiss(connection: Connection, wf_run_id: WfRunId) -> None:
+    try:
+        dismiss_handlers(connection.call, wf_run_id)
+    except Conflict as error:
+        raise CliError(error.message) from error
+
+
+def _supply_result(connection: Connection, wf_run_id: WfRunId, arguments: argparse.Namespace) -> RescuePlan:
+    """Returns the plan that it has followed."""
     plan = rescue_plan(connection.call, wf_run_id, force=arguments.force)
     write = partial(parse_result, arguments.result, task=plan.task_def, struct_defs=connection.struct_def)
     try:
         supply_result(connection.call, plan, write, force=arguments.force, migrate=arguments.migrate)
     except Conflict as error:
         raise CliError(error.message) from error
+    return plan
 
 
 def _has_failed_handlers(connection: Connection, wf_run_id: WfRunId) -> bool:

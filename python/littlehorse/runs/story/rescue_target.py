@@ -125,6 +125,17 @@ def supplying_request(
     return request
 
 
+def dismissing_request(wf_run_id: WfRunId) -> RescueThreadRunRequest:
+    """Returns the request that dismisses the failed handlers of a run, and never skips a step (03/E-2322).
+
+    The server takes a plain skip for that of the failed step if the run has failed, which it may do at any moment.
+    So the request supplies a result that cannot be decoded: a dismissal ignores it, and any other rescue is refused.
+    """
+    request = RescueThreadRunRequest(wf_run_id=wf_run_id, skip_current_node=True)
+    request.MergeFromString(_SUPPLIED_RESULT_TAG + b"\x01\x00")
+    return request
+
+
 def refusal_of_result(plan: RescuePlan) -> str:
     """Returns why no result can be supplied for the failed step of a plan; nothing if one can."""
     if plan.task_def:

@@ -11,7 +11,7 @@ from google.protobuf.json_format import MessageToDict
 from google.protobuf.struct_pb2 import Struct
 
 from littlehorse.client.errors import Conflict
-from littlehorse.client.repairs import execute_rescue, put_plans_of_failed_runs
+from littlehorse.client.repairs import dismiss_handlers, execute_rescue, put_plans_of_failed_runs
 from littlehorse.connection.admin.client import request_class
 from littlehorse.connection.admin.struct_form import InvalidStruct, from_struct, to_struct
 from littlehorse.model import STR, TIMESTAMP, RescueThreadRunRequest, VariableDef, VariableValue, WfSpec
@@ -83,13 +83,19 @@ def write(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:
 def _rescue(client: ServerClient, body: bytes, user: str) -> Any:
     """Refuses a rescue that would not be exact, and redirects a retry to the child run in which the failure began.
 
-    Beside the fields of the contract's request, the body may have `force` and `migrate`.
+    Beside the fields of the contract's request, the body may have `force` and `migrate`, or `dismiss`.
     """
     fields = MessageToDict(_parse(body, Struct()))
     force = fields.pop("force", False) is True
     migrate = fields.pop("migrate", False) is True
+    dismiss = fields.pop("dismiss", False) is True
     request = _parse(json.dumps(fields).encode(), RescueThreadRunRequest())
     logger.info("%s asks for RescueThreadRun of %s", user, _object_of(request))
+    if dismiss:
+        try:
+            return dismiss_handlers(client.call, request.wf_run_id)
+        except Conflict as error:
+            raise RequestError(409, "FAILED_PRECONDITION", error.message) from error
     plan = rescue_plan(client.call, request.wf_run_id, force=force)
     if not force and (refusal := refusal_of_request(plan, request)):
         raise RequestError(409, "FAILED_PRECONDITION", refusal)

@@ -37,7 +37,7 @@ from littlehorse.runs.display.run_tree import RunTree, unclaimed_events
 from littlehorse.runs.display.spelling import is_current
 from littlehorse.runs.display.step_tree import short_value
 from littlehorse.runs.display.terminal import heading, one_line
-from littlehorse.runs.failed_handlers import advice_for
+from littlehorse.runs.failed_handlers import advice_for, state_of
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.story import ARCHIVED_THREADS, RunData, Story, describe_run, fetch_run_data
 from littlehorse.runs.story.checkpoints import fetch_checkpoints
@@ -151,7 +151,7 @@ def _notes(story: Story, history: WfRunHistory, about_steps: list[str]) -> list[
     notes += [sentence for correction in history.corrections for sentence in describe_tasks(correction)]
     notes += [f"It was rerun as {run_name(id)}" for id in history.reruns]
     for handler in history.failed_handlers[-_HANDLERS_SHOWN:]:
-        advice = advice_for(run_name(story.id), handler.is_held)
+        advice = advice_for(run_name(story.id), state_of(handler, story.status, history))
         notes.append(f"The handler of the event {handler.event} has failed with {one_line(handler.message)}. {advice}")
     if history.HasField("scheduled"):
         notes.append(origin_text(history.scheduled))

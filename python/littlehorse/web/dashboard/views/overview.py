@@ -112,6 +112,7 @@ def _failed_handlers(client: ServerClient, first_day: int) -> list[dict[str, Any
             "workflow": incident.workflow,
             "event": incident.event,
             "isHeld": incident.is_held,
+            "state": incident.state.value,
             "isOutdated": incident.is_held and is_outdated(client.call, run_id_of(incident.runs[-1])),
             "text": incident.message,
             "count": incident.count,

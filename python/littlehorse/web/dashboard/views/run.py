@@ -82,7 +82,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         "traceback": to_json_value(failure_traceback(client.call, story), DETAIL_TEXT_MAX),
         "events": to_json_value(story.unclaimed_events, LIST_TEXT_MAX),
         "children": _children(client, run),
-        **run_history(client, run.id),
+        **run_history(client, run.id, story.status),
         "stepsLeftOut": left_out,
         "threadsLeftOut": data.left_out,
     }

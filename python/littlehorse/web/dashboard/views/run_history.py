@@ -7,6 +7,7 @@ from typing import Any
 from littlehorse.connection.admin.admin_pb2 import WfRunHistory, WfRunMoment
 from littlehorse.connection.admin.scheduled_time import origin_text
 from littlehorse.model import NodeRunId, WfRunId
+from littlehorse.runs.failed_handlers import state_of
 from littlehorse.runs.fallback.names import is_generated, is_internal, node_title
 from littlehorse.runs.story.corrections import describe_tasks, unreached
 from littlehorse.runs.story.program import variable_title
@@ -17,7 +18,7 @@ from littlehorse.web.dashboard.rescue_choices import is_outdated
 from littlehorse.web.dashboard.server_client import ServerClient
 
 
-def run_history(client: ServerClient, wf_run_id: WfRunId) -> dict[str, Any]:
+def run_history(client: ServerClient, wf_run_id: WfRunId, status: str) -> dict[str, Any]:
     """Returns the corrections of a run, the oldest first, its origin, reruns, failed handlers and trace."""
     history: WfRunHistory = client.call_admin("GetWfRunHistory", wf_run_id)
     has_held_handlers = any(handler.is_held for handler in history.failed_handlers)
@@ -47,6 +48,7 @@ def run_history(client: ServerClient, wf_run_id: WfRunId) -> dict[str, Any]:
                 "message": truncate(handler.message, LIST_TEXT_MAX),
                 "time": handler.failed_ms,
                 "isHeld": handler.is_held,
+                "state": state_of(handler, status, history).value,
             }
             for handler in history.failed_handlers
         ],

@@ -40,7 +40,7 @@ export interface Now {
 }
 
 /** The failed handlers of one event of a workflow. A held handler waits at its failed call; another one has ended. */
-export interface FailedHandlers { workflow: string; event: string; isHeld: boolean; isOutdated: boolean; text: string; count: number; last: number; runs: string[] }
+export interface FailedHandlers { workflow: string; event: string; isHeld: boolean; state: string; isOutdated: boolean; text: string; count: number; last: number; runs: string[] }
 
 /** `parents`: the runs that have started before this page, but have children on it. */
 export interface Runs { rows: Row[]; parents: Row[]; next: string | null; until: number | null; lookedAt: number; total: number | null }
@@ -106,7 +106,7 @@ export interface Run {
   events: { name: string; guid: string; came: number; content: Value }[];
   children: { id: string; workflow: string; status: string }[];
   origin: { run: string; step: string } | null; reruns: string[]; scheduled: string | null;
-  failedHandlers: { event: string; message: string; time: number; isHeld: boolean }[]; canMoveHandlers: boolean;
+  failedHandlers: { event: string; message: string; time: number; isHeld: boolean; state: string }[]; canMoveHandlers: boolean;
   corrections: { name: string; thread: number; before: Value; value: Value; time: number; principal: string; tasks: string[] }[];
   positions: { thread: number; position: number; state: string; lines: SourceLine[] }[]; traceback: string;
   trace?: { id: string; url: string | null } | null;

@@ -41,10 +41,10 @@ export function FailedHandlers({ run }: { run: Run }) {
   return (
     <section aria-label="Failed handlers of events">
       <ul class="reasons">
-        {handlers.slice(-HANDLERS_SHOWN).map(({ event, message, time, isHeld }, index) => (
+        {handlers.slice(-HANDLERS_SHOWN).map(({ event, message, time, state }, index) => (
           <li key={index}>
             The handler of <bdi>{event}</bdi> has failed at <Moment at={time} /> with <bdi class="error">{message}</bdi>.{" "}
-            {isHeld ? "It waits at the failed call." : "It has ended, so its event may need to be sent again."}
+            {state}
           </li>
         ))}
         {handlers.length > HANDLERS_SHOWN && <li>{count(handlers.length - HANDLERS_SHOWN, "earlier failure")}</li>}
@@ -54,7 +54,7 @@ export function FailedHandlers({ run }: { run: Run }) {
         <div class="actions">
           {run.canMoveHandlers && <Action isMain act={send({ migrate: true })}>Retry with the latest version</Action>}
           {held > 0 && <Action act={send({})}>{`Retry ${count(held, "failed call")}`}</Action>}
-          <Action act={send({ skipCurrentNode: true })} ask={`Dismiss ${count(handlers.length, "failure")}? No handler will be retried.`}>Dismiss</Action>
+          <Action act={send({ dismiss: true })} ask={`Dismiss ${count(handlers.length, "failure")}? No handler will be retried.`}>Dismiss</Action>
         </div>
       )}
     </section>
