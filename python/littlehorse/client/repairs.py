@@ -47,7 +47,7 @@ from littlehorse.runs.story.rescue_target import (
     with_options,
 )
 from littlehorse.runs.story.run_data import fetch_history
-from littlehorse.runs.versions import Version
+from littlehorse.runs.versions import Version, version_of_rerun
 from littlehorse.text.run_ids import run_name
 
 _log = logging.getLogger("littlehorse.client")
@@ -227,6 +227,12 @@ def _version_pairs(runs: Iterable[OutdatedRun]) -> list[tuple[WfSpecId, WfSpecId
 
 def _number(id: WfSpecId) -> str:
     return f"{id.major_version}.{id.revision}"
+
+
+def report_version_of_rerun(call: Call, run: WfRun) -> None:
+    """Warns if a rerun has not the latest version of its workflow."""
+    if version := version_of_rerun(call, run.wf_spec_id):
+        _log.warning("Run %s was started. %s", run_name(run.id), version)
 
 
 def cancel_run(call: Call, request: CancelWfRunRequest) -> None:

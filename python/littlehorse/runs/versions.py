@@ -17,6 +17,8 @@ from littlehorse.runs.story.run_data import Call
 
 _OPEN = ("STARTING", "RUNNING", "HALTING", "HALTED")
 
+NO_FIX_IN_RERUN = "It gets fixes in the bodies of tasks, but a fix in the workflow's own code needs a new run."
+
 
 def counted(number: int, noun: str) -> str:
     """Returns a number with a noun that has a regular plural."""
@@ -153,3 +155,16 @@ class VersionsInUse:
         if spec is None:
             return None
         return self._found.setdefault((spec.id.name, spec.id.major_version, spec.id.revision), Version(spec))
+
+
+def version_of_rerun(call: Call, own: WfSpecId) -> str:
+    """Says which version a rerun executes if its original has not the latest one; otherwise nothing."""
+    latest: WfSpec | None = None
+    with ignoring(PERMISSION_DENIED):
+        latest = find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=own.name))
+    if latest is None or latest.id == own:
+        return ""
+    return (
+        f"A rerun executes version {own.major_version}.{own.revision} of {own.name}, like its original, and not the "
+        f"latest version {latest.id.major_version}.{latest.id.revision}. {NO_FIX_IN_RERUN}"
+    )

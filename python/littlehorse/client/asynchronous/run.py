@@ -29,7 +29,7 @@ from littlehorse.client.following import Progress, StepChange
 from littlehorse.client.keys import Key, new_id
 from littlehorse.client.migration import fetch_migration, version_text
 from littlehorse.client.other_versions import record_type
-from littlehorse.client.repairs import cancel_run, rescue_run
+from littlehorse.client.repairs import cancel_run, report_version_of_rerun, rescue_run
 from littlehorse.client.values import moment, read, to_request_value
 from littlehorse.client.waiting import (
     AWAIT_SECONDS_MAX,
@@ -470,8 +470,9 @@ class AsyncRun(Generic[R]):
     ) -> AsyncRun[R]:
         """Starts a new run that begins with the history of this one up to a step, and returns it.
 
-        Nothing before that step is executed again, and this run stays as it is. Raises InvalidRequest if there is no
-        such step or variable, and Conflict with the reason if the history cannot be carried over.
+        Nothing before that step is executed again, and this run stays as it is. The new run has the same version of
+        the workflow, even if there is a later one. Raises InvalidRequest if there is no such step or variable, and
+        Conflict with the reason if the history cannot be carried over.
 
         Args:
             step: Name of the step, which means its latest execution, `THREAD:POSITION`, or a line of a Python
@@ -496,6 +497,7 @@ class AsyncRun(Generic[R]):
                 request.variables[name].CopyFrom(to_request_value(value, name, type_def))
         run = await self._connection.fetch_with(lambda call: call("RerunWfRun", request))
         await self._connection.fetch_with(partial(report_rerun, run=run, names=variables or ()))
+        await self._connection.fetch_with(partial(report_version_of_rerun, run=run))
         return AsyncRun(self._connection, run.id, result_type=self._result_type)._existing(run)
 
     async def migrate(self, *, renamed: Mapping[str, str] | None = None, rescue: bool = False) -> bool:

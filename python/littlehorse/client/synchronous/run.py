@@ -28,7 +28,7 @@ from littlehorse.client.following import Progress, StepChange
 from littlehorse.client.keys import Key, new_id
 from littlehorse.client.migration import fetch_migration, version_text
 from littlehorse.client.other_versions import record_type
-from littlehorse.client.repairs import cancel_run, rescue_run
+from littlehorse.client.repairs import cancel_run, report_version_of_rerun, rescue_run
 from littlehorse.client.synchronous.follower import RunFollower
 from littlehorse.client.synchronous.run_end import read_at_end, read_result
 from littlehorse.client.synchronous.sending import post_to_run, send_to_run, warn_if_lost
@@ -464,8 +464,9 @@ class Run(Generic[R]):
     def rerun(self, step: str | int, *, variables: Mapping[str, Any] | None = None, force: bool = False) -> Run[R]:
         """Starts a new run that begins with the history of this one up to a step, and returns it.
 
-        Nothing before that step is executed again, and this run stays as it is. Raises InvalidRequest if there is no
-        such step or variable, and Conflict with the reason if the history cannot be carried over.
+        Nothing before that step is executed again, and this run stays as it is. The new run has the same version of
+        the workflow, even if there is a later one. Raises InvalidRequest if there is no such step or variable, and
+        Conflict with the reason if the history cannot be carried over.
 
         Args:
             step: Name of the step, which means its latest execution, `THREAD:POSITION`, or a line of a Python
@@ -490,6 +491,7 @@ class Run(Generic[R]):
                 request.variables[name].CopyFrom(to_request_value(value, name, type_def))
         run = self._connection.fetch_with(lambda call: call("RerunWfRun", request))
         self._connection.fetch_with(partial(report_rerun, run=run, names=variables or ()))
+        self._connection.fetch_with(partial(report_version_of_rerun, run=run))
         return Run(self._connection, run.id, result_type=self._result_type)._existing(run)
 
     def migrate(self, *, renamed: Mapping[str, str] | None = None, rescue: bool = False) -> bool:

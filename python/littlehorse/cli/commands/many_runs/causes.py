@@ -5,8 +5,8 @@ from __future__ import annotations
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.lookup import find, if_permitted
 from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse, CreateRepairRequest
-from littlehorse.model import ERROR, GetLatestWfSpecRequest, SearchWfRunRequest, WfSpec
-from littlehorse.runs.versions import counted
+from littlehorse.model import ERROR, GetLatestWfSpecRequest, LHStatus, SearchWfRunRequest, WfSpec
+from littlehorse.runs.versions import NO_FIX_IN_RERUN, counted
 
 _CAUSES_MAX = 10
 """Maximum number of listed causes, so that they fit on the screen together with the repair."""
@@ -36,10 +36,8 @@ def other_rescues(connection: Connection, repair: CreateRepairRequest) -> list[s
     spec = if_permitted(lambda: find(connection, "GetLatestWfSpec", newest), otherwise=WfSpec())
     if spec is None:  # the search would be refused
         return []
-    search = SearchWfRunRequest(wf_spec_name=repair.wf_spec, limit=1)
-    if_permitted(lambda: connection.call("SearchWfRun", search), otherwise=None)  # it brings the counts up to date
     request = CountWfRunsRequest(wf_spec=repair.wf_spec, all_days=True, by_cause=not repair.force)
-    reply = if_permitted(lambda: connection.call_admin("CountWfRuns", request), otherwise=CountWfRunsResponse())
+    reply = _present_counts(connection, request)
     lines = [
         f"{counted(cause.runs, 'run')} ended with an exception that an error has caused ({cause.cause_id}: "
         f"{cause.cause}). To rescue such runs too, add --force."
@@ -54,3 +52,28 @@ def other_rescues(connection: Connection, repair: CreateRepairRequest) -> list[s
             "with its code, timeouts and retries, add --migrate."
         )
     return lines
+
+
+def versions_of_reruns(connection: Connection, repair: CreateRepairRequest) -> list[str]:
+    """Returns a line about the earlier versions that the reruns of a repair may execute, if there are any."""
+    newest = GetLatestWfSpecRequest(name=repair.wf_spec)
+    spec = if_permitted(lambda: find(connection, "GetLatestWfSpec", newest), otherwise=None)
+    if spec is None:
+        return []
+    status = LHStatus.Name(repair.search.status)
+    latest = (spec.id.major_version, spec.id.revision)
+    counts = _present_counts(connection, CountWfRunsRequest(wf_spec=repair.wf_spec, all_days=True)).counts
+    earlier = {(count.major_version, count.revision) for count in counts if count.runs.get(status)} - {latest}
+    if not earlier:
+        return []
+    numbers = ", ".join(f"{major}.{revision}" for major, revision in sorted(earlier))
+    return [
+        f"Some runs have version {numbers} of {repair.wf_spec}. A rerun executes the version of its original, and not "
+        f"the latest version {spec.id.major_version}.{spec.id.revision}. {NO_FIX_IN_RERUN}"
+    ]
+
+
+def _present_counts(connection: Connection, request: CountWfRunsRequest) -> CountWfRunsResponse:
+    search = SearchWfRunRequest(wf_spec_name=request.wf_spec, limit=1)
+    if_permitted(lambda: connection.call("SearchWfRun", search), otherwise=None)  # it brings the counts up to date
+    return if_permitted(lambda: connection.call_admin("CountWfRuns", request), otherwise=CountWfRunsResponse())

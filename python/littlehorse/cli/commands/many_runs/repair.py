@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.many_runs import task_filter
-from littlehorse.cli.commands.many_runs.causes import other_rescues, present_causes
+from littlehorse.cli.commands.many_runs.causes import other_rescues, present_causes, versions_of_reruns
 from littlehorse.cli.commands.run import get_wf_spec, parse_assignment
 from littlehorse.cli.commands.runs.filters import search_request
 from littlehorse.cli.display.output import Block, CommandResult, FieldList, Table
@@ -198,6 +198,8 @@ def create(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     warnings = put_plans_of_failed_runs(connection.call, request.wf_spec) if request.migrates else []
     if request.does == "rescue":
         warnings += other_rescues(connection, request)
+    if request.does == "rerun":
+        warnings += versions_of_reruns(connection, request)
     result = create_and_try(connection, request)
     if starts_others:
         warnings.append(

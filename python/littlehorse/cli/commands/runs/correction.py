@@ -36,6 +36,7 @@ from littlehorse.runs.story.kept_values import kept_values
 from littlehorse.runs.story.repeated_steps import describe_repeats, repeated_steps
 from littlehorse.runs.story.rescue_target import rescue_plan
 from littlehorse.runs.story.run_data import fetch_program, list_node_runs
+from littlehorse.runs.versions import version_of_rerun
 from littlehorse.text.run_ids import run_name
 from littlehorse.text.typed_text import quoted
 
@@ -91,12 +92,15 @@ def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResul
     except ValueError as error:
         raise CliError(str(error)) from error
     nodes = list_node_runs(connection.call, wf_run_id)
-    status = if_permitted(lambda: connection.call("GetWfRun", wf_run_id).status, otherwise=None)
+    original = if_permitted(lambda: connection.call("GetWfRun", wf_run_id), otherwise=None)
+    status = None if original is None else original.status
+    version = "" if original is None else version_of_rerun(connection.call, original.wf_spec_id)
     repeats = describe_repeats(nodes, step.thread_run_number, step.position, has_failed=status in (ERROR, EXCEPTION))
     if arguments.dry_run:
         completed = repeated_steps(nodes, step.thread_run_number, step.position)
         content = struct_of({"repeats": [node_title(name) for name in completed]})
-        return CommandResult(content, [], "\n".join(repeats) or "The rerun would repeat no task, form or event.")
+        repeated = "\n".join(repeats) or "The rerun would repeat no task, form or event."
+        return CommandResult(content, [], f"{version}\n{repeated}".lstrip())
     request = RerunWfRunRequest(wf_run_id=wf_run_id, thread_run_number=step.thread_run_number, position=step.position)
     request.avoids_repeats = not arguments.force
     declared = declared_variables(connection.call, wf_run_id, step.thread_run_number) if arguments.var else {}
@@ -118,7 +122,7 @@ def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResul
     return CommandResult(
         wf_run,
         run_status(connection, wf_run, arguments.output, obstacle(connection, wf_run, arguments)),
-        "\n".join([*kept, *repeats, note]),
+        "\n".join([version, *kept, *repeats, note]).lstrip(),
     )
 
 

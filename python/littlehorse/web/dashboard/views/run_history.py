@@ -11,6 +11,7 @@ from littlehorse.runs.failed_handlers import state_of
 from littlehorse.runs.fallback.names import is_generated, is_internal, node_title
 from littlehorse.runs.story.corrections import describe_tasks, unreached
 from littlehorse.runs.story.program import variable_title
+from littlehorse.runs.versions import version_of_rerun
 from littlehorse.text.run_ids import run_name
 from littlehorse.web.dashboard.json_view import DETAIL_TEXT_MAX, LIST_TEXT_MAX, to_json_value, truncate
 from littlehorse.web.dashboard.query import Query
@@ -81,5 +82,6 @@ def view_moment(client: ServerClient, query: Query) -> dict[str, Any]:
             for place in moment.places
             if not is_internal(place.node_name)
         ],
+        "rerunVersion": version_of_rerun(client.call, client.call("GetWfRun", step.wf_run_id).wf_spec_id),
         "unknown": [name for name in moment.unknown_variables if not is_generated(name)],
     }

@@ -90,7 +90,7 @@ export function Corrections({ run }: { run: Run }) {
 
 interface RunMoment {
   variables: { name: string; thread: number; value: Value }[];
-  places: { thread: number; position: number; title: string }[]; unknown: string[];
+  places: { thread: number; position: number; title: string }[]; unknown: string[]; rerunVersion: string;
 }
 
 /** Returns the numbers of a thread and of those that it descends from, whose variables it can use. */
@@ -174,7 +174,13 @@ export function Rerun({ isMain, ...place }: Place & { isMain: boolean }) {
 
 function RerunValues({ place, declared, draft }: { place: Place; declared: Variable[]; draft: Draft }) {
   const { data, error } = useMoment(place);
-  return data ? <ValueChanges declared={declared} values={data.variables} draft={draft} /> : <Waiting error={error} />;
+  if (!data) return <Waiting error={error} />;
+  return (
+    <>
+      {data.rerunVersion && <p><strong><bdi>{data.rerunVersion}</bdi></strong></p>}
+      <ValueChanges declared={declared} values={data.variables} draft={draft} />
+    </>
+  );
 }
 
 /** Names the schedule of a run. Links to the origin of a rerun, and to the reruns of a run. */

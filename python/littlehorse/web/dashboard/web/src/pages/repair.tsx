@@ -218,6 +218,7 @@ function RerunPlan({ filter, button, begin, hasTask }: { filter: Record<string, 
   return (
     <form class="start form" onSubmit={(event) => event.preventDefault()}>
       <p>Each rerun is a new run that keeps the results of the earlier steps, and executes this step and the later ones again. The old runs stay as they are.</p>
+      <p>A rerun executes the version of its original, even if there is a later one. It gets fixes in the bodies of tasks, but a fix in the workflow's own code needs a new run.</p>
       <label>From step <select value={step} onChange={(event) => choose(event.currentTarget.value)}>
         <option value="">{hasTask ? "that of the task" : "choose one"}</option>
         {steps.map(({ name, title, lines }) => <option key={name} value={name}>{[title, ...lines.map(([, line]) => line)].join(":")}</option>)}
