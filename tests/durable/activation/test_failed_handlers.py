@@ -82,12 +82,16 @@ def test_a_rescue_retries_only_the_failed_call(site: Site, run: Run[Any], how: s
 
 
 def test_the_run_goes_on_meanwhile(site: Site, run: Run[Any]) -> None:
-    """03/E-2320: also to its end, after which the record stays. A handler that catches the error has not failed."""
+    """03/E-2320: its end waits for the rescue. A handler that catches the error has not failed."""
     run.send_event("paid", "plain")
     failed(site, run, 1)
     assert run.send_event("paid", "caught", wait=SECONDS).is_taken
-    assert closed(run, "at once") == ["caught"]
-    assert [handler.is_held for handler in failed(site, run, 1)] == [False]
+    run.send_event("close", "at once", wait=SECONDS)
+    assert [handler.is_held for handler in failed(site, run, 1)] == [True]
+    programs.is_down = False
+    run.rescue()
+    assert run.result(timeout=SECONDS) == ["caught", "book"]
+    assert failed(site, run, 0) == []
 
 
 @pytest.mark.parametrize(("how", "error"), [("undone", "the bank is down"), ("by a bug", "ZeroDivisionError")])

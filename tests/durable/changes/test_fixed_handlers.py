@@ -202,3 +202,27 @@ async def test_no_event_is_advised_for_a_run_that_has_ended(company: Company) ->
     assert f"lh runs rescue {run.id} --dismiss" in advice
     assert "dismissed" in await company.lh("runs", "rescue", run.id, "--dismiss")
     assert "The handler of" not in await company.lh("runs", "describe", run.id)
+
+
+@pytest.mark.parametrize("way", ["rescue", "migrate", "dismiss", "cancel"])
+async def test_the_end_of_a_run_waits_for_a_failed_handler(company: Company, way: str) -> None:
+    """03/E-2320: the first rescue comes too early, so the task also fails after the workflow has returned."""
+    company.program = SUBSCRIPTION
+    WORLD.down.add("bank")
+    run = await paid_account(company)
+    edits = {'"refund"': '"repayment"'} if way == "migrate" else {}
+    async with company.workers(edits), asyncio.timeout(DEADLINE_SECONDS):
+        await company.deploy(edits)
+        await run.send_event("close", False, wait=DEADLINE_SECONDS)
+        assert await run.status() == "RUNNING"
+        await run.rescue()
+        while "waits at the failed call" not in await company.lh("runs", "describe", run.id):  # noqa: ASYNC110
+            await asyncio.sleep(0.05)
+        WORLD.reset()
+        if way == "cancel":
+            await run.cancel()
+            await failure_of(run)
+        else:
+            await company.lh("runs", "rescue", run.id, *([] if way == "rescue" else [f"--{way}"]))
+            await result_of(run)
+    assert WORLD.subjects("bank") == {"rescue": ["refund"], "migrate": ["repayment"]}.get(way, [])

@@ -15,6 +15,7 @@ from littlehorse.durable.activation import failures
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.machine.failures import is_rescuable
+from littlehorse.durable.machine.futures import Task
 from littlehorse.durable.machine.operations import TASK
 from littlehorse.utils import sendable
 from littlehorse.worker.calling.exception_data import text_of
@@ -59,9 +60,20 @@ def handler_failures(
     return ended
 
 
+def may_hold(main: Task | None) -> bool:
+    """Returns whether a run holds failures, given the task of its workflow function.
+
+    A run whose function has returned waits for the tasks of its handlers, so it also waits for their rescue. A run that
+    is ending in any other way cancels its handlers.
+    """
+    if main is None:
+        return False
+    return not main.done() or (main.error is None and not main.cancelled() and not main.cancels)
+
+
 def _holdable_operations(state: RunState, request: ActivationRequest) -> set[int]:
-    """Returns the tasks whose failures arrive in this activation. A run that is ending holds none."""
-    if state.loop.main is None or state.loop.main.done():
+    """Returns the tasks whose failures arrive in this activation. Those of a run that may hold none are left out."""
+    if not may_hold(state.loop.main):
         return set()
     failed = [outcome for outcome in request.outcomes if outcome.kind == OperationOutcome.FAILED]
     return {outcome.operation for outcome in failed if state.program.plan.node_kinds.get(outcome.node_name) == TASK}

@@ -28,6 +28,7 @@ from types import MethodType, NoneType
 from typing import Any
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationFailure, ActivationRequest, OperationOutcome
+from littlehorse.durable.activation.failed_handlers import may_hold
 from littlehorse.durable.activation.failures import related
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.steps import MAIN_BRANCH, frames_of
@@ -239,10 +240,12 @@ class Repairs:
         first one, because `each` raises the one that it gets first (03/E-1910). A held failure waits for a rescue.
         """
         main = self._loop.main
-        if operation.is_stopping or main is None or main.done():
+        if operation.is_stopping:
             return False
         if operation.number in self._held:
-            return True
+            return may_hold(main)
+        if main is None or main.done():
+            return False
         frames = self._frames(operation)
         cell = frames[0].cells().get("_pool_") if frames else None
         if cell is None:
