@@ -226,3 +226,9 @@ async def test_the_end_of_a_run_waits_for_a_failed_handler(company: Company, way
             await company.lh("runs", "rescue", run.id, *([] if way == "rescue" else [f"--{way}"]))
             await result_of(run)
     assert WORLD.subjects("bank") == {"rescue": ["refund"], "migrate": ["repayment"]}.get(way, [])
+
+
+async def test_a_repair_names_the_runs_with_failed_handlers(company: Company) -> None:
+    company.program = ACCOUNT
+    run = await paid_account(company)
+    assert f"have failed in 1 run: {run.id}" in await company.lh("repairs", "rescue", company.workflow)

@@ -4,12 +4,23 @@ from __future__ import annotations
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.lookup import find, if_permitted
-from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse, CreateRepairRequest
+from littlehorse.connection.admin.admin_pb2 import (
+    CountWfRunsRequest,
+    CountWfRunsResponse,
+    CreateRepairRequest,
+    ListFailedHandlersRequest,
+    ListFailedHandlersResponse,
+)
+from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, ignoring
 from littlehorse.model import ERROR, GetLatestWfSpecRequest, LHStatus, SearchWfRunRequest, WfSpec
 from littlehorse.runs.versions import NO_FIX_IN_RERUN, counted
+from littlehorse.text.run_ids import run_name
 
 _CAUSES_MAX = 10
 """Maximum number of listed causes, so that they fit on the screen together with the repair."""
+
+_RUNS_MAX = 5
+"""Maximum number of the runs with failed handlers that are named."""
 
 
 def present_causes(connection: Connection, repair: CreateRepairRequest) -> list[str]:
@@ -52,6 +63,21 @@ def other_rescues(connection: Connection, repair: CreateRepairRequest) -> list[s
             "with its code, timeouts and retries, add --migrate."
         )
     return lines
+
+
+def runs_with_failed_handlers(connection: Connection, workflow: str) -> list[str]:
+    """Returns a line about the failed handlers of events, which no repair retries, if the workflow has any."""
+    found = ListFailedHandlersResponse()
+    with ignoring(PERMISSION_DENIED, UNIMPLEMENTED):
+        found = connection.call("ListFailedHandlers", ListFailedHandlersRequest())
+    runs = list(dict.fromkeys(run_name(handler.wf_run_id) for handler in found.handlers if handler.wf_spec == workflow))
+    if not runs:
+        return []
+    names = ", ".join(runs[:_RUNS_MAX]) + (", ..." if len(runs) > _RUNS_MAX else "")
+    return [
+        f"A repair does not retry the handlers of events, which have failed in {counted(len(runs), 'run')}: {names}. "
+        f"The dashboard's start page retries all that are waiting. For a single run: lh runs describe {runs[0]}"
+    ]
 
 
 def versions_of_reruns(connection: Connection, repair: CreateRepairRequest) -> list[str]:

@@ -8,7 +8,12 @@ from dataclasses import replace
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.many_runs import task_filter
-from littlehorse.cli.commands.many_runs.causes import other_rescues, present_causes, versions_of_reruns
+from littlehorse.cli.commands.many_runs.causes import (
+    other_rescues,
+    present_causes,
+    runs_with_failed_handlers,
+    versions_of_reruns,
+)
 from littlehorse.cli.commands.run import get_wf_spec, parse_assignment
 from littlehorse.cli.commands.runs.filters import search_request
 from littlehorse.cli.display.output import Block, CommandResult, FieldList, Table
@@ -198,6 +203,7 @@ def create(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     warnings = put_plans_of_failed_runs(connection.call, request.wf_spec) if request.migrates else []
     if request.does == "rescue":
         warnings += other_rescues(connection, request)
+        warnings += runs_with_failed_handlers(connection, request.wf_spec)
     if request.does == "rerun":
         warnings += versions_of_reruns(connection, request)
     result = create_and_try(connection, request)
