@@ -47,14 +47,20 @@ async def main_N() -> list[int]:
 FIX = {"book_N(-cents)": "book_N(cents)", "append(receipt)": "append(receipt + 1)"}
 
 
+async def until_it_waits(company: Company, run: AsyncRun[Any]) -> None:
+    """Returns when a handler of a run waits at its failed call."""
+    async with asyncio.timeout(DEADLINE_SECONDS):
+        while "waits at the failed call" not in await company.lh("runs", "describe", run.id):  # noqa: ASYNC110
+            await asyncio.sleep(0.05)
+
+
 async def paid_account(company: Company) -> AsyncRun[Any]:
     """Deploys the program, and returns a run whose handler waits at its failed call."""
     await company.deploy()
     async with company.workers(), asyncio.timeout(DEADLINE_SECONDS):
         run = await company.start()
         await run.send_event("paid", 500)
-        while "waits at the failed call" not in await company.lh("runs", "describe", run.id):  # noqa: ASYNC110
-            await asyncio.sleep(0.05)
+        await until_it_waits(company, run)
     return run
 
 
@@ -137,6 +143,8 @@ async def test_a_failed_handler_does_not_prevent_a_forced_rescue(company: Compan
         assert await run.status() == "EXCEPTION"
         WORLD.down.clear()
         await run.rescue(force=True)
+        await until_it_waits(company, run)
+        await company.lh("runs", "rescue", run.id, "--dismiss")
         assert await result_of(run) == []
 
 
@@ -216,8 +224,7 @@ async def test_the_end_of_a_run_waits_for_a_failed_handler(company: Company, way
         await run.send_event("close", False, wait=DEADLINE_SECONDS)
         assert await run.status() == "RUNNING"
         await run.rescue()
-        while "waits at the failed call" not in await company.lh("runs", "describe", run.id):  # noqa: ASYNC110
-            await asyncio.sleep(0.05)
+        await until_it_waits(company, run)
         WORLD.reset()
         if way == "cancel":
             await run.cancel()
