@@ -32,11 +32,16 @@ from littlehorse.durable.state import tracebacks
 from littlehorse.durable.state.shapes import BY_CLASS, BY_TAG, NotStorable, Shape, flat, pairs
 from littlehorse.durable.state.shapes.registered import REGISTERED, held_form
 from littlehorse.text.class_names import cached_by_class
-from littlehorse.values.converter.json_values import is_pydantic_model
-from littlehorse.values.notes import records
+from littlehorse.values.notes import orm, records
 
 LOCAL = "__lh_local__"
 """Attribute of a class that was loaded from a row."""
+
+# Among the attributes of a model with a table, these names stand for what SQLAlchemy knows about it.
+_IDENTITY = "<identity>"
+_ASSIGNED = "<assigned>"
+_UNLOADED = "<unloaded>"
+_PREVIOUS = "<previous>"
 
 # Bits of `type.__flags__`.
 _IMMUTABLE_TYPE = 1 << 8
@@ -286,8 +291,13 @@ def _message(name: str, serialized: bytes) -> Message:
 
 
 def _mapped_parts(model: Any) -> list[object]:
-    """Returns the loaded columns of a model with a table. It is stored without its session."""
-    fields = {name: value for name, value in vars(model).items() if name in records.declared_fields(type(model))}
+    """Returns the loaded attributes and the changes of a model with a table. It is stored without its session."""
+    fields = orm.loaded_columns(model) | orm.loaded_relationships(model)
+    previous = orm.previous_values(model)
+    fields[_IDENTITY] = orm.identity_of(model)
+    fields[_UNLOADED] = tuple(sorted(orm.unloaded_columns(model)))
+    fields[_ASSIGNED] = tuple(sorted(name for name, value in previous.items() if value is orm.UNKNOWN))
+    fields |= {_PREVIOUS + name: value for name, value in previous.items() if value is not orm.UNKNOWN}
     return [type(model), tuple(sorted(model.__pydantic_fields_set__)), *flat(fields)]
 
 
@@ -298,8 +308,25 @@ def _mapped_model(cls: type) -> object:
 
 
 def _fill_mapped(model: object, parts: list[Any]) -> None:
-    vars(model).update(pairs(parts, 2))
+    fields = dict(pairs(parts, 2))
+    identity = fields.pop(_IDENTITY, None)
+    orm.expire(model, fields.pop(_UNLOADED, ()))
+    previous = dict.fromkeys(fields.pop(_ASSIGNED, ()), orm.UNKNOWN)
+    for name in [name for name in fields if name.startswith(_PREVIOUS)]:
+        previous[name.removeprefix(_PREVIOUS)] = fields.pop(name)
+    for name in orm.loaded_relationships(model).keys() - fields.keys():
+        del vars(model)[name]
+    vars(model).update(fields)
     object.__setattr__(model, "__pydantic_fields_set__", set(parts[1]))
+    orm.set_history(model, identity, previous)
+
+
+def _related_parts(collection: list[object]) -> list[object]:
+    return [*orm.place_of(collection), *collection]
+
+
+def _fill_related(collection: list[object], parts: list[Any]) -> None:
+    list.__setitem__(collection, slice(None), parts[3:])  # its own method would report a change
 
 
 def _fill_instance(value: object, parts: list[object]) -> None:
@@ -320,6 +347,7 @@ def _message_parts(message: Message) -> list[object]:
 
 
 MAPPED_MODEL = Shape("mapped-model", _mapped_parts, _mapped_model, _fill_mapped, head=1)
+RELATED_MODELS = Shape("related-models", _related_parts, orm.blank_collection, _fill_related, head=3)
 INSTANCE = Shape("instance", _class_and_attributes, _blank, _fill_instance, head=1)
 CONTAINER = Shape("container", _container_parts, _native_new, _fill_container, head=1, is_hashing=True)
 IMMUTABLE = Shape("immutable", _immutable_parts, _native_new, _fill_immutable, head=2)
@@ -332,16 +360,16 @@ _PYDANTIC = {
     "TzInfo": Shape("timezone", lambda zone: [zone.utcoffset(None)], BY_TAG["timezone"].make),
     "Url": Shape("url", lambda url: [str(url)], lambda text: sys.modules["pydantic_core"].Url(text)),
 }
-BY_TAG.update(
-    (shape.tag, shape)
-    for shape in (INSTANCE, CONTAINER, IMMUTABLE, EXCEPTION, MEMBER, MESSAGE, CLASS, MAPPED_MODEL, *_PYDANTIC.values())
-)
+BY_TAG.update((shape.tag, shape) for shape in (INSTANCE, CONTAINER, IMMUTABLE, EXCEPTION, MEMBER, MESSAGE, CLASS))
+BY_TAG.update((shape.tag, shape) for shape in (MAPPED_MODEL, RELATED_MODELS, *_PYDANTIC.values()))
 
 
 def shape_of_class(cls: type) -> Shape:
     """Returns the form of a class that `BY_CLASS` lacks. Raises NotStorable."""
-    if is_pydantic_model(cls) and "_sa_class_manager" in vars(cls):
+    if orm.is_row_class(cls):
         return MAPPED_MODEL
+    if orm.is_collection_class(cls):
+        return RELATED_MODELS
     form = None if issubclass(cls, (type, enum.Enum, BaseException)) else held_form(cls)
     if form is None:
         return built_in_shape(cls)

@@ -12,5 +12,7 @@ by reading the JSON in the same way, and comparing. Most values need none.
 | `restoring.py` | applies them |
 | `parts.py` | the steps from a value to its parts, which both must take alike |
 | `records.py` | the fields of dataclasses, models, attrs classes and plain objects |
+| `rows.py` | the identities, relationships and changes of the rows of SQLModel in a value |
+| `orm.py` | the same for one row, as SQLAlchemy keeps them |
 | `classes.py` | the only ways from a name in a note to a class |
 """

@@ -20,7 +20,7 @@ from littlehorse.values.converter import TypeCodec, UnsupportedAnnotation
 from littlehorse.values.converter.codec_builder import ANYTHING
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.converter.reflection import is_named_tuple
-from littlehorse.values.notes import records
+from littlehorse.values.notes import orm, records
 from littlehorse.values.notes.annotations import full_codec_for
 from littlehorse.values.notes.classes import name_of_class
 from littlehorse.values.notes.format import AS_WRITTEN, CONTAINERS, LONG_INT, NUMBER_KEY, Kind, Note, compact
@@ -34,6 +34,7 @@ from littlehorse.values.notes.messages import (
     simpler_value,
 )
 from littlehorse.values.notes.parts import MISSING, Failed, Part
+from littlehorse.values.notes.rows import RowNumbers, UnpassableRow
 from littlehorse.values.registry import TypeForm
 from littlehorse.values.registry.standard import is_plain_zone
 
@@ -112,11 +113,31 @@ class Describer:
 
     def __init__(self, gives_hints: bool = False) -> None:
         self._gives_hints = gives_hints
+        self._rows: RowNumbers | None = None
         self.kind = Kind.UNSET_FIELDS
         """How much depends on the notes so far."""
 
     def _depends(self, kind: Kind = Kind.REQUIRED) -> None:
         self.kind = max(self.kind, kind, key=_KINDS.index)
+
+    def describe_whole(self, value: Any, part: Part) -> Note:
+        """Returns the note of a whole value, which has the table of its rows. Raises Unpassable."""
+        rows = self._rows = RowNumbers()
+        note: Any = self.describe(value, part)
+        self._rows = None
+        if not rows:
+            return note  # type: ignore[no-any-return]
+        table = rows.table()
+        if not any(table):  # they are new, and have nothing but their columns
+            return self.describe(value, part)
+        inner = Describer()
+        try:
+            embedded = inner._embedded(table)
+        except Unpassable as error:
+            raise UnpassableRow(f"a column of a related row cannot be passed: {error}") from None
+        self._depends()
+        self._depends(inner.kind)
+        return {**note, "rows": embedded}
 
     def describe(self, value: Any, part: Part) -> Note:
         """Returns the note of a part; None if it arrives without one. Raises Unpassable."""
@@ -337,6 +358,8 @@ class Describer:
             if extra != list(records.extra_fields(arrived)) or (is_raw and cls.model_config.get("extra") == "allow"):
                 self._depends()
                 note["extra"] = {"names": extra}
+        if self._rows is not None and orm.is_row_class(cls):
+            note["row"] = [self._rows.number(record)]
         note["attributes"] = self._attributes(records.other_attributes, record, arrived, Kind.OPTIONAL)
         note["private"] = self._attributes(records.private_attributes, record, arrived, Kind.REQUIRED)
         return _shortest(note)

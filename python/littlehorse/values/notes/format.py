@@ -14,6 +14,7 @@ defaults it has filled in. A *note* is the name of a type, or an object with som
 | `parts` | the notes of fields, entries or items, by name, key or index |
 | `each`, `at` | the distinct notes of all items, and for each item the index of its note, unless all have the first |
 | `key`, `keys` | the note of all keys of a dict, or the embedded keys by their texts |
+| `rows`, `row` | in a whole note, the embedded table of `rows.py`; in that of a record, its number there |
 | `hints` | around a whole note: the sender did not know the annotation, which therefore takes precedence |
 
 An *embedded* value is `[data]` or `[data, note]`.
@@ -89,6 +90,7 @@ def notes_of_member(notes: bytes, name: str) -> bytes:
             is_hint = isinstance(whole, dict) and "hints" in whole
             outer: Any = whole["hints"] if is_hint else whole  # type: ignore[index]
             if note := outer.get("parts", {}).get(name) or outer.get("each", [None])[0]:
+                note = note | {"rows": outer["rows"]} if "rows" in outer else note
                 lines.append(compact({"hints": note} if is_hint else note))
     except (AttributeError, LookupError, TypeError, ValueError, RecursionError):
         return b""
@@ -99,10 +101,12 @@ def notes_around_member(notes: bytes, name: str) -> bytes:
     """Reverses `notes_of_member`."""
     lines = []
     for note in decode_notes(notes):
-        if isinstance(note, dict) and "hints" in note:
-            lines.append(compact({"hints": {"parts": {name: note["hints"]}}}))
-        else:
-            lines.append(compact({"parts": {name: note}}))
+        is_hint = isinstance(note, dict) and "hints" in note
+        inner: Any = note["hints"] if is_hint else note  # type: ignore[index]
+        outer = {"parts": {name: inner}}
+        if isinstance(inner, dict) and "rows" in inner:
+            outer["rows"] = inner.pop("rows")
+        lines.append(compact({"hints": outer} if is_hint else outer))
     return notes[:1] + "\n".join(lines).encode()
 
 

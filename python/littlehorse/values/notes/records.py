@@ -15,6 +15,7 @@ from littlehorse.lh_struct import is_lh_struct
 from littlehorse.text.class_names import cached_by_class, is_installed
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_values import is_pydantic_model
+from littlehorse.values.notes import orm
 from littlehorse.values.registry import form_of
 
 _NEUTRAL_BASES = (object, ABC, Generic, Protocol)
@@ -170,6 +171,8 @@ def set_field(record: Any, name: str, value: Any) -> None:
 def blank_record(cls: Any) -> Any:
     """Returns an instance without fields. No constructor or validator runs."""
     manager = vars(cls).get("_sa_class_manager")  # SQLAlchemy's state must exist before any column
+    if manager is not None:
+        manager.registry.configure(cascade=True)  # otherwise the first constructor or query does that
     record = object.__new__(cls) if manager is None else manager.new_instance()
     if is_pydantic_model(cls):
         private = dict(_private_defaults(cls)) if cls.__private_attributes__ else None
@@ -196,7 +199,7 @@ def add_missing_defaults(record: Any) -> None:
     is_model = is_pydantic_model(cls)
     for name, field in declared_fields(cls).items():
         has_value = name in record.__dict__ if is_model else hasattr(record, name)
-        if has_value:
+        if has_value or (orm.is_row_class(cls) and name in orm.expired_columns(record)):
             continue
         if is_model and not field.is_required():
             set_field(record, name, field.get_default(call_default_factory=True, validated_data=record.__dict__))

@@ -15,11 +15,12 @@ from littlehorse.values.converter import TypeCodec, ValueMismatch
 from littlehorse.values.converter.codec_builder import ANYTHING
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.converter.reflection import is_named_tuple
-from littlehorse.values.notes import records
+from littlehorse.values.notes import orm, records
 from littlehorse.values.notes.classes import find_class, name_of_class
 from littlehorse.values.notes.derived import derived_form_named
 from littlehorse.values.notes.format import AS_WRITTEN, CONTAINERS, LONG_INT, NUMBER_KEY, SCALARS, Kind, decode_notes
 from littlehorse.values.notes.parts import MISSING, Failed, Part
+from littlehorse.values.notes.rows import RowLinker
 from littlehorse.values.registry import TypeForm, form_named
 
 _EMBEDDED_BYTES_MAX = 64 << 20
@@ -52,7 +53,7 @@ def restore(notes: bytes, part: Part, rules: Rules) -> Any:
                 rules.makes_unnamed_records and not is_hint,
                 rules.is_lenient or is_optional or is_hint,
             )
-            value = _Restorer(own_rules).restore(note["hints"] if is_hint else note, part)  # type: ignore[index]
+            value = _Restorer(own_rules).restore_whole(note["hints"] if is_hint else note, part)  # type: ignore[index]
             part = part._replace(current=value)
     except _Unreadable as unreadable:
         raise unreadable.error from unreadable.error.__cause__
@@ -81,6 +82,15 @@ class _Restorer:
     def __init__(self, rules: Rules) -> None:
         self._rules = rules
         self._embedded_bytes = 0
+        self._rows: dict[int, Any] = {}
+
+    def restore_whole(self, note: Any, part: Part) -> Any:
+        """Returns a whole value, whose note may have the table of its rows."""
+        value = self.restore(note, part)
+        if self._rows:
+            table = _Restorer(Rules(is_lenient=self._rules.is_lenient))._embedded(note["rows"])
+            RowLinker(table, self._rows).link()
+        return value
 
     def restore(self, note: Any, part: Part) -> Any:
         """Returns the value of a part."""
@@ -239,7 +249,16 @@ class _Restorer:
         self._complete(record, whole.codec, note, is_raw)
         if (is_raw or own) and self._rules.checks_records and part.names(cls):
             records.require_valid(record, own.keys())
+        if "row" in note and orm.is_row_class(cls) and note.get("class", name_of_class(cls)) == name_of_class(cls):
+            return self._shared_row(record, *note["row"])
         return record
+
+    def _shared_row(self, row: Any, number: int) -> Any:
+        """Returns the first row that has been read with a number."""
+        first = self._rows.setdefault(number, row)
+        if type(first) is not type(row):
+            raise ValueMismatch("its type notes give one number to rows of two classes")
+        return first
 
     def _complete(self, record: Any, codec: TypeCodec, note: dict[str, Any], is_raw: bool) -> None:
         """Restores what a record has besides the values of its fields."""

@@ -30,6 +30,7 @@ from littlehorse.values.notes.messages import (
 )
 from littlehorse.values.notes.parts import Failed, Part
 from littlehorse.values.notes.restoring import Rules, restore
+from littlehorse.values.notes.rows import UnpassableRow
 from littlehorse.values.passing.arguments import received
 from littlehorse.values.passing.losses import Unstorable
 from littlehorse.values.passing.passage import is_checked
@@ -135,7 +136,7 @@ def _with_notes(
     value: Any, message: VariableValue, codec: TypeCodec, describer: Describer, rules: Rules
 ) -> VariableValue:
     """Adds the notes of a value to its message, after trying them. Raises Unpassable."""
-    note = describer.describe(value, whole_part(message, codec, codec.read))
+    note = describer.describe_whole(value, whole_part(message, codec, codec.read))
     if note is None:
         return message
     notes = encode_notes(describer.kind, note)
@@ -215,11 +216,11 @@ def _send_as_before(value: Any, declared: TypeDefinition, gives_hints: bool) -> 
     describer = Describer(gives_hints)
     try:
         message = JsonWriter(ComputedFields.IF_IGNORED).message(value, declared)
-        note = describer.describe(
+        note = describer.describe_whole(
             value, whole_part(message, ANYTHING, data_of_message if gives_hints else ANYTHING.read)
         )
-    except _CONVERSION_ERRORS:
-        if without_notes is None:
+    except _CONVERSION_ERRORS as error:
+        if without_notes is None or isinstance(error, UnpassableRow):
             raise
         return without_notes  # an object of a library arrives as its attributes
     if note is None:

@@ -13,6 +13,7 @@ from typing import Any
 
 from littlehorse.durable.machine.cursors import VIEWS, Selections
 from littlehorse.durable.state.shapes.registry import Shape, add, attributes
+from littlehorse.values.notes.orm import is_collection_class
 
 
 def _owner(value: object) -> dict[object, object]:
@@ -65,7 +66,8 @@ def _iterator_parts(value: Any) -> list[object]:
 
 
 def _iterator(items: Any, is_reversed: bool, index: int | None) -> Iterator[object]:
-    if type(items) not in (list, tuple, str, bytes, bytearray, range, collections.deque):
+    is_built_in = type(items) in (list, tuple, str, bytes, bytearray, range, collections.deque)
+    if not (is_built_in or is_collection_class(type(items))):
         raise ValueError("an iterator needs a built-in sequence")
     if type(items) is range:
         return iter(items[:: -1 if is_reversed else 1][index:])
