@@ -3,6 +3,7 @@
 import json
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
+from http import HTTPStatus
 from inspect import Signature
 from typing import Annotated, Any
 
@@ -223,3 +224,18 @@ def test_a_class_that_only_the_metadata_of_its_annotation_describes() -> None:
 )
 def test_the_annotations_of_pydantic(annotation: Any, value: Any) -> None:
     assert [(type(arrived), arrived) for arrived in arrivals(annotation, value)] == [(type(value), value)] * 5
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value"),
+    [
+        (dict[tuple[str, str], int], {("a", "b"): 1, ("a", "c"): 2}),
+        (dict[tuple[int, HTTPStatus], int], {(1, HTTPStatus.OK): 1}),
+        (dict[tuple[Decimal, tuple[int, ...]], list[int]], {(Decimal("1.50"), (1, 2)): [1]}),
+        (dict[frozenset[int], str], {frozenset((1,)): "a"}),
+        (list[dict[tuple[int, int], Decimal]], [{(0, 1): Decimal(1)}]),
+        (Any, {(1, "a"): 1, 2: 2}),
+    ],
+)
+def test_keys_with_several_parts(annotation: Any, value: Any) -> None:
+    assert [repr(arrived) for arrived in arrivals(annotation, value)] == [repr(value)] * 5

@@ -33,7 +33,7 @@ from littlehorse.values.notes.messages import (
     passed_form,
     simpler_value,
 )
-from littlehorse.values.notes.parts import MISSING, Failed, Part
+from littlehorse.values.notes.parts import MISSING, Failed, Part, codec_of_key
 from littlehorse.values.notes.rows import RowNumbers, UnpassableRow
 from littlehorse.values.registry import TypeForm
 from littlehorse.values.registry.standard import is_plain_zone
@@ -317,7 +317,7 @@ class Describer:
 
     def _keys(self, keys: dict[str, Any], codec: TypeCodec) -> dict[str, Any]:
         self._depends()
-        embedded = {text: self._embedded(key, codec) for text, key in keys.items()}
+        embedded = {text: self._embedded(key, codec_of_key(json_data(key), codec)) for text, key in keys.items()}
         if all(_is_number_key(text, key) for text, key in embedded.items()):
             return {"key": NUMBER_KEY}
         notes = [key[1] if len(key) > 1 else AS_WRITTEN for key in embedded.values()]
@@ -403,7 +403,7 @@ class Describer:
 def _is_number_key(text: str, embedded: list[Any]) -> bool:
     """Returns whether a key is the number, the boolean or the null that its text spells."""
     data, *note = embedded
-    return not note and type(data) is not str and compact(data) == text
+    return not note and type(data) not in (str, list, dict) and compact(data) == text
 
 
 def _is_converted_to_record(part: Part) -> bool:

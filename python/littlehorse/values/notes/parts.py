@@ -121,6 +121,11 @@ class Part(NamedTuple):
         return Part(data, codec, data if read_fields is None else read_fields.get(name, MISSING))
 
 
+def codec_of_key(data: Any, codec: TypeCodec) -> TypeCodec:
+    """Returns the codec of an embedded key. That of a dict knows only the text of a key with several parts."""
+    return ANYTHING if type(data) in (list, dict) else codec
+
+
 def _members(codec: TypeCodec) -> list[TypeCodec]:
     if isinstance(codec, UnionCodec):
         return [inner for member in codec.members for inner in _members(member)]

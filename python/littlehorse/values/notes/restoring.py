@@ -19,7 +19,7 @@ from littlehorse.values.notes import orm, records
 from littlehorse.values.notes.classes import find_class, name_of_class
 from littlehorse.values.notes.derived import derived_form_named
 from littlehorse.values.notes.format import AS_WRITTEN, CONTAINERS, LONG_INT, NUMBER_KEY, SCALARS, Kind, decode_notes
-from littlehorse.values.notes.parts import MISSING, Failed, Part
+from littlehorse.values.notes.parts import MISSING, Failed, Part, codec_of_key
 from littlehorse.values.notes.rows import RowLinker
 from littlehorse.values.registry import TypeForm, form_named
 
@@ -209,7 +209,8 @@ class _Restorer:
         restored = {}
         for text, (key, inner) in part.entries().items():
             if text in note.get("keys", ()):
-                key = self._embedded(note["keys"][text], key_codec)
+                embedded = note["keys"][text]
+                key = self._embedded(embedded, codec_of_key(embedded[0], key_codec))
             elif note.get("key") == NUMBER_KEY and not (self._rules.prefers_annotation and not part.is_any):
                 key = json.loads(text)
             elif "key" in note and note["key"] != NUMBER_KEY:
