@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from littlehorse.worker.calling.exception_details import describe
-from tests.durable.simulated.runs import simulate
+from tests.durable.simulated.runs import Failed, simulate
 from tests.durable.simulated.workers import Mode
 from tests.durable.values.modules import main_with, module_of
 
@@ -113,3 +113,19 @@ def test_the_credentials_of_a_request_stay_in_the_task(tmp_path: Path) -> None:
     described = describe(module_of(RESPONSE, tmp_path).failure())
     assert b"slow down" in described
     assert b"pw-" not in described
+
+
+def test_the_url_in_an_error_of_httpx(tmp_path: Path) -> None:
+    source = """
+import httpx
+@task
+async def fail() -> None:
+    request = httpx.Request("GET", "https://ada:pw-1@bank.example:8443/pay/a%20b?key=pw-2")
+    httpx.Response(404, request=request).raise_for_status()
+"""
+    parts = "[(url := error.request.url).path, url.host, url.port, url.scheme, str(url), error.response.url.path]"
+    read = caught(source, "httpx.HTTPStatusError", parts, tmp_path)
+    assert read == ["/pay/a b", "bank.example", 8443, "https", "https://bank.example:8443/pay/a%20b", "/pay/a b"]
+    assert caught(source, "Exception", "error.request.url", tmp_path) == read[4]
+    with pytest.raises(Failed, match=r"url\.params has not come with the exception"):
+        caught(source, "httpx.HTTPStatusError", "error.request.url.params", tmp_path)

@@ -28,7 +28,7 @@ from google.protobuf.json_format import ParseDict
 
 from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, class_name
 from littlehorse.durable.activation.program import Program
-from littlehorse.durable.activation.responses import response_copy
+from littlehorse.durable.activation.responses import Url, response_copy
 from littlehorse.durable.format.bundle import RELIED_ON
 from littlehorse.durable.machine.copies import Copy
 from littlehorse.durable.machine.operations import CHILD, TASK
@@ -276,9 +276,10 @@ class ExceptionReader:
                         return cls(value)
                     return _copy(part, what, name=name, value=value, _lh_text=text)
                 case ["object", owner, parts]:
-                    return self._object(
-                        self._classes.get(self._known_name(owner)), self._fields(parts, what), part, what
-                    )
+                    attributes = self._fields(parts, what)
+                    if owner.startswith("httpx") and isinstance(attributes.get("url"), str):
+                        attributes["url"] = Url(attributes["url"])
+                    return self._object(self._classes.get(self._known_name(owner)), attributes, part, what)
         return _copy(MISSING, what)
 
     def _object(self, cls: Any, attributes: dict[str, object], part: object, what: str) -> object:

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import json
 from typing import Any
+from urllib.parse import unquote, urlsplit
 
 from littlehorse.durable.machine.copies import Copy
+from littlehorse.durable.machine.scope import Fault
 from littlehorse.values.registry.forms import add_state_form
 
 
@@ -21,6 +23,37 @@ class Headers(dict[str, str]):
     def get(self, name: str, default: Any = None) -> Any:
         """Returns a header by its name in any case."""
         return super().get(name.lower(), default)
+
+
+class Url(str):
+    """The text of a URL of httpx, with the attributes of its parts. Its user and query have stayed in the task."""
+
+    __slots__ = ()
+
+    @property
+    def scheme(self) -> str:
+        """The scheme, such as `https`."""
+        return urlsplit(self).scheme
+
+    @property
+    def host(self) -> str:
+        """The name or the address of the server."""
+        return urlsplit(self).hostname or ""
+
+    @property
+    def port(self) -> int | None:
+        """The port, unless it is the default of the scheme."""
+        return urlsplit(self).port
+
+    @property
+    def path(self) -> str:
+        """The decoded path; `/…` if the text of the exception does not show it."""
+        return unquote(urlsplit(self).path) or "/"
+
+    def __getattr__(self, name: str) -> Any:
+        if name in ("params", "query", "raw_path", "username", "password", "userinfo", "fragment"):
+            raise Fault(f"url.{name} has not come with the exception, because it may have credentials")
+        raise AttributeError(f"the URL in the exception of a task has no attribute {name!r}")
 
 
 class ResponseCopy(Copy):
@@ -54,4 +87,5 @@ def response_copy(attributes: dict[str, Any]) -> ResponseCopy:
 
 
 add_state_form("littlehorse.response", ResponseCopy, lambda response: dict(vars(response)), response_copy)
+add_state_form("littlehorse.url", Url, str, Url)
 add_state_form("littlehorse.headers", Headers, dict, Headers)
