@@ -129,3 +129,30 @@ async def fail() -> None:
     assert caught(source, "Exception", "error.request.url", tmp_path) == read[4]
     with pytest.raises(Failed, match=r"url\.params has not come with the exception"):
         caught(source, "httpx.HTTPStatusError", "error.request.url.params", tmp_path)
+
+
+INVALID = """
+class Form(BaseModel):
+    answer: int
+@task
+async def fail() -> None: Form(answer="x")
+"""
+
+
+def test_a_validation_error_whose_class_the_workflow_does_not_name(tmp_path: Path) -> None:
+    assert caught(INVALID, "Exception", "[error.errors()[0]['loc'], error.error_count()]", tmp_path) == [("answer",), 1]
+    body = "[error] = await asyncio.gather(fail(), return_exceptions=True)\nawait step()\nreturn error.errors()"
+    [found] = simulate(module_of(INVALID + STEP + main_with(body), tmp_path).main, mode=Mode.RELOADED)
+    assert (found["type"], found["input"]) == ("int_parsing", "x")
+
+
+def test_the_method_of_another_unnamed_class_advises_naming_it(tmp_path: Path) -> None:
+    source = """
+class Refused(Exception):
+    def reasons(self): return ["late"]
+@task
+async def fail() -> None: raise Refused
+"""
+    with pytest.raises(Failed, match=r"Refused\.reasons has not come with the exception: name the class .*Refused in"):
+        caught(source, "Exception", "error.reasons()", tmp_path)
+    assert caught(source, "Refused", "error.reasons()", tmp_path) == ["late"]

@@ -55,6 +55,7 @@ _ALWAYS_KNOWN = {
     class_name(cls): cls for cls in (*vars(builtins).values(), LHTaskException, CancelledError) if isinstance(cls, type)
 }
 _VALIDATION_ERROR = "pydantic_core._pydantic_core.ValidationError"
+_VALIDATION_METHODS = ("errors", "error_count", "json")
 
 
 def _copy(part: object, what: str, /, **attributes: object) -> Copy:
@@ -196,7 +197,7 @@ class ExceptionReader:
         if isinstance(attributes.get("exceptions"), Copy) and "exceptions" in fields:
             del attributes["exceptions"]
         attributes = {"args": (text,) if text else (), **fields, **attributes}
-        if names[0] == _VALIDATION_ERROR and _VALIDATION_ERROR in self._classes:
+        if names[0] == _VALIDATION_ERROR and self._needs_validation_error(attributes):
             return self._validation_error(attributes.get("__errors__"), title, text)
         known = [self._classes[name] for name in names if name in self._classes and name != _VALIDATION_ERROR]
         known = [cls for cls in known if issubclass(cls, BaseException)] or [Exception]
@@ -215,6 +216,13 @@ class ExceptionReader:
         error.__context__ = error.__context__ or error.__cause__
         return error
 
+    def _needs_validation_error(self, attributes: dict[str, object]) -> bool:
+        """Returns whether the code names Pydantic's class, or may call a method that a stand-in would lack."""
+        if _VALIDATION_ERROR in self._classes:
+            return True
+        can_be_built = type(attributes.get("__errors__")) is tuple and importlib.util.find_spec("pydantic_core")
+        return bool(can_be_built) and any(map(self._program.mentions, _VALIDATION_METHODS))
+
     def _validation_error(self, errors: object, title: str, text: str) -> BaseException:
         if type(errors) is not tuple:  # it is masked, or an earlier release has sent only the text
             errors = title, ("value_error", text, (), None, None)
@@ -230,6 +238,8 @@ class ExceptionReader:
         for owner in members.keys() - self._classes.keys():
             replaced += members[owner]
             for name, value in self._fields(members[owner], title).items():
+                if owner and members[owner][name] == MISSING:  # usually a method
+                    vars(value)["_lh_advice"] = f"name the class {owner} in the workflow, for example in `except`"
                 attributes[f"_lh_{name}" if name.startswith("_") else name] = value
         return sorted(replaced)
 

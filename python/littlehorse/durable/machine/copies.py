@@ -15,10 +15,10 @@ class Copy:
 
     _lh_what: str
     _lh_text: str | None = None
+    _lh_advice = "let the task put what the workflow needs into a text, a number or a dataclass that the workflow names"
 
     def _refuse(self, *_: Any, name: str = "") -> NoReturn:
-        advice = "let the task put what the workflow needs into a text, a number or a dataclass that the workflow names"
-        raise Fault(f"{self._lh_what}{name} has not come with the exception: {advice}")
+        raise Fault(f"{self._lh_what}{name} has not come with the exception: {self._lh_advice}")
 
     def __getattr__(self, name: str) -> Any:
         if name.startswith("_"):  # libraries ask for these

@@ -15,6 +15,7 @@ import builtins
 import contextlib
 import decimal
 import enum
+import importlib
 import json
 import operator
 import sys
@@ -268,7 +269,7 @@ def _validation_error_parts(error: Any) -> list[object]:
 
 
 def _validation_error(title: str, *found: tuple[Any, ...]) -> object:
-    core = sys.modules["pydantic_core"]
+    core = importlib.import_module("pydantic_core")
     return core.ValidationError.from_exception_data(title, [_line_error(core, *details) for details in found])
 
 
