@@ -187,3 +187,16 @@ async def upgrade() -> None:
         "price = installed_prices.Price(cents=5)\nawait upgrade()\nreturn [price.tags, sorted(price.model_fields_set)]"
     )
     assert simulate(loaded(source, body, tmp_path).main, mode=Mode.RELOADED) == [[], ["cents"]]
+
+
+def test_an_object_of_stripe_is_held(tmp_path: Path) -> None:
+    source = """
+import stripe
+@task
+async def pay() -> stripe.PaymentIntent:
+    return stripe.PaymentIntent.construct_from({"object": "payment_intent", "metadata": {"order": "7"}}, "sk_test_1")
+"""
+    body = (
+        "intent = await pay()\nawait step()\nreturn [isinstance(intent, stripe.PaymentIntent), intent.metadata.order]"
+    )
+    assert simulate(loaded(source, body, tmp_path).main, mode=Mode.RELOADED) == [True, "7"]

@@ -239,3 +239,25 @@ def test_the_annotations_of_pydantic(annotation: Any, value: Any) -> None:
 )
 def test_keys_with_several_parts(annotation: Any, value: Any) -> None:
     assert [repr(arrived) for arrived in arrivals(annotation, value)] == [repr(value)] * 5
+
+
+def test_an_object_of_stripe_arrives_without_its_key() -> None:
+    stripe = pytest.importorskip("stripe")
+    charge = {"id": "ch_1", "object": "charge", "paid": True}
+    answer = {"id": "pi_1", "object": "payment_intent", "metadata": {"order": "7"}, "latest_charge": charge}
+    intent = stripe.PaymentIntent.construct_from(answer, "sk_test_1", stripe_account="acct_1")
+    for annotation in (stripe.PaymentIntent, Any):
+        for arrived in arrivals(annotation, intent):
+            assert (type(arrived), type(arrived.latest_charge)) == (stripe.PaymentIntent, stripe.Charge)
+            assert (arrived.to_dict(), arrived.stripe_account) == (answer, "acct_1")
+    sent = as_result(stripe.PaymentIntent, intent)
+    assert json.loads(sent.json_obj) == answer
+    assert b"sk_test" not in sent.SerializeToString()
+
+
+def test_a_list_of_stripe_keeps_the_filter_for_its_next_page() -> None:
+    stripe = pytest.importorskip("stripe")
+    answer = {"object": "list", "url": "/v1/charges", "has_more": True, "data": [{"id": "ch_1", "object": "charge"}]}
+    page = stripe.convert_to_stripe_object(answer, "sk_test_1", params={"customer": "cus_1", "api_key": "sk_test_1"})
+    for arrived in arrivals(stripe.ListObject[stripe.Charge], page):
+        assert (arrived.data[0].id, arrived._retrieve_params) == ("ch_1", {"customer": "cus_1"})

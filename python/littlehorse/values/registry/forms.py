@@ -24,6 +24,7 @@ LIBRARIES = {
     "pydantic": "pydantic",
     "pydantic_core": "pydantic",
     "pytz": "pytz",
+    "stripe": "stripe",
     "structlog": "structlog",
 }
 """The module in `libraries/` for each package. Data can have nothing else imported."""

@@ -59,6 +59,9 @@ _ABSENT = object()
 _VALIDATION_ERRORS_MAX = 20
 """Number of the errors of a ValidationError that are sent if not all of them fit."""
 
+_UNUSED_FORMS = ("pydantic", "stripe")
+"""A URL of Pydantic may have a password, and `exception_libraries.py` sends the error objects of Stripe."""
+
 _WITHHELD = len
 """Stands for a value that stays in the task. Like any function, it is missing."""
 
@@ -301,7 +304,7 @@ class _Writer:
                 items: Iterable[Any] = itertools.chain.from_iterable(value.items()) if tag == "dict" else value
                 return [self._spend(tag), *map(self._part, items)]
         form = None if is_record(cls) else form_of(cls)
-        if form is not None and form.is_passed and not form.name.startswith("pydantic"):  # a URL may have a password
+        if form is not None and form.is_passed and not form.name.startswith(_UNUSED_FORMS):
             data = self._part(form.to_data(value))
             head = self._spend(["registered", form.name])
             return data if form.from_data is None else [*head, data, self._part(form.details(value))]

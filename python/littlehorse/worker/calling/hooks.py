@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import sys
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack, ExitStack
 from dataclasses import dataclass, field
@@ -43,7 +44,10 @@ def call_with_hooks(hooks: Iterable[Hook], info: TaskInfo, call: Callable[[], An
             if isinstance(manager, AbstractContextManager):
                 stack.enter_context(manager)
         try:
-            return call()
+            result = call()
+            # Results are written in the event loop, where a lazy QuerySet of Django cannot send its query.
+            queries = sys.modules.get("django.db.models.query")
+            return list(result) if isinstance(result, getattr(queries, "QuerySet", ())) else result
         except BaseException as error:
             failure = error
             raise

@@ -1,6 +1,7 @@
-"""Registers Django's lazy strings, and the variables in which a run has its active language and time zone.
+"""Registers Django's lazy strings and query sets, and the variables with the active language and time zone of a run.
 
 A lazy string is translated when it is passed, and arrives as text. A run that only holds it keeps it lazy.
+A query set arrives as a list.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from contextvars import ContextVar
 from datetime import tzinfo
 from typing import Any
 
+from django.db.models import QuerySet
 from django.urls import reverse
 from django.utils import functional, text, translation
 
@@ -62,5 +64,6 @@ def _lazy_string(data: list[Any]) -> Any:
 _HELD = TypeForm("django.lazy", functional.Promise, _lazy_data, _lazy_string, is_passed=False)
 add_form(_HELD)
 add_form(TypeForm("django.Promise", functional.Promise, _plain_text, None, str, held_as=_HELD))
+add_form(TypeForm("django.QuerySet", QuerySet, list, None, list))
 register_context_variable(language, "django.language")
 register_context_variable(time_zone, "django.time_zone")

@@ -18,7 +18,7 @@ from littlehorse.durable import deploy, workflow
 from littlehorse.outbox.delivery import Delivery
 from littlehorse.outbox.sender import Sender
 from shop.models import Order, client, count_orders
-from shop.tasks import orders
+from shop.tasks import orders, queries
 from shop.workflows import collect, sign_up
 
 
@@ -41,6 +41,10 @@ class WithWorkers(testing.TestCase):
         key = outbox.run_task(count_orders)
         self.lh_server.skip()
         self.assertEqual(client.run(key).result(timeout=0), 1)
+
+    def test_a_query_set_arrives_as_a_list(self):
+        Order.objects.create(note="listed")
+        self.assertEqual(client.run_task(queries.all_notes).result(timeout=30), ["listed"])
 
     def test_parallel_tasks_of_both_kinds(self):
         key = outbox.start(collect, 5)

@@ -24,4 +24,9 @@ async def in_loop(breaks: bool) -> bool:
     return await sync_to_async(query)(breaks)
 
 
+@task
+def all_notes() -> list[str]:
+    return Order.objects.values_list("note", flat=True)
+
+
 TASKS = {"in-thread": query}
