@@ -16,7 +16,7 @@ import atexit
 import contextlib
 import functools
 import threading
-from collections.abc import AsyncIterator, Collection, Iterator
+from collections.abc import AsyncIterator, Callable, Collection, Iterator
 from typing import Any
 from unittest import mock
 
@@ -32,6 +32,7 @@ from littlehorse.django.workers import project_hooks, project_lifespan
 from littlehorse.durable import Limit, TaskDefinition, WorkflowDefinition
 from littlehorse.durable.discovery import task_below
 from littlehorse.testing import Server
+from littlehorse.testing.patches import PatchedHelpers
 from littlehorse.worker import TaskInfo
 from littlehorse.worker.task_definition import task_methods
 from littlehorse.workflow import Workflow, create_workflow_spec
@@ -47,20 +48,28 @@ def project_workers(server: Server, *replacements: TaskDefinition[..., Any]) -> 
         server: The server that clients use, such as the fixture `lh_server`.
         replacements: Tasks that replace those of the project with the same names.
     """
+    with _project_workers(server, replacements):
+        yield server
+
+
+@contextlib.contextmanager
+def _project_workers(server: Server, replacements: Collection[TaskDefinition[..., Any]]) -> Iterator[PatchedHelpers]:
     program = discover()
     replaced = {task.name for task in replacements}
     definitions = [value for value in program.values.values() if _is_deployed(value, replaced)]
     database = _DatabaseOfTest()
     hooks: list[Any] = [database.for_function, database.for_coroutine, *project_hooks()]
+    helpers = PatchedHelpers(functools.partial(server._deploy, [*definitions, *replacements]))
     with contextlib.ExitStack() as stack:
         stack.enter_context(database.shared())
+        stack.enter_context(server.calling_before_skips(helpers.follow))
         stack.enter_context(mock.patch.object(transactions, "is_sent_by_test", True))
         stack.enter_context(server.calling_before_skips(database.send_outbox))
         listed = {name: function for name, function in program.listed.items() if name not in replaced}
         workers = server.workers(*definitions, *replacements, listed, hooks=hooks, lifespan=project_lifespan)
         stack.enter_context(workers)
         _register_builders_and_limits(program.values.values())
-        yield server
+        yield helpers
 
 
 def _is_deployed(value: object, replaced: set[str]) -> bool:
@@ -91,8 +100,34 @@ class WorkersMixin:
         self.lh_server = _server_of_process()
         test.enterContext(self.lh_server.redirect_clients())
         self.lh_server.forget_everything()
-        test.enterContext(project_workers(self.lh_server))
+        self._lh_helpers = test.enterContext(_project_workers(self.lh_server, ()))
         super()._callSetUp()  # type: ignore[misc]
+
+    def _callTestMethod(self, method: Callable[[], object]) -> None:
+        """Deploys the helpers that `setUp` and the decorators of the method have patched."""
+        test: Any = self
+        if patches := getattr(method, "patchings", None):  # `mock.patch` enters them in this order
+            patches.append(_LastPatch(self._lh_helpers))
+            test.addCleanup(patches.pop)
+        else:
+            self._lh_helpers.follow()
+        super()._callTestMethod(method)  # type: ignore[misc]
+
+
+class _LastPatch:
+    """Stands among the `mock.patch` decorators of a method, and replaces nothing."""
+
+    attribute_name = None
+    new = None
+
+    def __init__(self, helpers: PatchedHelpers) -> None:
+        self._helpers = helpers
+
+    def __enter__(self) -> None:
+        self._helpers.follow()
+
+    def __exit__(self, *error: object) -> None:
+        pass
 
 
 class TestCase(WorkersMixin, django.test.TestCase):

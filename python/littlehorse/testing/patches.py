@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 import sysconfig
 from collections import defaultdict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from types import FunctionType
 from typing import Any
@@ -29,20 +29,33 @@ def following_patches(tasks: Mapping[str, TaskDefinition[..., Any]]) -> dict[str
     return functions
 
 
+class PatchedHelpers:
+    """Deploys again if a test has replaced a function or a constant of the program, which workflows have copied."""
+
+    def __init__(self, deploy: Callable[[], object]) -> None:
+        self._deploy = deploy
+        self._deployed: list[_Name] = [
+            (variables, name, value)
+            for variables in _variables_of_program()
+            for name, value in list(variables.items())
+            if name.isupper() or (type(value) is FunctionType and task_below(value) is None)
+        ]
+
+    def follow(self) -> None:
+        """Deploys if anything has been replaced or restored since the last deployment."""
+        if any(variables.get(name) is not value for variables, name, value in self._deployed):
+            self._deployed = [(variables, name, variables.get(name)) for variables, name, _ in self._deployed]
+            self._deploy()
+
+
 def _identity(task: TaskDefinition[..., Any]) -> tuple[str, str]:
     return task.name, location(task)
 
 
 def _names_of_tasks() -> dict[tuple[str, str], list[_Name]]:
     """Finds each task where it is defined, and where the program has imported it by name."""
-    libraries = sysconfig.get_path("stdlib"), sysconfig.get_path("purelib")
     names = defaultdict[tuple[str, str], list[_Name]](list)
-    modules_of_tasks = {task.__module__ for task in declared()}
-    for module_name, module in list(sys.modules.items()):
-        variables = vars(module) if type(module) is type(sys) else {}
-        is_library = str(variables.get("__file__") or libraries[0]).startswith(libraries)
-        if module_name.startswith("littlehorse.") or (is_library and module_name not in modules_of_tasks):
-            continue
+    for variables in _variables_of_program():
         for name, value in list(variables.items()):
             if is_mock(value) and (replaced := task_behind(value)) is not None:
                 names[_identity(replaced)].append((variables, name, replaced))
@@ -50,6 +63,17 @@ def _names_of_tasks() -> dict[tuple[str, str], list[_Name]]:
             if type(task) is TaskDefinition:
                 names[_identity(task)].append((variables, name, value))
     return names
+
+
+def _variables_of_program() -> Iterator[dict[str, Any]]:
+    """Yields the variables of each module that belongs to the program or defines a task."""
+    libraries = sysconfig.get_path("stdlib"), sysconfig.get_path("purelib")
+    modules_of_tasks = {task.__module__ for task in declared()}
+    for module_name, module in list(sys.modules.items()):
+        variables = vars(module) if type(module) is type(sys) else {}
+        is_library = str(variables.get("__file__") or libraries[0]).startswith(libraries)
+        if not module_name.startswith("littlehorse.") and (not is_library or module_name in modules_of_tasks):
+            yield variables
 
 
 def _replacement(names: list[_Name]) -> Callable[..., Any] | None:

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Self
 
 if TYPE_CHECKING:
     from littlehorse.durable.definitions import AnyDefinition
+    from littlehorse.durable.deploying.deployment import Deployment
     from littlehorse.testing.workers import ReadyWorkers
     from littlehorse.worker.calling.hooks import Hook
     from littlehorse.worker.workers import Lifespan
@@ -152,13 +153,27 @@ class Server:
         mapping such as `TASKS` adds plain functions. `lifespan` and `hooks` are those of `Workers`. Like clients, it
         connects to the server of the environment, which the fixture `lh_server` sets; see `redirect_clients`.
         """
-        from littlehorse.config import LHConfig  # gRPC is slow to import
+        from littlehorse.durable.debugging import is_debugged  # gRPC is slow to import
+        from littlehorse.testing.patches import following_patches
+        from littlehorse.testing.workers import ReadyWorkers
+
+        deployment = self._deploy(definitions)
+        functions = deployment.task_functions()
+        functions |= following_patches(deployment.tasks)
+        for value in definitions:
+            if isinstance(value, Mapping):
+                functions |= value
+        heartbeat_timeout = 0 if is_debugged() else None  # a breakpoint stops all threads
+        return ReadyWorkers(
+            functions, self._estimated_now, lifespan=lifespan, hooks=hooks, heartbeat_timeout=heartbeat_timeout
+        )
+
+    def _deploy(self, definitions: Iterable[object]) -> Deployment:
+        from littlehorse.config import LHConfig
         from littlehorse.durable.debugging import is_debugged, is_measured, without_shortcuts_if
         from littlehorse.durable.deploying.deployment import Deployment
         from littlehorse.durable.discovery import with_decorators
         from littlehorse.durable.replacements import task_behind
-        from littlehorse.testing.patches import following_patches
-        from littlehorse.testing.workers import ReadyWorkers
 
         listed = [
             task_behind(value) or with_decorators(value) for value in definitions if not isinstance(value, Mapping)
@@ -169,15 +184,7 @@ class Server:
             if config.bootstrap_server != self.address:
                 raise RuntimeError(f"The environment names another server than {self.address}: set {self.settings}")
             deployment.register(config)
-        functions = deployment.task_functions()
-        functions |= following_patches(deployment.tasks)
-        for value in definitions:
-            if isinstance(value, Mapping):
-                functions |= value
-        heartbeat_timeout = 0 if is_debugged() else None  # a breakpoint stops all threads
-        return ReadyWorkers(
-            functions, self._estimated_now, lifespan=lifespan, hooks=hooks, heartbeat_timeout=heartbeat_timeout
-        )
+        return deployment
 
     @contextmanager
     def calling_before_skips(self, function: Callable[[], None]) -> Iterator[None]:

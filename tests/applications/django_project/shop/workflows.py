@@ -21,3 +21,12 @@ async def collect(count: int) -> list[str]:
 @workflow
 async def hand_over(note: str) -> str:
     return note.strip()
+
+
+def prefix() -> str:
+    return "real "
+
+
+@workflow
+async def label(note: str) -> str:
+    return prefix() + note

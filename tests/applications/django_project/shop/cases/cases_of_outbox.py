@@ -19,7 +19,7 @@ from littlehorse.outbox.delivery import Delivery
 from littlehorse.outbox.sender import Sender
 from shop.models import Order, client, count_orders
 from shop.tasks import orders, queries
-from shop.workflows import collect, sign_up
+from shop.workflows import collect, label, sign_up
 
 
 def notes():
@@ -81,6 +81,33 @@ class WithWorkers(testing.TestCase):
         self.lh_server.skip()
         record.assert_awaited_once_with("mocked")
         self.assertEqual(notes(), ["real"])
+
+
+class WithPatchedHelpers(testing.TestCase):
+    """09/E-2531."""
+
+    def labelled(self):
+        key = outbox.start(label, "tea")
+        self.lh_server.skip()
+        return client.run(key).result(timeout=30)
+
+    @mock.patch("shop.workflows.prefix", return_value="mocked ")
+    def test_a_decorator(self, prefix):
+        self.assertEqual(client.start(label, "tea").result(timeout=30), "mocked tea")
+        prefix.assert_called_with()
+
+    def test_a_block(self):
+        with mock.patch("shop.workflows.prefix", return_value="mocked "):
+            self.assertEqual(self.labelled(), "mocked tea")
+        self.assertEqual(self.labelled(), "real tea")
+
+
+class WithHelpersPatchedInSetUp(testing.TestCase):
+    def setUp(self):
+        self.enterContext(mock.patch("shop.workflows.prefix", return_value="other "))
+
+    def test_a_start_without_the_outbox(self):
+        self.assertEqual(client.start(label, "tea").result(timeout=30), "other tea")
 
 
 class AfterCommits(django.test.TransactionTestCase):
