@@ -64,6 +64,14 @@ def test_a_worker_of_the_project(shop: Project, lh_server: Server, monkeypatch: 
         assert database.execute("select count(*) from littlehorse_outbox").fetchone() == (0,)
 
 
+def test_a_schedule_has_the_time_zone_of_the_project(shop: Project, lh_server: Server) -> None:
+    shop.environment |= {"SHOP_LITTLEHORSE": json.dumps(lh_server.settings), "SHOP_TIME_ZONE": "Asia/Tokyo"}
+    shop.manage("lh", "deploy")
+    create = "lh", "schedules", "create", "task-count-orders", "0 3 * * *", "--id=nightly", "--update"
+    assert "Asia/Tokyo" in shop.manage(*create)
+    assert "Europe/Oslo" in shop.manage(*create, "--time-zone", "Europe/Oslo")
+
+
 def test_namesakes_in_two_apps_are_refused(shop: Project, lh_server: Server) -> None:
     """09/E-2530."""
     (app := shop.scratch / "carts").mkdir()

@@ -4,7 +4,7 @@ import json
 import os
 
 SECRET_KEY = "test"
-TIME_ZONE = "UTC"
+TIME_ZONE = os.environ.get("SHOP_TIME_ZONE", "UTC")
 DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
 INSTALLED_APPS = ["littlehorse.django", "shop", *os.environ.get("SHOP_APPS", "").split()]
 

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError
 
 from littlehorse.cli.main import main
@@ -80,4 +81,6 @@ def _for_project(words: list[str]) -> list[str]:
         if not is_loopback(address):
             raise SystemExit(f"lh: dev starts a server on this machine, but the project uses the one at {address}.")
         return [*command, PROJECT, f"--listen={address}", *options]
+    if words[:2] == ["schedules", "create"]:
+        return [*words[:2], f"--time-zone={settings.TIME_ZONE}", *words[2:]]
     return words
