@@ -47,7 +47,8 @@ def call_with_hooks(hooks: Iterable[Hook], info: TaskInfo, call: Callable[[], An
             result = call()
             # Results are written in the event loop, where a lazy QuerySet of Django cannot send its query.
             queries = sys.modules.get("django.db.models.query")
-            return list(result) if isinstance(result, getattr(queries, "QuerySet", ())) else result
+            is_lazy = isinstance(result, getattr(queries, "QuerySet", ()))
+            return list(result) if is_lazy else result
         except BaseException as error:
             failure = error
             raise
