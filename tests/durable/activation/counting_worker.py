@@ -16,15 +16,27 @@ from littlehorse.worker import Workers
 _EVENT_LOOP = os.path.dirname(asyncio.__file__), selectors.__file__
 """The files whose calls depend on timing."""
 
+_RUN_CALLBACK = asyncio.Handle._run.__code__
+
 
 class CallCounter:
-    """Counts each entry into a Python frame, which includes resuming a coroutine."""
+    """Counts each entry into a Python frame, which includes resuming a coroutine.
+
+    Timers do not count, because they fire by the clock and not for an order.
+    """
 
     def __init__(self) -> None:
         self.calls: defaultdict[CodeType, int] = defaultdict(int)
+        self._threads_in_timers: set[int] = set()
 
     def on_event(self, frame: FrameType, event: str, _: object) -> None:
-        if event == "call" and not frame.f_code.co_filename.startswith(_EVENT_LOOP):
+        if frame.f_code is _RUN_CALLBACK and isinstance(frame.f_locals["self"], asyncio.TimerHandle):
+            if event == "call":
+                self._threads_in_timers.add(threading.get_ident())
+            elif event == "return":
+                self._threads_in_timers.discard(threading.get_ident())
+        is_counted = event == "call" and threading.get_ident() not in self._threads_in_timers
+        if is_counted and not frame.f_code.co_filename.startswith(_EVENT_LOOP):
             self.calls[frame.f_code] += 1
 
     def answer(self) -> None:
