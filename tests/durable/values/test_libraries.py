@@ -261,3 +261,15 @@ def test_a_list_of_stripe_keeps_the_filter_for_its_next_page() -> None:
     page = stripe.convert_to_stripe_object(answer, "sk_test_1", params={"customer": "cus_1", "api_key": "sk_test_1"})
     for arrived in arrivals(stripe.ListObject[stripe.Charge], page):
         assert (arrived.data[0].id, arrived._retrieve_params) == ("ch_1", {"customer": "cus_1"})
+
+
+def test_the_rows_of_a_select_arrive_as_tuples() -> None:
+    sqlalchemy = pytest.importorskip("sqlalchemy")
+    engine = sqlalchemy.create_engine("sqlite://")
+    with engine.connect() as connection:
+        rows = connection.execute(sqlalchemy.text("select 'tea', 2 union all select 'milk', 1")).all()
+    engine.dispose()
+    for annotation in (list[tuple[str, int]], Any):
+        for arrived in arrivals(annotation, rows):
+            assert arrived == [("tea", 2), ("milk", 1)]
+            assert type(arrived[0]) is tuple

@@ -24,6 +24,7 @@ LIBRARIES = {
     "pydantic": "pydantic",
     "pydantic_core": "pydantic",
     "pytz": "pytz",
+    "sqlalchemy": "sqlalchemy",
     "stripe": "stripe",
     "structlog": "structlog",
 }
