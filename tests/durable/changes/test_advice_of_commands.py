@@ -70,7 +70,7 @@ async def test_the_preview_of_a_rerun_names_failed_tasks_forms_and_events(compan
         await failure_of(run)
 
     preview = await company.lh("runs", "rerun", run.id, "--from", reserve, "--dry-run")
-    assert f"These later steps run again, with new idempotency keys: {charge} " in preview
+    assert f"These later steps may run again, with new idempotency keys: {charge} " in preview
     assert f"{reserve} runs again, with a new idempotency key" in preview
     assert f"These forms must be answered again: {company.name('approval')} " in preview
     assert f"The rerun waits again for these events: {confirmed}" in preview

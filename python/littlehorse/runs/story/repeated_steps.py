@@ -47,7 +47,7 @@ def describe_repeats(nodes: Sequence[NodeRun], thread: int, position: int, *, ha
         key = "the same idempotency key unless its arguments change" if keeps_keys else "a new idempotency key"
         sentences.append(f"{node_title(first.node_name)} runs again, with {key}")
     if work:
-        sentences.append(f"These later steps run again, with new idempotency keys: {counted_titles(work)}")
+        sentences.append(f"These later steps may run again, with new idempotency keys: {counted_titles(work)}")
     if forms:
         sentences.append(f"These forms must be answered again: {counted_titles(forms)}")
     if events:
