@@ -13,7 +13,7 @@ import pytest
 from google.protobuf.duration_pb2 import Duration
 from google.protobuf.empty_pb2 import Empty
 
-import littlehorse.worker.transport
+import littlehorse.worker.session.pipe
 from littlehorse.model import (
     ExponentialBackoffRetryPolicy,
     LHStatus,
@@ -105,16 +105,16 @@ def test_everything_continues_after_a_restart(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("transport", ["LinkTransport", "GrpcTransport"])
+@pytest.mark.parametrize("transport", ["ExtensionPipe", "GrpcPipe"])
 def test_workers_reconnect_after_a_kill(
     fresh_server: ServerProcess, loop_thread: EventLoopThread, transport: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """04/TW-22, TW-24: workers reconnect with either transport; each task succeeds once, and an attempt whose report
     was lost has timed out. The worker may return attempts that it has polled for in advance (TW-55a)."""
-    is_link = transport == "LinkTransport"
-    monkeypatch.setattr(littlehorse.worker, "USE_EXTENSION", is_link)
-    if is_link:
-        monkeypatch.delattr(littlehorse.worker.transport, "GrpcTransport")  # so that there is no fallback to it
+    uses_extension = transport == "ExtensionPipe"
+    monkeypatch.setattr(littlehorse.worker, "USE_EXTENSION", uses_extension)
+    if uses_extension:
+        monkeypatch.delattr(littlehorse.worker.session.pipe, "GrpcPipe")  # so that there is no fallback to it
     fresh_server.start()
     started: list[None] = []
     restarted = asyncio.Event()
