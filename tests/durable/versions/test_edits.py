@@ -52,7 +52,7 @@ REFUSED = {
         {"    cents: int\n": "    cents: int\n    note: str\n", "Order(cents)": 'Order(cents, "")'},
         "order.note is required",
     ),
-    "Let a task set a new field of a class that a run passes on": (
+    "Let a task set a new field of a record that goes to another task": (
         CURRENCY | {"replace(order)": 'replace(order, currency="JPY")'},
         "would get its default instead",
     ),
@@ -151,7 +151,7 @@ REFUSED_OF_PARCELS = {
     "Reorder the fields of a named tuple": [
         ({"lat: float\n    lon": "lon: float\n    lat"}, "to.lat has another position"),
     ],
-    "Let a task set a new field of a class that a run passes on": [
+    "Let a task set a new field of a record that goes to another task": [
         (CURRENCY | {"Price(500)": 'Price(500, "JPY")'}, "so the reader of its result would get its default"),
         ({"grams: int": "grams: int\n    tare: int = 0", "(20)": "(20, 1)"}, "so the receiver of the event weight-"),
     ],
