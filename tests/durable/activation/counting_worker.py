@@ -30,8 +30,8 @@ class CallCounter:
         self._threads_in_timers: set[int] = set()
 
     def on_event(self, frame: FrameType, event: str, _: object) -> None:
-        if frame.f_code is _RUN_CALLBACK and isinstance(frame.f_locals["self"], asyncio.TimerHandle):
-            if event == "call":
+        if frame.f_code is _RUN_CALLBACK:
+            if event == "call" and isinstance(frame.f_locals["self"], asyncio.TimerHandle):
                 self._threads_in_timers.add(threading.get_ident())
             elif event == "return":
                 self._threads_in_timers.discard(threading.get_ident())

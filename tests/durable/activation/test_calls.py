@@ -50,4 +50,4 @@ def test_an_order_takes_few_python_calls(tmp_path: Path, repository: Path) -> No
     functions = {function for order in orders for function in order}
     counts = [sorted(order.get(function, 0) for order in orders) for function in functions]
     calls = sum(of_function[ORDERS // 4] for of_function in counts)
-    assert CALLS_PER_ORDER_MAX / 2 < calls <= CALLS_PER_ORDER_MAX
+    assert CALLS_PER_ORDER_MAX * 0.9 < calls <= CALLS_PER_ORDER_MAX
