@@ -426,7 +426,7 @@ def test_a_semaphore_in_each_is_no_handler(site: Site) -> None:
     run.rescue()
     run.result(timeout=SECONDS)
     assert sorted(DONE) == ["a", "a+", "x", "x+"]
-    with pytest.raises(Conflict, match="has begun or cancelled do, which"):
+    with pytest.raises(Conflict, match=r"has begun or cancelled do \(2 calls\), which"):
         failed(site, throttled, 1).rescue()
 
 
