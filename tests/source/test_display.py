@@ -194,10 +194,10 @@ def test_the_page_of_a_run_shows_its_source(runs: Runs, dashboard: Dashboard) ->
     names = generated_names()
     with chromium() as browser:
         page = browser.new_page()
-        page.goto(f"{dashboard.url}#/run?id={runs.waiting.id}")
+        page.goto(f"{dashboard.url}#/run?id={runs.waiting.id}&view=source")
         source = page.get_by_role("group", name="Source")
         source.get_by_text("Its source has <b>markup</b>.").wait_for()
-        assert "running in thread 1" in source.get_by_role("button", name='receive("approved")').inner_text()
+        assert source.get_by_role("button", name='receive("approved")').inner_text().endswith(" running")
         source.get_by_role("button", name="item.upper()").click()
         page.locator(".panel").get_by_text("TEA reserved").wait_for()
 

@@ -107,6 +107,9 @@ def test_a_value_is_found_in_the_form_in_which_it_was_given(
     for variable, value in (("amount", 500), ("customer", "4711")):
         page = open_page(f"run?id={run}")
         page.get_by_role("link", name=str(value), exact=True).first.click()
+        page.get_by_role("button", name=f"No longer filter by title {value}").wait_for()
+        page.locator(f"tbody a[href*='{run}']").wait_for()
+        page = open_page(f"runs?workflow={name}&var.{variable}={value}")
         page.get_by_role("button", name=f"No longer filter by {variable}").wait_for()
         page.locator(f"tbody a[href*='{run}']").wait_for()
         assert main(["search", "wf-run", name, "--var", f"{variable}={value}"]) == 0

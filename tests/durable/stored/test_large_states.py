@@ -15,7 +15,8 @@ from littlehorse.connection.admin.workflow_activation_pb2 import ReadRowsRequest
 from littlehorse.durable import deploy, receive, task, workflow
 from littlehorse.durable.activation import run_state
 from littlehorse.durable.activation.run_state import RunState
-from littlehorse.durable.serving import transfer
+from littlehorse.durable.serving import early, states, transfer
+from littlehorse.durable.serving.cache import RunCache
 from littlehorse.model import ListTaskRunsRequest, TaskStatus, WfRunId
 from littlehorse.worker import Workers
 from tests.support.driver import DEADLINE_SECONDS, eventually
@@ -87,16 +88,24 @@ async def test_two_workers_take_turns(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(RunState, "load", lambda program, changes: loads.append(len(changes)) or load(program, changes))
     deploy(hoard)
     first, second = hoard.task_functions(), hoard.task_functions()
+    caches = {id(first): RunCache(), id(second): RunCache()}
+
+    def in_own_process(functions: Any) -> Any:
+        """Gives a worker its own cache, which all workers of a process would share."""
+        for module in (states, early):
+            monkeypatch.setattr(module, "RUNS", caches[id(functions)])
+        return functions
+
     async with AsyncClient() as client:
         run, activations = await client.start(hoard, 20_000, 16), 1
-        await serve(run, first, activations)
+        await serve(run, in_own_process(first), activations)
         for functions, rounds in ((second, 60), (first, 1), (second, 1)):
             await run.send_event("more", rounds)
-            await serve(run, functions, activations := activations + 1 + rounds)
+            await serve(run, in_own_process(functions), activations := activations + 1 + rounds)
         assert loads == [1]
         monkeypatch.setattr(RunState, "catch_up", lambda *_: False)
         await run.send_event("more", 0)
-        async with Workers(first):
+        async with Workers(in_own_process(first)):
             assert await run.result(timeout=DEADLINE_SECONDS) == 2 * 62
         assert loads == [1, activations]
     ended = finished_tasks(run, "hoard-python-step")[-1].id
