@@ -213,8 +213,13 @@ class Entries(Table):
     def _share(self, objects: Mapping[Entry, object]) -> None:
         """Names objects that all runs share, so that rows refer to them, and watches those that could change."""
         self._entries |= objects
+        # No workflow changes the options of a task in place. Without them, most versions have nothing to watch.
+        definitions = [value for value in objects.values() if type(value) is Definition]
+        options = {id(option) for definition in definitions for _, option in definition.options}
         for name, value in objects.items():
             self.names[id(value)] = name
+            if id(value) in options:
+                continue
             if isinstance(value, _CONTAINERS):
                 self._constants.append(value)
             elif hasattr(value, "__dict__") and not (callable(value) or _caches(value)):
