@@ -139,3 +139,62 @@ def test_with_is_refused_in_an_event_loop(lh_server: Server) -> None:
 
     with pytest.raises(RuntimeError, match="write `async with"):
         asyncio.run(block_the_loop())
+
+
+@task
+async def refund(customer: str, cents: int, currency: str = "EUR") -> str:
+    return "real"
+
+
+@workflow
+async def cancellation() -> str:
+    return await refund("ada", cents=5)
+
+
+def cancel(server: Server) -> str:
+    with server.workers(cancellation), Client() as client:
+        return client.start(cancellation).result(timeout=30)
+
+
+@pytest.mark.parametrize("options", [{}, {"autospec": True}, {"new_callable": mock.Mock}])
+def test_a_mock_accepts_each_spelling_of_its_call(options: dict[str, Any], lh_server: Server) -> None:
+    with mock.patch(f"{__name__}.refund", return_value="fake", **options) as replaced:
+        assert cancel(lh_server) == "fake"
+    for call in (mock.call("ada", cents=5), mock.call("ada", 5, "EUR"), mock.call(cents=5, customer=mock.ANY)):
+        replaced.assert_called_once_with(*call.args, **call.kwargs)
+        replaced.assert_any_call(*call.args, **call.kwargs)
+        replaced.assert_has_calls([call])
+        assert replaced.call_args_list == [call] == replaced.mock_calls
+    for call in (mock.call("ada", cents=6), mock.call("ada", 5, "USD"), mock.call(cents=5), mock.call("ada", sum=5)):
+        assert replaced.call_args != call
+        with pytest.raises(AssertionError):
+            replaced.assert_any_call(*call.args, **call.kwargs)
+    assert replaced.call_args.kwargs["cents"] == replaced.call_args.args[1] == 5
+    assert replaced.call_args.kwargs == {"cents": 5}
+    assert replaced.call_args.kwargs != {"cents": 6}
+
+
+def test_awaits_and_parents_of_a_mock_accept_keywords(lh_server: Server) -> None:
+    parent = mock.Mock()
+    with mock.patch(f"{__name__}.refund", return_value="fake") as replaced:
+        parent.attach_mock(replaced, "refund")
+        cancel(lh_server)
+    replaced.assert_awaited_once_with("ada", cents=5)
+    replaced.assert_any_await("ada", cents=5)
+    assert replaced.await_args == mock.call("ada", cents=5)
+    parent.assert_has_calls([mock.call.refund("ada", cents=5)])
+    assert parent.mock_calls == [mock.call.refund("ada", cents=5)]
+    assert parent.mock_calls != [mock.call.charge("ada", cents=5)]
+
+
+@pytest.mark.parametrize(
+    "effect",
+    [
+        lambda name, **given: f"{name} {given['cents']}",
+        lambda customer, *, cents: f"{customer} {cents}",
+        lambda customer, currency="EUR", cents=0: f"{customer} {cents}",
+    ],
+)
+def test_a_side_effect_gets_keywords_if_it_needs_them(effect: Any, lh_server: Server) -> None:
+    with mock.patch(f"{__name__}.refund", side_effect=effect):
+        assert cancel(lh_server) == "ada 5"

@@ -13,7 +13,8 @@
 | `definitions.py`, `options.py`, `task_defaults.py` | the decorators, and the objects that they return |
 | `primitives.py` | what workflows use besides asyncio: events, requests, conditions, forms |
 | `discovery.py`, `declarations.py` | find the tasks and workflows of a program |
-| `replacements.py`, `debugging.py` | execute a mock as the task that it replaces; show every line to debuggers |
+| `replacements.py`, `mock_calls.py` | execute a mock as the task that it replaces |
+| `debugging.py` | shows every line to debuggers |
 | `direct.py` | runs a workflow as plain Python, for unit tests |
 | `deploying/` | registers a workflow with everything that it uses, and checks what that does to open runs |
 | `compiler/` | freezes a function with the code that it reaches, and builds its WfSpec |

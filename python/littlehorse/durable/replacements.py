@@ -8,6 +8,7 @@ import inspect
 import linecache
 import sys
 from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 from functools import partial, update_wrapper
 from importlib.util import resolve_name
 from types import ModuleType
@@ -105,8 +106,9 @@ class _Switch:
 
     @_UnlessReplaced
     def __call__(self, replacement: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-        result = _call_replacement(self.task, replacement, args, kwargs)
-        return _unless_mock(asyncio.run(_awaited(result)) if inspect.isawaitable(result) else result)
+        with _call_of(self.task, replacement, args, kwargs) as call:
+            result = call()
+            return _unless_mock(asyncio.run(_awaited(result)) if inspect.isawaitable(result) else result)
 
 
 class _AsyncSwitch(_Switch):
@@ -114,19 +116,28 @@ class _AsyncSwitch(_Switch):
 
     @_UnlessReplaced
     async def __call__(self, replacement: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-        result = _call_replacement(self.task, replacement, args, kwargs)
-        return _unless_mock(await result if inspect.isawaitable(result) else result)
+        with _call_of(self.task, replacement, args, kwargs) as call:
+            result = call()
+            return _unless_mock(await result if inspect.isawaitable(result) else result)
 
 
-def _call_replacement(task: AnyTask, replacement: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+@contextmanager
+def _call_of(task: AnyTask, replacement: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Iterator[partial[Any]]:
     """Passes the WorkerContext only to a function that has its parameter. A mock gets what callers pass."""
+    from littlehorse.durable import mock_calls  # only tests need `unittest.mock`
+
     if issubclass(type(replacement), TaskDefinition):
         replacement = replacement.function
     wanted = {*task.signature.parameters, *(() if is_mock(replacement) else inspect.signature(replacement).parameters)}
     bound = task.__signature__.bind(*args, **kwargs)
     for name in bound.arguments.keys() - wanted:
         del bound.arguments[name]
-    return replacement(*bound.args, **bound.kwargs)
+    mock_calls.accept_any_spelling(replacement, task.signature)  # a test may assert while a side effect waits
+    args, kwargs = mock_calls.spelling_for(replacement, bound)
+    try:
+        yield partial(replacement, *args, **kwargs)
+    finally:
+        mock_calls.accept_any_spelling(replacement, task.signature)
 
 
 def _unless_mock(result: object) -> object:
