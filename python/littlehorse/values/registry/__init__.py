@@ -2,6 +2,7 @@
 
 `forms.py` has the registry, `contexts.py` that of context variables, `standard.py` the types of Python's
 library, and `libraries/` one module for each other library. Those modules use the same registry as programs do.
+`responses.py` has what the modules for HTTP clients share.
 """
 
 from littlehorse.values.registry import standard  # noqa: F401

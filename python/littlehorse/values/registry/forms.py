@@ -16,6 +16,8 @@ T = TypeVar("T")
 LIBRARIES = {
     "dateutil": "dateutil",
     "django": "django",
+    "httpx": "httpx",
+    "httpx2": "httpx2",
     "loguru": "loguru",
     "numpy": "numpy",
     "opentelemetry": "opentelemetry",
@@ -24,6 +26,7 @@ LIBRARIES = {
     "pydantic": "pydantic",
     "pydantic_core": "pydantic",
     "pytz": "pytz",
+    "requests": "requests",
     "sqlalchemy": "sqlalchemy",
     "stripe": "stripe",
     "structlog": "structlog",

@@ -59,8 +59,8 @@ _ABSENT = object()
 _VALIDATION_ERRORS_MAX = 20
 """Number of the errors of a ValidationError that are sent if not all of them fit."""
 
-_UNUSED_FORMS = ("pydantic", "stripe")
-"""A URL of Pydantic may have a password, and `exception_libraries.py` sends the error objects of Stripe."""
+_UNUSED_FORMS = ("httpx", "pydantic", "requests", "stripe")
+"""A URL may have a password, and `exception_libraries.py` sends responses and the error objects of Stripe."""
 
 _WITHHELD = len
 """Stands for a value that stays in the task. Like any function, it is missing."""

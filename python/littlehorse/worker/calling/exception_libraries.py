@@ -8,9 +8,9 @@ from __future__ import annotations
 import enum
 from collections.abc import Mapping
 from typing import Any
-from urllib.parse import urlsplit
 
 from littlehorse.utils import sendable
+from littlehorse.values.registry.responses import SECRET_HEADERS, shown_url
 from littlehorse.worker.reports import truncate_text
 
 RESPONSE_MARK = "lh_is_response"
@@ -18,8 +18,6 @@ RESPONSE_MARK = "lh_is_response"
 
 _BODY_BYTES_MAX = 8 * 1024
 _HEADER_LENGTH_MAX = 200
-_SECRET_HEADERS = ("auth", "cookie", "key", "location", "secret", "session", "signature", "token")
-"""Parts of the names of the headers that stay in the task."""
 
 _RESPONSE_ATTRIBUTES = (
     "reason", "reason_phrase", "encoding", "ok", "is_success", "is_error", "is_client_error", "is_server_error",
@@ -36,7 +34,7 @@ def library_attributes(value: Any, attributes: Mapping[str, Any], error_text: st
     if isinstance(attributes.get("status_code"), int) and hasattr(value, "headers"):
         return sent | _response_attributes(value, error_text)
     if isinstance(attributes.get("method"), str) and "url" in attributes:
-        return sent | {"method": attributes["method"], "url": _shown_url(attributes["url"], error_text)}
+        return sent | {"method": attributes["method"], "url": shown_url(attributes["url"], error_text)}
     return sent
 
 
@@ -46,17 +44,10 @@ def _response_attributes(response: Any, error_text: str) -> dict[str, Any]:
     found["headers"] = {
         name.lower(): text
         for name, text in response.headers.items()
-        if len(text) <= _HEADER_LENGTH_MAX and not any(part in name.lower() for part in _SECRET_HEADERS)
+        if len(text) <= _HEADER_LENGTH_MAX and not any(part in name.lower() for part in SECRET_HEADERS)
     }
     if (request := vars(response).get("_request") or vars(response).get("request")) is not None:
-        found |= {"request": request, "url": _shown_url(request.url, error_text)}
+        found |= {"request": request, "url": shown_url(request.url, error_text)}
     has_body = isinstance(vars(response).get("_content"), bytes)
     found["text"] = truncate_text(sendable(response.text), _BODY_BYTES_MAX) if has_body else ""
     return {RESPONSE_MARK: True, **found}
-
-
-def _shown_url(url: object, error_text: str) -> str:
-    """Returns a URL without its user and query. Its path may be a secret too, unless the exception shows it anyway."""
-    parts = urlsplit(str(url))
-    path = parts.path if parts.path in error_text else "/…"
-    return f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{path}"
