@@ -64,6 +64,7 @@ from littlehorse.model.object_id_pb2 import TaskDefId
 from littlehorse.text.keys import Key
 from littlehorse.values.compiled.direct_calls import (
     as_one_run,
+    as_task,
     passed_task_result,
     passed_workflow_result,
     with_passed_arguments,
@@ -260,9 +261,9 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
     async def _call(self, call: partial[Any]) -> R:
         await asyncio.sleep(0)  # as in a run, other branches continue during every task
         call = with_direct_context(call, self.__signature__, self.name)
-        call = with_passed_arguments(call, self._passed_signature, self.__name__, is_task=True)
-        result: Any = call() if is_coroutine_function(self.function) else await asyncio.to_thread(call)
-        result = await result if inspect.isawaitable(result) else result
+        with as_task(call, self._passed_signature, self.__name__) as call:
+            result: Any = call() if is_coroutine_function(self.function) else await asyncio.to_thread(call)
+            result = await result if inspect.isawaitable(result) else result
         return cast(R, passed_task_result(result, self.signature.return_annotation, self.__name__))
 
     @cached_property
@@ -395,7 +396,7 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
         return run()
 
     def _checked(self, call: partial[Any]) -> partial[Any]:
-        return with_passed_arguments(call, self.signature, self.__name__, is_task=False)
+        return with_passed_arguments(call, self.signature, self.__name__)
 
     def with_options(self, *, key: Key | None = None) -> Self:
         """Returns the workflow with a key for its run: `await ship.with_options(key=order.number)(order)`."""

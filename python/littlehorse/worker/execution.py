@@ -23,6 +23,7 @@ from littlehorse.model.task_run_pb2 import LHTaskException, VarNameAndVal
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 from littlehorse.utils import sendable
 from littlehorse.values.converter.type_hints import to_typed_value
+from littlehorse.values.passing.saved_rows import ReceivedRows, current_rows
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.activations import ActivationCall, ActivationPreview, CallFailed, CannotExecute
 from littlehorse.worker.calling.exception_details import describe, masked_details
@@ -133,8 +134,12 @@ async def _execute(
     call_admin: CallAdmin | None,
 ) -> ReportTaskRun | None:
     """Sets the attempt's `output`, or returns the report of another outcome (PY-34)."""
+    rows = None
+    if task.may_get_rows:
+        rows = ReceivedRows(is_masked=any(variable.masked for variable in variables))
+        current_rows.set(rows)
     try:
-        arguments = task.inputs.read(variables)
+        arguments = task.inputs.read(variables) if rows is None else rows.read(task.inputs.read, variables)
     except Exception as error:  # conversions can raise anything, and every error must be reported
         if task.schemas is not None and call_admin and lacks_member(error):
             await require_deployed_function(attempt.task, task.schemas.id, call_admin)
@@ -162,7 +167,8 @@ async def _execute(
         return _with_details(attempt.task, _failure(attempt, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR), error)
 
     try:
-        attempt.output = task.write_result(result)
+        output = task.write_result(result)
+        attempt.output = output if rows is None else rows.add_receipt(output, task.task_def.return_type.return_type)
     except Exception:  # conversions execute code of the function's author
         return _failure(attempt, TaskStatus.TASK_OUTPUT_SERDE_ERROR, LHErrorType.VAR_SUB_ERROR)
     return None

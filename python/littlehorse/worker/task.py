@@ -19,6 +19,7 @@ from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 from littlehorse.utils import to_type, unwrap_annotation
 from littlehorse.values.compiled import Writer, converter_for
 from littlehorse.values.notes.annotations import accepts_anything
+from littlehorse.values.passing.saved_rows import may_have_rows
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.expected_schemas import OwnSchemas
 from littlehorse.worker.calling.hooks import Hook
@@ -84,6 +85,7 @@ class LHTask:
         _check_inputs(task_def, in_order_of(task_def, inputs), is_decorated, converts_numbers=is_decorated)
         _check_result(task_def, signature.return_annotation, is_decorated)
         self.inputs = TaskArguments(inputs, task_def, is_decorated)
+        self.may_get_rows = is_decorated and may_have_rows(parameter.annotation for parameter in inputs)
         self.schemas = None if traits.schemas is None else OwnSchemas(traits.schemas(), self.inputs.names)
         """Those of a function with the decorator `littlehorse.durable.task`."""
         declared = task_def.return_type.return_type

@@ -22,11 +22,12 @@ from littlehorse.durable.activation.borders import read_value
 from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.machine.operations import HANDLE
-from littlehorse.model import VariableAssignment, VariableValue
+from littlehorse.model import TypeDefinition, VariableAssignment, VariableValue
 from littlehorse.model.wf_spec_pb2 import Node
 from littlehorse.values.compiled import converter_for
 from littlehorse.values.converter.type_hints import json_value
 from littlehorse.values.notes.messages import data_of_message
+from littlehorse.values.passing.saved_rows import ReceivedRows
 from littlehorse.worker.calling.exception_details import describe
 from littlehorse.worker.task_definition import input_name
 from tests.durable.simulated.schedule import Open, Schedule
@@ -90,8 +91,10 @@ def completed(call: Any) -> Any:
 
 def _execute_task(task: TaskDefinition[..., Any], given: Sequence[VariableAssignment]) -> VariableValue:
     parameters, result = task.signature.parameters.values(), task.signature.return_annotation
+    rows = ReceivedRows()
     values = {
-        it.name: read_value(_given(each), it.annotation, it.name) for it, each in zip(parameters, given, strict=True)
+        it.name: rows.read(read_value, _given(each), it.annotation, it.name)
+        for it, each in zip(parameters, given, strict=True)
     }
     call = inspect.BoundArguments(task.signature, values)  # type: ignore[arg-type]
     try:
@@ -102,7 +105,8 @@ def _execute_task(task: TaskDefinition[..., Any], given: Sequence[VariableAssign
         raise Failed(
             {"name": getattr(error, "exception_name", "TASK_FAILURE"), "message": details.text} | described
         ) from None
-    return VariableValue() if value is None else _written(value, result)
+    written = b"" if value is None else converter_for(result).write(value)
+    return VariableValue.FromString(rows.add_receipt(written, TypeDefinition()))
 
 
 class SimulatedRun:

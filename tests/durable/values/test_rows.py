@@ -143,6 +143,14 @@ def test_changes_are_saved_as_in_python(engine: Engine, change: str, mode: Mode,
 
 
 @pytest.mark.parametrize("mode", list(Mode))
+@pytest.mark.parametrize("change", [change for change in CHANGES if "club = None" not in change])
+def test_saving_again_repeats_no_change(engine: Engine, change: str, mode: Mode, tmp_path: Path) -> None:
+    """03/E-2215. Plain Python cannot add an orphan again, because the first commit has deleted it."""
+    lines = ["clubs = await load()", "red, blue = clubs", "ada = red.players[0]", change, "await save(clubs)"]
+    assert_as_in_python("\n".join([*lines, "await step()", "return await save(clubs)"]), engine, mode, tmp_path)
+
+
+@pytest.mark.parametrize("mode", list(Mode))
 @pytest.mark.parametrize(
     "body",
     [

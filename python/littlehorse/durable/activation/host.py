@@ -25,6 +25,7 @@ from littlehorse.values.notes.classes import class_sources
 from littlehorse.values.passing.annotations import plain_annotation
 from littlehorse.values.passing.conditions import require_conditions
 from littlehorse.values.passing.contents import NotedContent, read_data
+from littlehorse.values.passing.saved_rows import SentChanges
 from littlehorse.values.readers.schema_values import screened
 from littlehorse.values.schemas import schema_of
 from littlehorse.worker.calling.masked_texts import MASK
@@ -43,6 +44,7 @@ class RunHost:
         self.tracked_codes = program.tracked_codes
         self.received: list[tuple[int, Any]] = []
         self.masked_answers: list[Any] = []
+        self.sent_changes: SentChanges | None = None
         self.has_unreadable_event = False
         self.log: TaskLog | None = None
         """What the workflow has logged in this activation, if anything."""

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import NoReturn
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, OperationOutcome
-from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
+from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, REQUEST_PREFIX
 from littlehorse.durable.activation import failures
 from littlehorse.durable.activation.borders import raise_reading_fault, read_value
 from littlehorse.durable.activation.failed_handlers import Holds, handler_failures
@@ -26,6 +26,7 @@ from littlehorse.model import VariableValue
 from littlehorse.values.compiled import converter_for
 from littlehorse.values.notes.messages import data_of_message
 from littlehorse.values.passing.contents import content_of, form_name
+from littlehorse.values.passing.saved_rows import take_receipt, take_receipt_of_failure
 
 # Each lookup in the class of a message is slow.
 _FINISHED = OperationOutcome.FINISHED
@@ -218,7 +219,8 @@ class Delivery:
             self._settle_unfinished(operation, outcome)
         elif operation.kind in (kinds.TASK, kinds.CHILD):
             try:
-                result = self._program.plan.result_reader(operation.target)(outcome.value)
+                value = take_receipt(outcome.value, touch(operation.detail)) if operation.detail else outcome.value
+                result = self._program.plan.result_reader(operation.target)(value)
             except Exception as error:
                 self._refuse_result(operation, error, outcome.is_masked)
             operation.settle(FINISHED, result, None)
@@ -243,6 +245,9 @@ class Delivery:
         elif self.needed_repairs().postpones(operation):
             self._postponed.append((operation, outcome))
         else:
+            if operation.kind == kinds.TASK and operation.detail:
+                fields = data_of_message(outcome.value)["fields"]
+                take_receipt_of_failure(fields.get(EXCEPTION_DATA, {}), touch(operation.detail))
             form = form_name(operation.target) if operation.kind == kinds.ASK else None
             operation.set_exception(failures.exception_of(outcome, form, self._program))
 

@@ -18,6 +18,7 @@ from littlehorse.durable.machine.operations import HANDLE, RECEIVE, TASK, Defini
 from littlehorse.durable.machine.scope import Fault
 from littlehorse.model.wf_spec_pb2 import Node
 from littlehorse.values.compiled import Reader, Writer, converter_for
+from littlehorse.values.passing.saved_rows import may_have_rows
 
 _ANY_PLACE = -1
 
@@ -43,6 +44,9 @@ class CallPlan:
         self.arguments = tuple(_argument_plan(definition, parameter, is_external) for parameter in self.parameters)
         self.is_positional = all(kind <= inspect.Parameter.POSITIONAL_OR_KEYWORD for _, kind, *_ in self.parameters)
         """Whether a call can give all arguments by position."""
+        self.may_send_rows = not is_external and may_have_rows(
+            annotation for _, _, _, annotation, *_ in self.parameters
+        )
         self._task_node: tuple[object, bytes] = (None, b"")
 
     def task_node(self, options: tuple[tuple[str, Any], ...]) -> bytes:

@@ -30,6 +30,7 @@ from littlehorse.text.run_ids import run_id_of
 from littlehorse.values.converter.type_hints import json_value
 from littlehorse.values.passing.booleans import written_with_numbers
 from littlehorse.values.passing.contents import form_name, recipient
+from littlehorse.values.passing.saved_rows import SentChanges, SentRows
 from littlehorse.values.passing.sending import send_from_workflow
 from littlehorse.worker.calling.masked_texts import MASK
 
@@ -43,6 +44,7 @@ class RequestContext(Protocol):
     plan: VersionPlan
     masks: Masks
     masked_answers: list[Any]
+    sent_changes: SentChanges | None
 
 
 def _task(call: Call, context: RequestContext) -> Request:
@@ -50,7 +52,9 @@ def _task(call: Call, context: RequestContext) -> Request:
     plan = context.plan.call(call.kind, definition, call.place)
     node = EncodedNode.FromString(plan.task_node(definition.options))
     assignments = node.task.variables
-    for _, value, is_masked in _inputs(call, plan, context.masks):
+    context.sent_changes = None
+    inputs = _inputs_with_rows(call, plan, context) if plan.may_send_rows else _inputs(call, plan, context.masks)
+    for _, value, is_masked in inputs:
         if is_masked:
             masked = argument(VariableValue.FromString(value), is_masked=True)
             assignments.add().MergeFromString(masked.SerializeToString())
@@ -83,6 +87,13 @@ def _inputs(call: Call, plan: CallPlan, masks: Masks) -> list[tuple[str, bytes, 
             inputs.append((parameter.input_name, parameter.write(value), is_masked))
         except Exception as error:
             raise_conversion_fault(error, f"{parameter.description} cannot be stored", is_masked)
+    return inputs
+
+
+def _inputs_with_rows(call: Call, plan: CallPlan, context: RequestContext) -> list[tuple[str, bytes, bool]]:
+    rows = SentRows()
+    inputs = rows.write(_inputs, call, plan, context.masks)
+    context.sent_changes = rows.changes() or None
     return inputs
 
 

@@ -331,7 +331,7 @@ class Shortcuts:
         if point is None or point["needs"] is None or main is None or main.waiter is not operation:
             return None
         is_alone = len(loop.tasks) == len(loop.operations) == 1 and not main.callbacks
-        has_duties = loop.conditions or loop.unread or loop.neglected
+        has_duties = loop.conditions or loop.unread or loop.neglected or (operation.kind == TASK and operation.detail)
         is_cancelled = main.cancels or main.must_cancel or main.deferral is not None
         if not is_alone or has_duties or is_cancelled or loop.frame is None or loop.frame.pc != point["pc"]:
             return None

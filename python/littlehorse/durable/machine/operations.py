@@ -189,7 +189,7 @@ def placed(call: T, place: int | None) -> T:
 class Operation(Future):
     """An operation that has begun. `arguments` are set until the server has them, and `detail` depends on the kind.
 
-    It is the end and the start of a timer, and the key and the annotation of an event.
+    It is the end and the start of a timer, the key and the annotation of an event, and the `sent_changes` of a task.
     """
 
     __slots__ = ("arguments", "branch", "detail", "is_late", "is_stopping", "kind", "node", "number", "target")
@@ -202,7 +202,9 @@ class Operation(Future):
         self.kind = kind = call.kind
         self.target = call.target
         self.detail: Any = None
-        if kind in (SLEEP, DEADLINE):
+        if kind == TASK:
+            self.detail = None if request else scope.host.sent_changes
+        elif kind in (SLEEP, DEADLINE):
             self.detail = (*(call.args or ()), scope.now)
         elif kind in (RECEIVE, HANDLE):
             self.detail = call.args

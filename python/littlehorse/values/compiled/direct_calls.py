@@ -18,6 +18,7 @@ from littlehorse.values.notes.annotations import declared_type, is_passable
 from littlehorse.values.passing.conditions import has_conditions, require_conditions
 from littlehorse.values.passing.differences import SEQUENCES, SETS, field_names
 from littlehorse.values.passing.losses import Unstorable
+from littlehorse.values.passing.saved_rows import ReceivedRows, SentRows, mark_saved
 
 _rejections: ContextVar[list[Unstorable] | None] = ContextVar("rejections", default=None)
 """The errors for the values that the workflow of the current direct call could not pass."""
@@ -64,7 +65,22 @@ def _is_passed(value: Any, annotation: Any) -> bool:
     return is_passable(annotation) and not _has_mock(value, set())
 
 
-def with_passed_arguments(call: partial[Any], signature: Signature, name: str, is_task: bool) -> partial[Any]:
+@contextlib.contextmanager
+def as_task(call: partial[Any], signature: Signature, name: str) -> Iterator[partial[Any]]:
+    """Yields a call `with_passed_arguments`. Afterwards, the caller's rows know what it has saved (03/E-2215)."""
+    sent = SentRows()
+    received = ReceivedRows()
+    call = sent.write(with_passed_arguments, call, signature, name, received)
+    changes = sent.changes()
+    try:
+        yield call
+    finally:
+        mark_saved(changes, received.saved)
+
+
+def with_passed_arguments(
+    call: partial[Any], signature: Signature, name: str, rows_of_task: ReceivedRows | None = None
+) -> partial[Any]:
     """Returns a call with its arguments and defaults as the function receives them in a run.
 
     Raises Unstorable for a value that a run could not pass, and TypeError as the call.
@@ -77,7 +93,8 @@ def with_passed_arguments(call: partial[Any], signature: Signature, name: str, i
         if is_single and _is_passed(value, parameter.annotation):
             converter = converter_for(parameter.annotation)
             write = converter.argument_writer(f"the parameter {key} of {name}")
-            bound.arguments[key] = _passed(value, write, converter.read if is_task else converter.read_input)
+            read = converter.read_input if rows_of_task is None else partial(rows_of_task.read, converter.read)
+            bound.arguments[key] = _passed(value, write, read)
             with _ending_the_run():
                 _require_conditions(bound.arguments[key], parameter, name)
     return partial(call.func, *bound.args, **bound.kwargs)

@@ -135,7 +135,7 @@ class Describer:
             embedded = inner._embedded(table)
         except Unpassable as error:
             raise UnpassableRow(f"a column of a related row cannot be passed: {error}") from None
-        self._depends()
+        self._depends(Kind.OPTIONAL if all(entry.keys() == {"ticket"} for entry in table) else Kind.REQUIRED)
         self._depends(inner.kind)
         return {**note, "rows": embedded}
 

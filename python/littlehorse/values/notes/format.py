@@ -15,6 +15,7 @@ defaults it has filled in. A *note* is the name of a type, or an object with som
 | `each`, `at` | the distinct notes of all items, and for each item the index of its note, unless all have the first |
 | `key`, `keys` | the note of all keys of a dict, or the embedded keys by their texts |
 | `rows`, `row` | in a whole note, the embedded table of `rows.py`; in that of a record, its number there |
+| `saved` | in the whole note of a task's result, the embedded receipt of `passing/saved_rows.py` |
 | `hints` | around a whole note: the sender did not know the annotation, which therefore takes precedence |
 
 An *embedded* value is `[data]` or `[data, note]`.

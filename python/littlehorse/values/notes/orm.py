@@ -98,6 +98,21 @@ def key_columns(row: Any) -> list[str]:
     return [mapper.get_property_by_column(column).key for column in mapper.primary_key]
 
 
+def generated_columns(row: Any) -> set[str]:
+    """Returns the attributes that a flush assigns and a later one depends on: keys and the version counter."""
+    mapper = _state(row).mapper
+    columns = mapper.columns.items()
+    return {
+        *key_columns(row),
+        *(name for name, column in columns if column.foreign_keys or column is mapper.version_id_col),
+    }
+
+
+def session_of(row: Any) -> object:
+    """Returns the session that has a row, or None."""
+    return _state(row).session
+
+
 def set_related(row: Any, name: str, value: Any) -> None:
     """Sets a relationship to a row, None or a list of rows, as if it had been loaded."""
     from sqlalchemy.orm.attributes import set_committed_value

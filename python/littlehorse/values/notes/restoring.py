@@ -20,7 +20,7 @@ from littlehorse.values.notes.classes import find_class, name_of_class
 from littlehorse.values.notes.derived import derived_form_named
 from littlehorse.values.notes.format import AS_WRITTEN, CONTAINERS, LONG_INT, NUMBER_KEY, SCALARS, Kind, decode_notes
 from littlehorse.values.notes.parts import MISSING, Failed, Part, codec_of_key
-from littlehorse.values.notes.rows import RowLinker
+from littlehorse.values.notes.rows import Entry, RowLinker, earlier_rows, received_tickets
 from littlehorse.values.registry import TypeForm, form_named
 
 _EMBEDDED_BYTES_MAX = 64 << 20
@@ -86,11 +86,16 @@ class _Restorer:
 
     def restore_whole(self, note: Any, part: Part) -> Any:
         """Returns a whole value, whose note may have the table of its rows."""
+        if isinstance(note, dict) and "rows" in note and received_tickets.get():
+            self._rows = earlier_rows(self._table(note))
         value = self.restore(note, part)
         if self._rows:
-            table = _Restorer(Rules(is_lenient=self._rules.is_lenient))._embedded(note["rows"])
-            RowLinker(table, self._rows).link()
+            RowLinker(self._table(note), self._rows).link()
         return value
+
+    def _table(self, note: dict[str, Any]) -> list[Entry]:
+        table: list[Entry] = _Restorer(Rules(is_lenient=self._rules.is_lenient))._embedded(note["rows"])
+        return table
 
     def restore(self, note: Any, part: Part) -> Any:
         """Returns the value of a part."""

@@ -7,6 +7,8 @@ Relationships name rows by these numbers, so they may form cycles, and a row tha
 from __future__ import annotations
 
 import copy
+from collections.abc import Iterator
+from contextvars import ContextVar
 from typing import Any, TypedDict
 
 from littlehorse.values.notes import orm, records
@@ -15,6 +17,10 @@ from littlehorse.values.notes.messages import Unpassable
 
 Link = int | list[int] | None
 """The value of a relationship."""
+
+sent_tickets: ContextVar[RowNumbers | None] = ContextVar("sent_tickets", default=None)
+received_tickets: ContextVar[dict[int, Any] | None] = ContextVar("received_tickets", default=None)
+"""The rows in all arguments of the call that is being written or read: see `passing/saved_rows.py`."""
 
 
 class UnpassableRow(Unpassable):
@@ -30,6 +36,8 @@ class Entry(TypedDict, total=False):
     related: dict[str, Link]
     previous: dict[str, Link]
     """What changed relationships had before, if that was loaded."""
+    ticket: int
+    """Its number among the rows in all arguments of a task."""
     model: str
     """Only a row that the JSON lacks has this key and the following ones."""
     columns: dict[str, Any]
@@ -46,6 +54,9 @@ class RowNumbers:
     def __len__(self) -> int:
         return len(self._rows)
 
+    def __iter__(self) -> Iterator[Any]:
+        return iter(self._rows)
+
     def number(self, row: Any) -> int:
         """Returns the number of a row, and gives it one if necessary."""
         if id(row) not in self._numbers:
@@ -59,6 +70,8 @@ class RowNumbers:
         table = []
         for number, row in enumerate(self._rows):  # it grows
             entry = self._entry(row)
+            if (tickets := sent_tickets.get()) is not None:
+                entry["ticket"] = tickets.number(row)
             if number >= count_in_json:
                 entry["model"] = name_of_class(type(row))
                 entry["columns"] = orm.loaded_columns(row)
@@ -75,13 +88,11 @@ class RowNumbers:
         for name, value in orm.loaded_relationships(row).items():
             members = orm.members_of(value) if relationships[name].uselist else value
             entry.setdefault("related", {})[name] = self._link(members)
-        for name, value in previous.items():
-            if name in relationships:
+        for name in unsaved_attributes(row):
+            if name in relationships or identity is not None:
                 entry.setdefault("changed", []).append(name)
-                if value is not orm.UNKNOWN:
-                    entry.setdefault("previous", {})[name] = self._link(value)
-            elif identity is not None and not (_is_changed_in_place(value) and value == vars(row)[name]):
-                entry.setdefault("changed", []).append(name)
+            if name in relationships and previous[name] is not orm.UNKNOWN:
+                entry.setdefault("previous", {})[name] = self._link(previous[name])
         return entry
 
     def _link(self, value: Any) -> Link:
@@ -90,7 +101,24 @@ class RowNumbers:
         return None if value is None else self.number(value)
 
 
-def _is_changed_in_place(value: Any) -> bool:
+def unsaved_attributes(row: Any) -> list[str]:
+    """Returns the columns and relationships that the next flush must write."""
+    previous = orm.previous_values(row)
+    columns = orm.loaded_columns(row)
+    if orm.identity_of(row) is None:
+        return list(previous | columns)
+    compared = [name for name in columns if is_changed_in_place(previous.get(name))]
+    unchanged = {name for name in compared if previous[name] == columns[name]}
+    return [name for name in previous if name not in unchanged]
+
+
+def earlier_rows(table: list[Entry]) -> dict[int, Any]:
+    """Returns the rows of a table that an earlier argument of the same task has, by their numbers."""
+    known = received_tickets.get() or {}
+    return {number: known[entry["ticket"]] for number, entry in enumerate(table) if entry.get("ticket") in known}
+
+
+def is_changed_in_place(value: Any) -> bool:
     """Returns whether code can change the value of a column without assigning it."""
     return type(value) in (dict, list)
 
@@ -109,6 +137,8 @@ class RowLinker:
             self._apply(self._table[number], self._rows[number])
 
     def _apply(self, entry: Entry, row: Any) -> None:
+        if "ticket" in entry and (known := received_tickets.get()) is not None:
+            known[entry["ticket"]] = row
         relationships = orm.relationships_of(row)
         related = {name: self._follow(link, relationships[name]) for name, link in entry.get("related", {}).items()}
         for name, value in related.items():
@@ -164,5 +194,5 @@ def _previous_columns(entry: Entry, row: Any) -> dict[str, Any]:
     if "identity" not in entry:
         return dict.fromkeys(columns, orm.UNKNOWN)
     key = dict(zip(orm.key_columns(row), entry["identity"], strict=True))
-    previous = {name: copy.deepcopy(value) for name, value in columns.items() if _is_changed_in_place(value)}
+    previous = {name: copy.deepcopy(value) for name, value in columns.items() if is_changed_in_place(value)}
     return previous | {name: key.get(name, orm.UNKNOWN) for name in columns.keys() & entry.get("changed", ())}

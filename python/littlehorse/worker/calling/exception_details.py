@@ -11,6 +11,7 @@ from littlehorse.connection.admin.admin_pb2 import ExceptionDetails, ReportExten
 from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, TASK_FRAMES, new_failure
 from littlehorse.exceptions import LHTaskException
 from littlehorse.utils import sendable
+from littlehorse.values.passing.saved_rows import current_rows
 from littlehorse.worker.calling.exception_data import MISSING, classes_of, exception_data, text_of
 from littlehorse.worker.calling.masked_texts import MASK, MaskedTexts
 from littlehorse.worker.calling.retry_advice import advice_for
@@ -32,7 +33,11 @@ def describe(error: BaseException) -> bytes:
     """Returns the serialized fields that a report of this exception gets in addition."""
     frames = {TASK_FRAMES: _frames(error)} if isinstance(error, LHTaskException) else {}  # its report has no traceback
     details = ExceptionDetails(classes=classes_of(error), text=text_of(error))
-    details.fields = json.dumps(fields_of(error, frames, details.ByteSize()))
+    receipt = {} if (rows := current_rows.get()) is None else rows.receipt_of_failure()
+    fields = fields_of(error, frames, details.ByteSize() + len(json.dumps(receipt)))
+    if receipt:
+        fields.setdefault(EXCEPTION_DATA, {}).update(receipt)
+    details.fields = json.dumps(fields)
     return ReportExtension(exception=details).SerializeToString() + advice_for(error)
 
 

@@ -29,6 +29,7 @@ from littlehorse.logs import current_task
 from littlehorse.model.object_id_pb2 import WfRunId
 from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.model.type_definition_pb2 import VariableValue
+from littlehorse.values.passing.saved_rows import current_rows
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.exception_details import describe
 from littlehorse.worker.calling.forks import STOP_SIGNALS, isolate_forks
@@ -87,6 +88,7 @@ def serve(pipe: Connection) -> None:
 
 
 def _serve_task(pipe: Connection) -> None:
+    current_rows.set(None)
     request = pipe.recv_bytes()
     call, failure = _outcome(partial(pickle.loads, request))
     pipe.send_bytes(b"")

@@ -13,6 +13,7 @@ from functools import partial
 from inspect import Parameter
 from typing import TYPE_CHECKING, Any
 
+from littlehorse.values.passing.saved_rows import current_rows
 from littlehorse.worker.attempt import AttemptCancelled, RunningAttempt, current_attempt
 from littlehorse.worker.calling.hooks import Hook, await_with_hooks, call_with_hooks, task_info
 from littlehorse.worker.calling.retry_advice import call_as, current_function
@@ -86,7 +87,9 @@ class TaskFunction:
 
     def _call_in_thread(self, call: Callable[[], Any], attempt: RunningAttempt, loop: asyncio.AbstractEventLoop) -> Any:
         if self._processes is not None:
-            return self._processes.call(partial(call_as, self._declared, call), attempt, loop)
+            execute = partial(self._processes.call, attempt=attempt, loop=loop)
+            call = partial(call_as, self._declared, call)
+            return execute(call) if (rows := current_rows.get()) is None else rows.call_in_process(execute, call)
         attempt.begin()
         attempt.is_in_thread = True
         try:
