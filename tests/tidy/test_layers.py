@@ -45,6 +45,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "compat library state",
         "machine",
         "replacements",
+        "mock_calls",
         "discovery",
         "definitions primitives",
         "declarations task_defaults",

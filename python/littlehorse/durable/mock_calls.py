@@ -104,7 +104,7 @@ def _normalized(call: Any, signatures: list[Signature]) -> Any:
 
 
 def _inner_mock(replacement: Any) -> Any:
-    return replacement.mock if type(replacement) is FunctionType else replacement
+    return vars(replacement)["mock"] if type(replacement) is FunctionType else replacement
 
 
 def _match(original: Callable[[Any], Any], signatures: dict[str, list[Signature]], call: Any) -> Any:

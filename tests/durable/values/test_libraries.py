@@ -17,6 +17,7 @@ from littlehorse.values.compiled import converter_for
 from littlehorse.values.converter import UnsupportedAnnotation
 from littlehorse.values.notes.annotations import declared_type, full_codec_for
 from littlehorse.values.notes.format import notes_of
+from littlehorse.values.registry.result_rows import ResultRow
 from tests.durable.values.borders import arrivals, as_result
 
 anthropic = pytest.importorskip("anthropic")
@@ -272,4 +273,4 @@ def test_the_rows_of_a_select_arrive_as_tuples() -> None:
     for annotation in (list[tuple[str, int]], Any):
         for arrived in arrivals(annotation, rows):
             assert arrived == [("tea", 2), ("milk", 1)]
-            assert type(arrived[0]) is tuple
+            assert type(arrived[0]) is (ResultRow if annotation is Any else tuple)

@@ -39,6 +39,7 @@ from littlehorse.exceptions import LHTaskException
 from littlehorse.model import VariableValue
 from littlehorse.text.class_names import is_installed, loaded_class
 from littlehorse.values.converter.type_hints import json_value
+from littlehorse.values.notes.exceptions import exception_builders
 from littlehorse.values.registry import form_named
 from littlehorse.worker.calling.exception_data import (
     CONTAINERS,
@@ -302,3 +303,16 @@ class ExceptionReader:
         instance = INSTANCE.make(cls)
         INSTANCE.fill(instance, [cls, *flat(_own_fields(cls, attributes))])
         return instance
+
+
+def _passed_exception(names: list[str], text: str, attributes: dict[str, Any]) -> BaseException | None:
+    """Returns an exception that is a value (03/E-2216), with classes that a run can hold; None outside a run."""
+    program = getattr(getattr(scope, "host", None), "program", None)
+    if program is None:
+        return None
+    if "BaseExceptionGroup" in names:
+        attributes = attributes | {"exceptions": tuple(attributes["exceptions"])}
+    return ExceptionReader(program)._error(names, text, {}, attributes)
+
+
+exception_builders.append(_passed_exception)

@@ -121,7 +121,7 @@ TAGS: Final = {
     # Instances. Attributes are names and values in turn.
     "object": "",
     "instance": "class, attributes",
-    "mapped-model": "class of a table of SQLModel, names of the fields that were set, loaded attributes and changes",
+    "mapped-model": "mapped class of SQLAlchemy, names of the fields that were set, loaded attributes and changes",
     "related-models": "such a model, name of its relationship, whether the list is still the default, members",
     "registered": "name in `values.registry`, simpler value, details; both as tuples that begin with a tag",
     "shared": "class, its place in the worker's program, attributes for a worker that lacks it",

@@ -58,7 +58,7 @@ class Host(Protocol):
     masked_answers: list[Any]
     """The masked answers that have arrived in this activation."""
     sent_changes: list[Any] | None
-    """The rows of SQLModel in the latest request for a task, with their changes (03/E-2215)."""
+    """The database rows in the latest request for a task, with their changes (03/E-2215)."""
     has_unreadable_event: bool
 
     def request(self, call: Call) -> Request:

@@ -299,7 +299,7 @@ def _mapped_parts(model: Any) -> list[object]:
     fields[_UNLOADED] = tuple(sorted(orm.unloaded_columns(model)))
     fields[_ASSIGNED] = tuple(sorted(name for name, value in previous.items() if value is orm.UNKNOWN))
     fields |= {_PREVIOUS + name: value for name, value in previous.items() if value is not orm.UNKNOWN}
-    return [type(model), tuple(sorted(model.__pydantic_fields_set__)), *flat(fields)]
+    return [type(model), tuple(sorted(getattr(model, "__pydantic_fields_set__", ()))), *flat(fields)]
 
 
 def _mapped_model(cls: type) -> object:
@@ -318,7 +318,8 @@ def _fill_mapped(model: object, parts: list[Any]) -> None:
     for name in orm.loaded_relationships(model).keys() - fields.keys():
         del vars(model)[name]
     vars(model).update(fields)
-    object.__setattr__(model, "__pydantic_fields_set__", set(parts[1]))
+    if not orm.is_declarative_class(type(model)):
+        object.__setattr__(model, "__pydantic_fields_set__", set(parts[1]))
     orm.set_history(model, identity, previous)
 
 

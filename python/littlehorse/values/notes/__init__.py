@@ -12,7 +12,8 @@ by reading the JSON in the same way, and comparing. Most values need none.
 | `restoring.py` | applies them |
 | `parts.py` | the steps from a value to its parts, which both must take alike |
 | `records.py` | the fields of dataclasses, models, attrs classes and plain objects |
-| `rows.py` | the identities, relationships and changes of the rows of SQLModel in a value |
+| `rows.py` | the identities, relationships and changes of the rows of an ORM in a value |
 | `orm.py` | the same for one row, as SQLAlchemy keeps them |
+| `exceptions.py` | the form of an exception that is passed as a value |
 | `classes.py` | the only ways from a name in a note to a class |
 """

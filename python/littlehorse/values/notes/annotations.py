@@ -18,6 +18,8 @@ from enum import Enum
 from types import GenericAlias, NoneType
 from typing import Any, get_args, get_origin
 
+from google.protobuf.message import Message
+
 from littlehorse.lh_struct import is_lh_struct
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
@@ -37,11 +39,13 @@ from littlehorse.values.converter.reflection import (
     unwrapped,
 )
 from littlehorse.values.converter.unions import UnionCodec
-from littlehorse.values.notes import records
+from littlehorse.values.notes import orm, records
 from littlehorse.values.notes.classes import class_form
 from littlehorse.values.notes.derived import derived_form, remember_metadata, require_pydantic, schema_annotation
+from littlehorse.values.notes.exceptions import EXCEPTION_FORM
 from littlehorse.values.notes.messages import data_of_message, json_data
 from littlehorse.values.registry import TypeForm, form_of
+from littlehorse.values.registry.protobuf import message_form
 
 _PYDANTIC_TIMES = {
     **dict.fromkeys(("AwareDatetime", "FutureDatetime", "PastDatetime"), datetime),
@@ -145,7 +149,12 @@ class _Builder(CodecBuilder):
         plain = unwrapped(annotation)
         if plain is AnyArgument:
             return UnionCodec([ANYTHING])
-        if plain is None or isinstance(plain, (str, typing.ForwardRef)) or plain is typing.LiteralString:
+        if (
+            plain is None
+            or plain is any
+            or isinstance(plain, (str, typing.ForwardRef))
+            or plain is typing.LiteralString
+        ):
             return self.codec(str) if plain is typing.LiteralString else ANYTHING
         try:
             return super().codec(annotation)
@@ -168,7 +177,7 @@ class _Builder(CodecBuilder):
                 errors.append(error)
         if not members:
             raise errors[0]
-        return ANYTHING if ANYTHING in members else UnionCodec(members)
+        return ANYTHING if ANYTHING in members else _union_with_released_type(members)
 
     def _container(self, container: Container) -> TypeCodec:
         if container.cls is not dict:
@@ -185,6 +194,12 @@ class _Builder(CodecBuilder):
         form = form_of(kind)
         if kind is type:
             return self._form(class_form(*map(unwrapped, arguments[:1])), ())
+        if form is not None and form.cls is Message:
+            return self._form(message_form(kind), ())
+        if form is EXCEPTION_FORM and not records.has_declared_fields(kind):
+            return self._form(form, ())
+        if records.is_base_model(kind):
+            return UnionCodec([ANYTHING])
         if kind.__module__ == "pydantic.types" and kind.__name__ in _PYDANTIC_TIMES:
             return self.codec(_PYDANTIC_TIMES[kind.__name__])
         if issubclass(kind, Enum):
@@ -268,6 +283,22 @@ class _Builder(CodecBuilder):
             if name in codec.required:
                 raise
             return ANYTHING
+
+
+def _is_later_addition(codec: TypeCodec) -> bool:
+    """Returns whether released programs could not pass the values of a codec."""
+    if isinstance(codec, FormCodec):
+        return codec.form.is_later_addition
+    if isinstance(codec, ObjectCodec):
+        return orm.is_declarative_class(codec.kind) or records.is_plain_standard_class(codec.kind)
+    return not isinstance(codec, UnionCodec) and any(map(_is_later_addition, codec.parts()))
+
+
+def _union_with_released_type(members: list[TypeCodec]) -> UnionCodec:
+    """Leaves out later additions if they would change the type that stored definitions have for a union."""
+    whole = UnionCodec(members)
+    released = UnionCodec([member for member in members if not _is_later_addition(member)] or members)
+    return whole if (whole.definition, whole.stands_alone) == (released.definition, released.stands_alone) else released
 
 
 def _alias_in(annotation: Any) -> Any:

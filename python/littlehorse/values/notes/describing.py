@@ -21,8 +21,9 @@ from littlehorse.values.converter.codec_builder import ANYTHING
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.converter.reflection import is_named_tuple
 from littlehorse.values.notes import orm, records
-from littlehorse.values.notes.annotations import full_codec_for
+from littlehorse.values.notes.annotations import FormCodec, full_codec_for
 from littlehorse.values.notes.classes import name_of_class
+from littlehorse.values.notes.exceptions import EXCEPTION_FORM
 from littlehorse.values.notes.format import AS_WRITTEN, CONTAINERS, LONG_INT, NUMBER_KEY, Kind, Note, compact
 from littlehorse.values.notes.messages import (
     ITEMS,
@@ -199,9 +200,12 @@ class Describer:
     def _registered(self, form: TypeForm, value: Any, part: Part) -> Note:
         if form.from_data is None:
             return self.describe(simpler_value(form, value), part)
+        if form is EXCEPTION_FORM and part.data is MISSING and isinstance(part.current, BaseException):
+            return None  # it is only compared, and has arrived as far as its receiver knows its class
         if _is_same_in_form(form, value, part.current) or _is_conversion(value, part):
             return None
         is_container = isinstance(value, (dict, abc.MutableSequence)) and type(part.current) in (dict, list)
+        is_container |= form.is_later_addition and isinstance(value, tuple) and not isinstance(part.codec, FormCodec)
         if is_container and not part.is_any and type(value) not in part.codec.classes():  # it is converted
             return self.describe(simpler_value(form, value), part)
         if part.data is MISSING:

@@ -1,4 +1,4 @@
-"""Reads and sets what SQLAlchemy knows about a *row*, an instance of a table of SQLModel (03/E-2213).
+"""Reads and sets what SQLAlchemy knows about a *row*, an instance of a mapped class (03/E-2213).
 
 That is its identity, its loaded relationships, and what has changed since it was loaded. Its session stays behind.
 Nothing here sends a query or fires an event, so the two sides of a relationship are set separately.
@@ -17,7 +17,12 @@ UNKNOWN: Any = object()
 
 def is_row_class(cls: type) -> bool:
     """Returns whether a class is a model with a table."""
-    return "_sa_class_manager" in vars(cls) and is_pydantic_model(cls)
+    return "_sa_class_manager" in vars(cls) and (is_pydantic_model(cls) or hasattr(cls, "_sa_registry"))
+
+
+def is_declarative_class(cls: type) -> bool:
+    """Returns whether a class is such a model of SQLAlchemy itself, and not of SQLModel."""
+    return is_row_class(cls) and not is_pydantic_model(cls)
 
 
 def _state(row: Any) -> Any:

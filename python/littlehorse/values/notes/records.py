@@ -32,11 +32,19 @@ def is_attrs_class(cls: Any) -> bool:
 
 def has_declared_fields(cls: type) -> bool:
     """Returns whether a class is a dataclass, a model or an attrs class."""
-    return is_pydantic_model(cls) or dataclasses.is_dataclass(cls) or is_attrs_class(cls)
+    is_dataclass = dataclasses.is_dataclass(cls) and not orm.is_declarative_class(cls)
+    return is_pydantic_model(cls) or is_dataclass or is_attrs_class(cls)
+
+
+def is_plain_standard_class(cls: type) -> bool:
+    """Returns whether a class of Python's library has instances that are nothing but their attributes."""
+    return (cls.__module__, cls.__name__) in (("argparse", "Namespace"), ("subprocess", "CompletedProcess"))
 
 
 def is_plain_class(cls: type) -> bool:
     """Returns whether a class of the project has instances that are nothing but their attributes."""
+    if orm.is_declarative_class(cls) or is_plain_standard_class(cls):
+        return True
     bases = [base for base in cls.__mro__ if base not in _NEUTRAL_BASES]
     is_own = not any(is_installed(base) or base.__module__.partition(".")[0] == "littlehorse" for base in bases)
     has_behaviour = any(name in vars(base) for base in bases for name in ("__call__", "__del__", "__getattr__"))
@@ -59,6 +67,11 @@ def is_record_class(cls: type) -> bool:
 def origin_of(cls: type) -> type:
     """Returns a generic model without its type arguments, and any other class itself."""
     return getattr(cls, "__pydantic_generic_metadata__", {}).get("origin") or cls
+
+
+def is_base_model(cls: type) -> bool:
+    """Returns whether a class is Pydantic's `BaseModel` itself, which stands for any model."""
+    return (cls.__module__, cls.__name__) == ("pydantic.main", "BaseModel")
 
 
 def is_root_model(cls: type) -> bool:
@@ -91,7 +104,7 @@ def declared_fields(cls: Any) -> dict[str, Any]:
         return dict(cls.__pydantic_fields__)
     if is_attrs_class(cls):
         return {field.name: field for field in cls.__attrs_attrs__}
-    return {field.name: field for field in dataclasses.fields(cls)} if dataclasses.is_dataclass(cls) else {}
+    return {field.name: field for field in dataclasses.fields(cls)} if has_declared_fields(cls) else {}
 
 
 def _own_attributes(record: Any) -> dict[str, Any]:
@@ -106,7 +119,7 @@ def fields_of(record: Any) -> dict[str, Any]:
     """Returns the fields that have a value, including the extra ones of a model."""
     cls = type(record)
     if not has_declared_fields(cls):
-        return _own_attributes(record)
+        return orm.loaded_columns(record) if orm.is_row_class(cls) else _own_attributes(record)
     if not is_pydantic_model(cls):
         return {name: getattr(record, name) for name in declared_fields(cls) if hasattr(record, name)}
     own = record.__dict__
@@ -158,6 +171,9 @@ def set_field(record: Any, name: str, value: Any) -> None:
         holder = record.__dict__ if is_declared else record.__pydantic_extra__
         if holder is not None:
             holder[name] = value
+    elif orm.is_row_class(cls):
+        if name in orm.column_names(record):
+            record.__dict__[name] = value
     elif name in declared_fields(cls):
         object.__setattr__(record, name, value)
     elif not has_declared_fields(cls) and not name.startswith("__"):

@@ -181,7 +181,8 @@ def _new_row(entry: Entry, target: type) -> Any:
     row = records.blank_record(cls)
     names = orm.column_names(row)
     vars(row).update({name: value for name, value in entry["columns"].items() if name in names})
-    row.__pydantic_fields_set__.update(records.declared_fields(cls).keys() - set(entry["unset"]))
+    if not orm.is_declarative_class(cls):
+        row.__pydantic_fields_set__.update(records.declared_fields(cls).keys() - set(entry["unset"]))
     return row
 
 

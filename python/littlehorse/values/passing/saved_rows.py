@@ -71,12 +71,11 @@ _owners: weakref.WeakValueDictionary[int, ReceivedRows] = weakref.WeakValueDicti
 
 def may_have_rows(annotations: Iterable[Any]) -> bool:
     """Returns whether the values of some annotations can contain a row."""
-    model = getattr(sys.modules.get("sqlmodel"), "SQLModel", None)
-    if model is None:
+    if "sqlalchemy.orm" not in sys.modules:
         return False
     codecs = (codec for each in filter(is_passable, annotations) for codec in codecs_in(full_codec_for(each)))
     classes = (cls for codec in codecs for cls in codec.classes())
-    return any(model in cls.__mro__ or cls in model.__mro__ or records.is_plain_class(cls) for cls in classes)
+    return any(cls is object or hasattr(cls, "_sa_registry") or records.is_plain_class(cls) for cls in classes)
 
 
 def _call_with(variable: ContextVar[Any], value: object, function: Callable[..., T], *arguments: Any) -> T:
@@ -145,6 +144,7 @@ def _mark_columns(row: Any, sent: dict[str, Any], keys: dict[str, Any]) -> None:
     names = orm.key_columns(row)
     stored = dict(zip(names, orm.identity_of(row) or (), strict=False)) | sent | keys
     orm.set_history(row, [stored[name] for name in names], previous)
+    orm.expire(row, orm.unloaded_columns(row))
 
 
 def _mark_relationships(row: Any, sent: dict[str, Any]) -> None:

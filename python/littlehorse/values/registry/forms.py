@@ -28,6 +28,7 @@ LIBRARIES = {
     "pytz": "pytz",
     "requests": "requests",
     "sqlalchemy": "sqlalchemy",
+    "sqlite3": "sqlite3",
     "stripe": "stripe",
     "structlog": "structlog",
 }
@@ -53,6 +54,8 @@ class TypeForm:
     """False if the form only serves the state of a run."""
     held_as: TypeForm | None = None
     """The form for the state of a run, if that keeps more than is passed."""
+    is_later_addition: bool = False
+    """Whether released programs ran without it. It then changes neither a union's type nor what exceptions reveal."""
 
     def details(self, value: Any) -> Any:
         """Returns the details of a value, or None."""
@@ -74,6 +77,18 @@ def add_form(form: TypeForm) -> None:
     _BY_CLASS[form.cls] = form
     _BY_NAME[form.name] = form
     _nearest_form.cache_clear()
+
+
+def add_later_form(
+    name: str,
+    cls: type,
+    to_data: Callable[[Any], Any],
+    from_data: Callable[..., Any] | None,
+    data_annotation: Any,
+    details_of: Callable[[Any], Any] | None = None,
+) -> None:
+    """Registers a form that `is_later_addition`, as each further one of ours must be."""
+    add_form(TypeForm(name, cls, to_data, from_data, data_annotation, details_of, is_later_addition=True))
 
 
 def add_state_form(name: str, cls: type, to_data: Callable[[Any], Any], from_data: Callable[[Any], Any]) -> None:

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import base64
 import collections
+import io
 import ipaddress
+import os
 import pathlib
 import re
 import types
@@ -12,12 +14,13 @@ from collections.abc import Callable
 from datetime import date, datetime, time, timedelta, timezone, tzinfo
 from decimal import Decimal
 from fractions import Fraction
+from time import struct_time
 from typing import Any
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
 from littlehorse.values.converter.json_values import base64_text, duration_of, duration_text
-from littlehorse.values.registry.forms import TypeForm, add_form
+from littlehorse.values.registry.forms import TypeForm, add_form, add_later_form
 
 _FACTORIES: dict[str, type] = {
     cls.__name__: cls for cls in (list, set, dict, int, float, str, bool, tuple, Decimal, collections.Counter)
@@ -150,3 +153,32 @@ add_form(TypeForm("defaultdict", collections.defaultdict, dict, _defaultdict, di
 add_form(TypeForm("namespace", types.SimpleNamespace, vars, lambda fields: types.SimpleNamespace(**fields), dict))
 add_form(TypeForm("range", range, lambda span: [span.start, span.stop, span.step], lambda ends: range(*ends), list))
 add_form(TypeForm("pattern", re.Pattern, lambda pattern: pattern.pattern, _pattern, str, _pattern_flags))
+
+
+# ---- Buffers and native tuples
+
+
+def _at_position(buffer: io.IOBase, position: int) -> io.IOBase:
+    buffer.seek(position)
+    return buffer
+
+
+def _bytes_buffer(text: str, position: int = 0) -> io.IOBase:
+    return _at_position(io.BytesIO(_decode_base64(text)), position)
+
+
+def _text_buffer(text: str, position: int = 0) -> io.IOBase:
+    return _at_position(io.StringIO(text), position)
+
+
+def _named_only_fields(value: Any) -> dict[str, Any]:
+    return dict(value.__reduce__()[1][1])
+
+
+add_later_form(
+    "bytes-buffer", io.BytesIO, lambda buffer: base64_text(buffer.getvalue()), _bytes_buffer, str, io.BytesIO.tell
+)
+add_later_form("text-buffer", io.StringIO, io.StringIO.getvalue, _text_buffer, str, io.StringIO.tell)
+add_later_form("memoryview", memoryview, bytes, None, bytes)
+add_later_form("time.struct_time", struct_time, list, struct_time, list, _named_only_fields)
+add_later_form("os.stat_result", os.stat_result, list, os.stat_result, list, _named_only_fields)

@@ -51,6 +51,8 @@ from littlehorse.values.converter.reflection import (
     row_of,
     unqualified,
 )
+from littlehorse.values.notes.orm import is_declarative_class
+from littlehorse.values.notes.records import is_base_model
 from littlehorse.values.passing.conditions import flattened, is_field_info
 from littlehorse.values.passing.unions import has_validators, unions_in
 from littlehorse.values.schemas.constraints import constrained, notes
@@ -191,6 +193,8 @@ class SchemaBuilder:
             return _enum(cls)
         if cls.__module__.startswith("pydantic.") and cls.__name__ in _PYDANTIC_TYPES:
             return dict(_PYDANTIC_TYPES[cls.__name__])
+        if is_base_model(cls) or is_declarative_class(cls):  # the fields depend on the instance
+            return {}
         is_record = is_pydantic_model(cls) or is_typeddict(cls) or dataclasses.is_dataclass(cls)
         if not (is_named_tuple(cls) or is_record) or is_lh_struct(cls):  # a StructDef describes its own values
             return {}

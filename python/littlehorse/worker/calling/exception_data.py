@@ -42,12 +42,10 @@ from littlehorse.text.class_names import is_installed
 from littlehorse.utils import sendable
 from littlehorse.values.compiled.checks import is_plain_json
 from littlehorse.values.converter.codec_builder import aliases_of
+from littlehorse.values.notes.exceptions import RECEIVED as RECEIVED
 from littlehorse.values.registry import form_of
 from littlehorse.worker.calling.exception_libraries import library_attributes
 from littlehorse.worker.reports import truncate_text
-
-RECEIVED = "_lh_received"
-"""Attribute of what a run has rebuilt without its class: the JSON text of what it passes on about it."""
 
 MISSING = ["missing"]
 
@@ -59,8 +57,8 @@ _ABSENT = object()
 _VALIDATION_ERRORS_MAX = 20
 """Number of the errors of a ValidationError that are sent if not all of them fit."""
 
-_UNUSED_FORMS = ("httpx", "pydantic", "requests", "stripe")
-"""A URL may have a password, and `exception_libraries.py` sends responses and the error objects of Stripe."""
+_UNUSED_FORMS = ("pydantic", "stripe")
+"""A URL of Pydantic may have a password, and `exception_libraries.py` sends the error objects of Stripe."""
 
 _WITHHELD = len
 """Stands for a value that stays in the task. Like any function, it is missing."""
@@ -304,7 +302,12 @@ class _Writer:
                 items: Iterable[Any] = itertools.chain.from_iterable(value.items()) if tag == "dict" else value
                 return [self._spend(tag), *map(self._part, items)]
         form = None if is_record(cls) else form_of(cls)
-        if form is not None and form.is_passed and not form.name.startswith(_UNUSED_FORMS):
+        if (
+            form is not None
+            and form.is_passed
+            and not form.is_later_addition
+            and not form.name.startswith(_UNUSED_FORMS)
+        ):
             data = self._part(form.to_data(value))
             head = self._spend(["registered", form.name])
             return data if form.from_data is None else [*head, data, self._part(form.details(value))]

@@ -7,7 +7,7 @@ from functools import partial
 from types import ModuleType
 from typing import Any
 
-from littlehorse.values.registry.forms import TypeForm, add_form, add_state_form
+from littlehorse.values.registry.forms import add_later_form, add_state_form
 from littlehorse.values.registry.responses import ResponseParts, shown_url
 
 
@@ -56,7 +56,7 @@ def _request_data(request: Any) -> list[str]:
 def add_forms(httpx: ModuleType) -> None:
     """Registers the responses of a package, and the parts of them that a run may hold."""
     name = httpx.__name__
-    add_form(TypeForm(f"{name}.Response", httpx.Response, _response_data, partial(_response, httpx), dict[str, Any]))
-    add_form(TypeForm(f"{name}.URL", httpx.URL, str, httpx.URL, str))
+    add_later_form(f"{name}.Response", httpx.Response, _response_data, partial(_response, httpx), dict[str, Any])
+    add_later_form(f"{name}.URL", httpx.URL, str, httpx.URL, str)
     add_state_form(f"{name}.Request", httpx.Request, _request_data, lambda data: httpx.Request(*data))
     add_state_form(f"{name}.Headers", httpx.Headers, lambda headers: headers.raw, httpx.Headers)

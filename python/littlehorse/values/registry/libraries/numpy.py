@@ -6,7 +6,7 @@ from typing import Any
 
 import numpy
 
-from littlehorse.values.registry.forms import TypeForm, add_form
+from littlehorse.values.registry.forms import TypeForm, add_form, add_later_form
 
 _ITEM_BYTES_MAX = 1 << 20
 _ARRAY_BYTES_MAX = 256 << 20
@@ -49,6 +49,7 @@ def _array_details(array: Any) -> list[Any]:
 
 
 add_form(TypeForm("numpy.ndarray", numpy.ndarray, _items, _array, list, _array_details))
+add_later_form("numpy.dtype", numpy.dtype, str, _dtype, str)
 for _cls, _annotation in (
     (numpy.generic, Any),
     (numpy.integer, int),

@@ -8,7 +8,7 @@ from typing import Any
 
 import pandas
 
-from littlehorse.values.registry.forms import TypeForm, add_form
+from littlehorse.values.registry.forms import TypeForm, add_form, add_later_form
 
 _DTYPE = re.compile(
     r"(?i:u?int|float|complex)\d{1,3}|bool(ean)?|object|str(ing)?|(datetime|timedelta)64\[[\w/+, :-]{1,60}\]"
@@ -45,6 +45,14 @@ def _index(data: list[Any] | None, length: int) -> Any:
     if len(names) > 1:
         return pandas.MultiIndex.from_tuples(labels, names=names)
     return pandas.Index(labels, dtype=_dtype(dtype), name=names[0])
+
+
+def _index_details(index: Any) -> list[Any]:
+    return [list(index.names), _dtype_data(index.dtype)]
+
+
+def _passed_index(labels: list[Any], details: list[Any] | None = None) -> Any:
+    return pandas.Index(labels) if details is None else _index([labels, *details], len(labels))
 
 
 def _series(items: list[Any], details: list[Any] | None = None) -> Any:
@@ -119,3 +127,11 @@ add_form(
 )
 add_form(TypeForm("pandas.NaT", type(pandas.NaT), lambda _: None, lambda _: pandas.NaT))
 add_form(TypeForm("pandas.NA", type(pandas.NA), lambda _: None, lambda _: pandas.NA))
+add_later_form("pandas.Index", pandas.Index, lambda index: index.tolist(), _passed_index, list, _index_details)
+add_later_form(
+    "pandas.dtype",
+    pandas.api.extensions.ExtensionDtype,
+    _dtype_data,
+    lambda data: pandas.api.types.pandas_dtype(_dtype(data)),
+    Any,
+)

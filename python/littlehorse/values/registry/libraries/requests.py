@@ -7,7 +7,7 @@ from typing import Any
 import requests
 from requests.structures import CaseInsensitiveDict
 
-from littlehorse.values.registry.forms import TypeForm, add_form, add_state_form
+from littlehorse.values.registry.forms import add_later_form, add_state_form
 from littlehorse.values.registry.responses import ResponseParts, shown_url
 
 
@@ -55,6 +55,6 @@ def _request(data: list[str | None]) -> requests.PreparedRequest:
     return request
 
 
-add_form(TypeForm("requests.Response", requests.Response, _response_data, _response, dict[str, Any]))
+add_later_form("requests.Response", requests.Response, _response_data, _response, dict[str, Any])
 add_state_form("requests.PreparedRequest", requests.PreparedRequest, _request_data, _request)
 add_state_form("requests.CaseInsensitiveDict", CaseInsensitiveDict, dict, CaseInsensitiveDict)

@@ -11,11 +11,11 @@ from sqlmodel import SQLModel
 from littlehorse.client import AsyncClient
 from littlehorse.durable import deploy
 from littlehorse.worker import Workers
+from tests.durable.values.library_types.saving_programs import session_at
 from tests.durable.values.modules import SECONDS, main_with, module_of, result_of
-from tests.durable.values.saving_programs import session_at
 
 HEADER = """
-from tests.durable.values.saving_programs import commit, roll_back, save, save_and_fail, save_async, save_both
+from tests.durable.values.library_types.saving_programs import *
 from tests.durable.values.tables import Club, Player, Skill
 """
 NEW_CLUB = "ada = Player(name='ada', skills=[Skill(name='run')])\nclub = Club(name='red', players=[ada])\n"

@@ -1,0 +1,126 @@
+"""Passes an exception as an argument or a result, as `gather` with `return_exceptions` needs (03/E-2216).
+
+Other programs see the name of its class and its text. No constructor runs, and nothing is imported.
+"""
+
+from __future__ import annotations
+
+import builtins
+import contextlib
+import functools
+import json
+from collections.abc import Callable
+from enum import Enum
+from types import BuiltinFunctionType, MemberDescriptorType, NoneType
+from typing import Any
+
+from littlehorse.text.class_names import class_name, is_installed, loaded_class
+from littlehorse.values.notes import records
+from littlehorse.values.registry.forms import TypeForm, add_form, form_of
+
+RECEIVED = "_lh_received"
+"""Attribute of what has been rebuilt without its class: the JSON text of what it passes on about it."""
+
+exception_builders: list[Callable[[list[str], str, dict[str, Any]], BaseException | None]] = []
+"""Functions that take precedence over `_rebuild`, such as one with the classes of the version that is executed."""
+
+_TEXT = "_lh___str__"
+_OS_ATTRIBUTES = ("errno", "strerror", "filename", "filename2")
+_DEPTH_MAX = 8
+"""Nesting from which an attribute stays behind. It also ends the walk through one that contains itself."""
+
+
+def _is_data(value: Any, depth: int = 0) -> bool:
+    """Returns whether an attribute is passed. An object of a library may hold credentials."""
+    cls = type(value)
+    if cls in (NoneType, bool, int, float, str) or issubclass(cls, Enum):
+        return True
+    if cls in (list, tuple, set, frozenset, dict):
+        parts = value.items() if cls is dict else value
+    elif records.has_declared_fields(cls) and records.is_record_class(cls) and not is_installed(cls):
+        parts = records.fields_of(value).values()
+    else:
+        form = form_of(cls)
+        is_standard = form is not None and "." not in form.name and not form.is_later_addition
+        return form is not None and form.is_passed and (is_standard or form.name.endswith(".Response"))
+    return depth < _DEPTH_MAX and all(_is_data(part, depth + 1) for part in parts)
+
+
+def _class_names(error: BaseException) -> list[str]:
+    if RECEIVED in vars(error):
+        return list(json.loads(vars(error)[RECEIVED])[0])
+    return [class_name(cls) for cls in type(error).__mro__ if issubclass(cls, BaseException)]
+
+
+def _data(error: BaseException) -> dict[str, Any]:
+    return {"type": _class_names(error)[0], "message": str(error)}
+
+
+def _details(error: BaseException) -> list[Any]:
+    own = dict(vars(error))
+    if isinstance(error, OSError):
+        own |= {name: getattr(error, name) for name in _OS_ATTRIBUTES if getattr(error, name) is not None}
+    attributes = {name: value for name, value in own.items() if not name.startswith("_") and _is_data(value)}
+    if isinstance(error, BaseExceptionGroup):
+        attributes |= {"message": error.message, "exceptions": list(error.exceptions)}
+    else:
+        attributes["args"] = error.args if _is_data(error.args) else (str(error),)
+    return [_class_names(error)[1:], attributes]
+
+
+@functools.lru_cache(maxsize=1024)
+def _stand_in_class(name: str, base: type) -> type:
+    module, _, own_name = name.rpartition(".")
+    return type(own_name, (base,), {"__module__": module or "builtins", "__str__": lambda error: vars(error)[_TEXT]})
+
+
+def _new_exception(cls: type, attributes: dict[str, Any]) -> BaseException:
+    """Raises TypeError for a native class that needs arguments."""
+    new = next(base.__new__ for base in cls.__mro__ if isinstance(base.__new__, BuiltinFunctionType))
+    given = ("message", "exceptions") if issubclass(cls, BaseExceptionGroup) else ()
+    error: BaseException = new(cls, *(attributes[name] for name in given))
+    for name in attributes.keys() - given:
+        if name == "args" or type(getattr(cls, name, None)) is MemberDescriptorType:
+            BaseException.__setattr__(error, name, attributes[name])
+        else:
+            vars(error)[name] = attributes[name]
+    return error
+
+
+def _has_text(error: BaseException, text: str) -> bool:
+    try:
+        return str(error) == text
+    except Exception:  # its `__str__` needs an attribute that has stayed behind
+        return False
+
+
+def _rebuild(names: list[str], text: str, attributes: dict[str, Any]) -> BaseException:
+    """Returns an instance of the loaded class, or else of a stand-in that derives from the nearest loaded base."""
+    for name in names:
+        cls = loaded_class(name) or vars(builtins).get(name)
+        if not isinstance(cls, type) or not issubclass(cls, BaseException) or hasattr(cls, "__del__"):
+            continue
+        base: type = cls
+        with contextlib.suppress(TypeError):  # a base class can do without its constructor
+            error = _new_exception(cls, attributes)
+            if name != names[0] or not _has_text(error, text):
+                error = _new_exception(_stand_in_class(names[0], base), attributes)
+                vars(error).update({RECEIVED: json.dumps([names, {}]), _TEXT: text})
+            return error
+    raise ValueError("it names no class of exceptions")
+
+
+def _exception(data: dict[str, Any], details: list[Any] | None = None) -> BaseException:
+    bases, given = details or (["Exception"], {"args": (data["message"],)})
+    names = [data["type"], *bases]
+    attributes = {name: value for name, value in given.items() if not name.startswith("_")}
+    for build in exception_builders:
+        if (error := build(names, data["message"], attributes)) is not None:
+            return error
+    return _rebuild(names, data["message"], attributes)
+
+
+EXCEPTION_FORM = TypeForm(
+    "exception", BaseException, _data, _exception, dict[str, Any], _details, is_later_addition=True
+)
+add_form(EXCEPTION_FORM)
