@@ -50,7 +50,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "definitions primitives",
         "declarations task_defaults",
         "options direct",
-        "limit values format awaited_calls signatures debugging",
+        "limit values format awaited_calls signatures debugging policies",
     ),
     "durable.compiler.": (
         "forms",

@@ -25,6 +25,11 @@ TEST_PACKAGES = (
     "psycopg[binary]",
     "coverage",
     "debugpy",
+    "backoff",
+    "loguru",
+    "opentelemetry-sdk",
+    "stamina",
+    "tenacity",
 )
 
 

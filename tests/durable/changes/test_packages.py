@@ -120,3 +120,27 @@ async def test_a_library_in_any_folder_is_imported(company: Company, install: In
     assert usual.earlier is None
     assert targeted.earlier is not None
     assert targeted.earlier.bundle.header == frozen.bundle.header
+
+
+DECORATOR = """
+import functools
+
+def shouting(function):
+    @functools.wraps(function)
+    async def wrapper():
+        return (await function()).upper()
+    return wrapper
+"""
+
+
+async def test_the_advice_for_an_unknown_decorator_works(company: Company, install: Install) -> None:
+    install("site-packages", DECORATOR)
+    company.program = ORDER.replace("acme.approved", "approved") + ONLY_ASYNCIO.replace(
+        "async ", "@acme.shouting\nasync "
+    )
+    with pytest.raises(CompileError, match=r"has a decorator from a package.*@workflow\(packages="):
+        code_of(company, {})
+    edits = {"@workflow": '@workflow(packages="acme")'}
+    await company.deploy(edits)
+    async with company.workers(edits):
+        assert await result_of(await company.start()) == "SLEPT"

@@ -34,7 +34,7 @@ from tests.released.resumable.archives import CONTENTS
 RELEASED = json.loads(CONTENTS.read_text())
 PAGE = Path(format.__file__).with_name("README.md").read_text()
 RECURSIVE = dict.fromkeys(("Part", "Outline", "TreeData", "_Field"), object)
-LIBRARY = [path for path in Path(library.__file__).parent.glob("*.py") if path.name != "substitutes.py"]
+LIBRARY = [path for path in Path(library.__file__).parent.rglob("*.py") if path.name != "substitutes.py"]
 
 
 def misfits(value: object, annotation: object, path: str) -> Iterator[str]:
@@ -145,7 +145,8 @@ def test_the_library_calls_only_what_is_declared() -> None:
     imports = (node for path in LIBRARY for node in ast.walk(ast.parse(path.read_text())))
     own = [node for node in imports if isinstance(node, ast.ImportFrom) and str(node.module).startswith("littlehorse")]
     outside = [node for node in own if not re.search(r"\.library\.|\.runtime$", str(node.module))]
-    assert {node.module: tuple(alias.name for alias in node.names) for node in outside} == host.IMPORTED
+    imported = {(node.module, alias.name) for node in outside for alias in node.names}
+    assert imported == {(module, name) for module, names in host.IMPORTED.items() for name in names}
     assert [name for name in host.LIBRARY_NAMES if not re.search(rf"\b{name}\b", text)] == []
 
 

@@ -3,14 +3,17 @@
     DRY_RUN = os.environ["DRY_RUN"]     a setting: the workflow reads that of its worker
 
 Earlier releases stored the value of the deploying machine instead. A worker without a key executes only code that it
-has compiled itself, so it also compiles that form, for the runs that began before its upgrade.
+has compiled itself, so it also compiles that form, for the runs that began before its upgrade. The same holds
+for the form in which the decorators of libraries were not replaced (decision 075).
 """
 
 from __future__ import annotations
 
 import contextlib
+import sys
 from dataclasses import replace
 
+from littlehorse.durable.compiler.freezing.installed import is_in_library_folder
 from littlehorse.durable.compiler.frozen_workflow import FreezingChoices
 from littlehorse.durable.compiler.pipeline import CompiledWorkflow, apply_passes
 from littlehorse.durable.compiler.refusal import CompileError
@@ -19,15 +22,49 @@ from littlehorse.durable.definitions import AnyWorkflow, TaskDefinition
 
 def compile_workflow(definition: AnyWorkflow) -> CompiledWorkflow:
     """Compiles a workflow. Raises CompileError with all places that a run could not execute as Python does."""
-    storing = apply_passes(definition, FreezingChoices())
+    try:
+        forms = _forms(definition, FreezingChoices())
+    except CompileError:  # the reason may be in a decorated function that the workflow holds, but never awaits
+        forms = _with_original_decorators(definition)
+        if not forms:
+            raise
+    compiled = forms[0]
+    differs_from_folders = forms[-1].differs_from_folders
+    if compiled.replaced_packages:
+        forms = [compiled, *_with_original_decorators(definition)]
+    if differs_from_folders and not _has_tenacity_by_folder(compiled):
+        forms += _by_folders(definition)
+    code = None
+    for form in reversed(forms):
+        assert form.code is not None
+        code = replace(form.code, earlier=code)
+    return replace(compiled, code=code)
+
+
+def _forms(definition: AnyWorkflow, choices: FreezingChoices) -> list[CompiledWorkflow]:
+    """Returns the form with live settings, if there is one, and then the one that stores them."""
+    storing = apply_passes(definition, choices)
     compiled = storing
     if storing.stored_settings and _has_worker(definition, storing):
-        compiled = _with_live_settings(definition, storing)
-    earlier = _by_folders(definition) if storing.differs_from_folders else storing
-    if earlier is None or earlier is compiled:
-        return compiled
-    assert compiled.code is not None
-    return replace(compiled, code=replace(compiled.code, earlier=earlier.code))
+        compiled = _with_live_settings(definition, storing, choices)
+    if storing.differs_from_folders:  # the releases that stored settings went by folders
+        return [replace(compiled, differs_from_folders=True)]
+    return [storing] if compiled is storing else [compiled, storing]
+
+
+def _with_original_decorators(definition: AnyWorkflow) -> list[CompiledWorkflow]:
+    """Returns what releases without `library/decorators` made of a workflow; nothing if they have refused it."""
+    try:
+        return _forms(definition, FreezingChoices(replaces_decorators=False))
+    except CompileError:
+        return []
+
+
+def _has_tenacity_by_folder(compiled: CompiledWorkflow) -> bool:
+    """Returns whether going by folders would freeze tenacity's own loop, which takes minutes and no run can store."""
+    if compiled.replaced_packages.isdisjoint(("stamina", "tenacity")):
+        return False
+    return not is_in_library_folder(str(sys.modules["tenacity"].__file__))
 
 
 def _has_worker(definition: AnyWorkflow, compiled: CompiledWorkflow) -> bool:
@@ -42,24 +79,25 @@ def _has_worker(definition: AnyWorkflow, compiled: CompiledWorkflow) -> bool:
     return any(issubclass(type(value), TaskDefinition) and not value.is_external for value in values)
 
 
-def _with_live_settings(definition: AnyWorkflow, storing: CompiledWorkflow) -> CompiledWorkflow:
+def _with_live_settings(
+    definition: AnyWorkflow, storing: CompiledWorkflow, choices: FreezingChoices
+) -> CompiledWorkflow:
     """Compiles a workflow with as many live settings as possible. The WfSpec may need one, as the name of an event."""
     settings = [setting.key for setting in storing.stored_settings]
     with contextlib.suppress(CompileError):
-        return apply_passes(definition, FreezingChoices(frozenset(settings)))
+        return apply_passes(definition, replace(choices, live_settings=frozenset(settings)))
     compiled = storing
-    choices = FreezingChoices()
     for setting in settings:
-        further = FreezingChoices(choices.live_settings | {setting})
+        further = replace(choices, live_settings=choices.live_settings | {setting})
         with contextlib.suppress(CompileError):
             compiled = apply_passes(definition, further)
             choices = further
     return compiled
 
 
-def _by_folders(definition: AnyWorkflow) -> CompiledWorkflow | None:
-    """Returns what earlier releases made of a workflow with shared packages; None if they have refused it."""
+def _by_folders(definition: AnyWorkflow) -> list[CompiledWorkflow]:
+    """Returns what earlier releases made of a workflow with shared packages; nothing if they have refused it."""
     try:
-        return apply_passes(definition, FreezingChoices(goes_by_folders=True))
+        return [apply_passes(definition, FreezingChoices(goes_by_folders=True, replaces_decorators=False))]
     except CompileError:
-        return None
+        return []

@@ -33,6 +33,8 @@ class FreezingChoices:
     """The variables that a run reads from its worker, instead of from the bundle."""
     goes_by_folders: bool = False
     """Whether to select the project's modules by their folders alone, to reproduce a bundle of an earlier release."""
+    replaces_decorators: bool = True
+    """False leaves the decorators and retry loops of libraries as they are, for the same purpose."""
 
 
 @dataclass(frozen=True)
@@ -64,7 +66,9 @@ def freeze(definition: AnyWorkflow, choices: FreezingChoices) -> FrozenWorkflow:
     shared = definition.options.packages
     while True:
         project = Project(package, shared, choices.goes_by_folders)
-        revisions = Revisions(shared_packages=set(shared), settings=choices.live_settings)
+        revisions = Revisions(
+            shared_packages=set(shared), settings=choices.live_settings, replaces_decorators=choices.replaces_decorators
+        )
         workflow = _freeze_project(definition, project, revisions)
         if revisions.shared_packages == shared:
             return workflow

@@ -113,6 +113,8 @@ class CompiledWorkflow:
     """Whether the server executes it without a Python worker."""
     differs_from_folders: bool = False
     """As in `Project`."""
+    replaced_packages: frozenset[str] = frozenset()
+    """As in `UnitTable`."""
     forgotten_awaits: tuple[CompileError, ...] = ()
     """They refuse a new version. Workers still serve one that an earlier release has deployed."""
     warnings: tuple[str, ...] = ()
@@ -178,6 +180,7 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
         stored_settings=stored_settings(freezer),
         is_standalone=expansion is not None,
         differs_from_folders=freezer.project.differs_from_folders,
+        replaced_packages=frozenset(freezer.replaced_packages),
         forgotten_awaits=forgotten,
         warnings=tuple(dict.fromkeys(readable_events(graph, masks))),
     )

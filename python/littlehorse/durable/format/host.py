@@ -27,6 +27,13 @@ RUNTIME: Final = {
 
 IMPORTED: Final = {
     "littlehorse.durable.direct": ("CANCELLED_HANDLER", "RunIdentity"),
+    "littlehorse.durable.policies": (
+        "LibraryFunction",
+        "Policy",
+        "policy_of_decorator",
+        "policy_of_loop",
+        "tenacity_options",
+    ),
     "littlehorse.exceptions": ("SerdeException",),
 }
 """What the parts of `library/` in a bundle import by path."""

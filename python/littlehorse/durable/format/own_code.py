@@ -25,9 +25,9 @@ class OwnCode:
 
     @property
     def forms(self) -> list["OwnCode"]:
-        """Itself and the earlier one."""
-        return [self] if self.earlier is None else [self, self.earlier]
+        """Itself and the earlier ones."""
+        return [self] if self.earlier is None else [self, *self.earlier.forms]
 
     def form_with(self, code_digest: str) -> "OwnCode":
-        """Returns the earlier one if it has this digest, and otherwise itself."""
+        """Returns an earlier one if it has this digest, and otherwise itself."""
         return next((form for form in self.forms if form.bundle.code_digest == code_digest), self)

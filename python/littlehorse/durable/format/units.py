@@ -83,7 +83,7 @@ class MemberUnit(_Unit):
 
 @final
 class DecoratedUnit(_Unit):
-    """A frozen function under a decorator of the standard library, which the worker applies again."""
+    """A frozen function under a decorator of the standard library or of `library/`, which the worker applies again."""
 
     kind: Literal["decorated"]
     options: dict[str, int | bool | None] | None

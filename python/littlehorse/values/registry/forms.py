@@ -31,6 +31,7 @@ LIBRARIES = {
     "sqlite3": "sqlite3",
     "stripe": "stripe",
     "structlog": "structlog",
+    "tenacity": "tenacity",
 }
 """The module in `libraries/` for each package. Data can have nothing else imported."""
 

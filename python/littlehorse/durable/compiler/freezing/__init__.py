@@ -15,6 +15,7 @@ name from the workflow function on, and decides for each object how a later work
 | `review.py` | revises it where only all units together show that something must stay live |
 | `references.py`, `checks.py`, `lookup.py` | rewrite the names in a definition, and refuse what a run cannot do |
 | `constants.py` | writes constants as rows |
+| `decorators.py`, `decorator_uses.py` | replace the decorators of libraries by ones that a run can resume |
 | `unit_table.py`, `units.py` | hold the units while they are collected |
 | `methods.py` | leaves out the `async` methods that nothing names |
 | `classes.py` | decides whether the statement of a class can be executed again |

@@ -125,7 +125,7 @@ class Checks(Lookup):
             return
         why = "has a decorator from a package" if is_own and function is value else "is not deployed with the workflow"
         advice = "use it in a task"
-        if not is_own:
+        if not is_own or function is value:
             advice += ". If it only awaits what a workflow can, name its package in @workflow(packages=...)"
         self._refuse(f"{ast.unparse(callee)} {why}, so a run cannot wait for it: {advice}", operand)
 

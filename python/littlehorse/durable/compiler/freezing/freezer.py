@@ -20,7 +20,7 @@ from types import CodeType, FunctionType, ModuleType
 from typing import NamedTuple
 
 from littlehorse.definitions.spec_extensions import stable_module_name
-from littlehorse.durable.compiler.freezing import classes, constants
+from littlehorse.durable.compiler.freezing import classes, constants, decorators
 from littlehorse.durable.compiler.freezing.constants import ConstantTable
 from littlehorse.durable.compiler.freezing.lookup import StaysLive, Use
 from littlehorse.durable.compiler.freezing.methods import Methods
@@ -47,6 +47,7 @@ from littlehorse.durable.format.units import (
     ValueUnit,
 )
 from littlehorse.durable.library.substitutes import substitute
+from littlehorse.durable.policies import Policy, package_of, policy_of_wrapper
 from littlehorse.durable.state.table import runtime_name
 
 _DEPTH_MAX = 8
@@ -190,6 +191,9 @@ class Freezer(UnitTable):
         stored = DecoratedUnit(kind="decorated", options=None, function="", decorator="")
         unit.stored = stored
         self._add(unit)
+        policy = self._policy_of(wrapper)
+        if policy is not None:
+            return self._replace_wrapper(unit, wrapped, policy)
         decorator = _CONTEXT_MANAGERS.get(getattr(wrapper, "__code__", None))
         if hasattr(wrapper, "cache_parameters"):
             decorator = functools.lru_cache
@@ -207,6 +211,35 @@ class Freezer(UnitTable):
         stored["function"] = self.entry_of(wrapped, None, unit)
         stored["decorator"] = self.entry_of(decorator, None, unit)
         return unit
+
+    def _policy_of(self, wrapper: object) -> Policy | None:
+        """Returns the policy of a wrapper that `library/decorators` replaces."""
+        policy = policy_of_wrapper(wrapper)
+        return policy if policy and decorators.can_replace(package_of(wrapper), self) else None
+
+    def _replace_wrapper(self, unit: Unit, wrapped: FunctionType, policy: Policy) -> Unit:
+        package = package_of(unit.value)
+        self.revisions.reads_annotations |= package == "pydantic"
+        decorate = decorators.add_replacement(package, self, unit).decorate
+        decorator = self.policy_entry(functools.partial(decorate, policy), inspect.unwrap(wrapped).__globals__, unit)
+        if decorator is None:
+            return self._make_live(unit)
+        function = self.entry_of(wrapped, None, unit)
+        if self.is_live(function):
+            return self._make_live(unit)
+        unit.stored = DecoratedUnit(kind="decorated", options=None, function=function, decorator=decorator)
+        return unit
+
+    def policy_entry(self, policy: object, variables: Namespace, user: Unit) -> Entry | None:
+        """See `UnitTable`."""
+        unit = self._add(Unit(policy, callers=user.callers), ("policy", len(self.units)))
+        unit.data = decorators.PolicyTable(self, unit, Global(variables, "")).rows(policy)
+        if unit.data is None:
+            self._make_live(unit)
+            return None
+        self.policies.append(unit)
+        user.uses.add(unit.entry)
+        return unit.entry
 
     def _add_as_member(self, unit: Unit, member: FunctionType | type) -> bool:
         """Adds the unit of a method or an inner class, which needs its class. Returns whether it is one."""
@@ -250,6 +283,8 @@ class Freezer(UnitTable):
         )
         self._freeze(unit, tree)
         attributes = {name: value for name, value in vars(function).items() if name != "__type_params__"}
+        if "retry_with" in attributes and self._policy_of(inspect.unwrap(function, stop=self._policy_of)):
+            attributes = {name: attributes[name] for name in attributes if name not in decorators.WRAPPER_ATTRIBUTES}
         stored["attributes"] = self._attribute_entries(unit, attributes)
         return unit
 

@@ -1,6 +1,7 @@
 """Finds what the names and paths in a frozen definition stand for, including those that it imports itself.
 
-`Lookup` is the first of three layers of one visitor: `Checks` adds the refusals, and `References` the rewriting.
+`Lookup` is the first of four layers of one visitor: `Checks` adds the refusals, and `DecoratorUses` and `References`
+the rewriting.
 """
 
 from __future__ import annotations

@@ -16,7 +16,8 @@ import contextlib
 from functools import partial
 from types import ModuleType
 
-from littlehorse.durable.compiler.freezing.checks import CONTEXT_METHODS, NOT_A_VARIABLE, Checks, needs_event_loop
+from littlehorse.durable.compiler.freezing.checks import CONTEXT_METHODS, NOT_A_VARIABLE, needs_event_loop
+from littlehorse.durable.compiler.freezing.decorator_uses import DecoratorUses
 from littlehorse.durable.compiler.freezing.lookup import Binding, Import, StaysLive
 from littlehorse.durable.compiler.freezing.methods import DeferredMethod
 from littlehorse.durable.compiler.freezing.origins import Global
@@ -27,7 +28,7 @@ from littlehorse.durable.compiler.syntax.trees import NodeT, Replacement, childr
 _READERS_OF_ANNOTATIONS = ("__annotations__", "annotation", "get_annotations", "get_type_hints", "return_annotation")
 
 
-class References(Checks):
+class References(DecoratorUses):
     """Rewrites the tree of one unit, and resolves each name and path whose value is known."""
 
     _annotation_depth = 0

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from littlehorse.definitions.spec_extensions import stable_module_name
 from littlehorse.durable.compiler.freezing.methods import Methods
 from littlehorse.durable.compiler.freezing.origins import Global, Origins, VariableKey
-from littlehorse.durable.compiler.freezing.sources import Project, globals_of
+from littlehorse.durable.compiler.freezing.sources import Namespace, Project, globals_of
 from littlehorse.durable.compiler.freezing.units import Cells, Unit
 from littlehorse.durable.compiler.refusal import Location, Refusals
 from littlehorse.durable.compiler.syntax.names import is_lowered
@@ -34,6 +34,8 @@ class Revisions:
     """The installed packages that are frozen like the program's own. With a further one, all revisions are void."""
     settings: frozenset[VariableKey] = frozenset()
     """The computed variables that stay live although a coroutine reads them."""
+    replaces_decorators: bool = True
+    """As in `FreezingChoices`."""
 
     def count(self) -> int:
         """Returns a number that grows with each revision."""
@@ -55,6 +57,12 @@ class UnitTable(abc.ABC):
         """The tasks and child workflows."""
         self.computed_records: dict[int, Global] = {}
         """The variables of the records of which single fields are frozen, by the ids of their `__dict__`."""
+        self.replaced_packages: set[str] = set()
+        """Those whose decorators `library/decorators` replaces in this workflow."""
+        self.policies: list[Unit] = []
+        """The constants with the options of these decorators."""
+        self.policy_expressions: set[ast.AST] = set()
+        """The expressions that give them options in a run."""
         self._known: dict[Hashable, Unit] = {}
         """The units by the ids of their objects, or by other keys where an id would depend on the interpreter."""
         self._live_variables: dict[tuple[str, str], VariableKey] = {}
@@ -67,6 +75,13 @@ class UnitTable(abc.ABC):
         """Returns the entry for an object that a unit uses at a line, and adds its unit if it is new.
 
         A computed constant is frozen only if it `is_needed`.
+        """
+
+    @abc.abstractmethod
+    def policy_entry(self, policy: object, variables: Namespace, user: Unit) -> Entry | None:
+        """Adds a constant that has a policy (`decorators.py`) or a part of one. Returns None if it cannot be stored.
+
+        The objects that the policy shares with these global variables keep their identity.
         """
 
     def refuse(self, reason: str, unit: Unit, line: int) -> None:

@@ -419,6 +419,8 @@ class _Interpreter(Calls):
     def _call_value(self, node: ast.Call) -> Value:
         arguments = self._arguments_of(node)
         callee = static_value(node.func)
+        if node in self._table.policy_expressions:
+            self._note_retry_callbacks(arguments)
         place = self._places.get(node)
         if place is not None and place.kind not in (SLEEP, DEADLINE) and inspect.isfunction(callee):
             outcome = self._operation(node, callee, arguments, options=set())

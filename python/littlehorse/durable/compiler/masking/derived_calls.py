@@ -72,6 +72,10 @@ class Calls(Values):
         """The awaited calls whose results a statement assigns or ignores."""
         self._unnamed: set[Source] = set()
         """The other operations of the workflow function."""
+        self._retry_callbacks = {self._units[id(code)].tree for unit in table.policies for code in self._code_in(unit)}
+        """The functions in the options of a library's decorator."""
+        self._retry_state = self._datum("retry state", is_opaque=True)
+        """What they get. It has the arguments and the outcome of an attempt, so it may derive from any source."""
 
     def _is_frozen(self, value: object) -> bool:
         unit = self._units.get(id(value))
@@ -88,7 +92,8 @@ class Calls(Values):
         if isinstance(value, contextvars.ContextVar):
             return {self._datum(shared_key, is_opaque=True)}
         code = union(self._constant(at, held) for held in self._code_in(unit)) if unit else set()
-        datum = self._datum((at, id(value)), code=value if callable(value) and not code else None)
+        is_library_code = callable(value) and (not code or unit in self._table.policies)
+        datum = self._datum((at, id(value)), code=value if is_library_code else None)
         self._add(datum.parts[ANY], code)
         return code | {datum}
 
@@ -133,6 +138,9 @@ class Calls(Values):
     def _enter(self, at: Hashable, function: Closure, arguments: Arguments) -> Value:
         """Gives a frozen function its arguments, and returns its result as far as it is known."""
         call = self._call_of(at, function)
+        if function.node in self._retry_callbacks and isinstance(function.node, ast.AsyncFunctionDef):
+            self._add(self._retry_state.inputs, {datum for datum in self._data.values() if datum.source})
+            arguments = [*arguments, (ANY, {self._retry_state})]
         self._pass_arguments(at, call, function.receiver, arguments)
         self._raise(call.raised)
         if isinstance(function.node, ast.AsyncFunctionDef):
@@ -140,6 +148,12 @@ class Calls(Values):
         # A plain function counts as one computation, so its conditions matter too.
         records = {datum for datum in function.receiver if datum.cls is None or is_record(datum.cls)}
         return call.result | {self._datum((at, "plain"), (records, *_values_of(arguments)))}
+
+    def _note_retry_callbacks(self, arguments: Arguments) -> None:
+        options = union(_values_of(arguments))
+        callbacks = {datum.code.node for datum in options | parts_of(options) if isinstance(datum.code, Closure)}
+        self._has_grown |= not callbacks <= self._retry_callbacks
+        self._retry_callbacks |= callbacks
 
     def _call_of(self, at: Hashable, function: Closure) -> Call:
         """Returns the call that an expression makes. The body of a new one is interpreted later."""

@@ -1,0 +1,154 @@
+"""Rewrites the expressions of frozen code that give a decorator or a retry loop of a library (`decorators.py`)."""
+
+from __future__ import annotations
+
+import ast
+from collections.abc import Callable
+from functools import partial
+from typing import TypeGuard
+
+from littlehorse.durable.compiler.freezing import decorators
+from littlehorse.durable.compiler.freezing.checks import Checks
+from littlehorse.durable.compiler.freezing.constants import holds_coroutines
+from littlehorse.durable.compiler.syntax.names import Definition
+from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, resolve
+from littlehorse.durable.compiler.syntax.trees import Replacement, path_of, without_call
+from littlehorse.durable.definitions import DEFINITION_CLASSES
+from littlehorse.durable.format.units import Entry
+from littlehorse.durable.library.decorators.calls import resumable
+from littlehorse.durable.policies import package_of, policy_of_decorator, policy_of_loop, tenacity_options
+
+
+class DecoratorUses(Checks):
+    """Leaves such an expression as it is if the source shows that it serves a plain function."""
+
+    _parent: ast.AST | None = None
+
+    def visit(self, node: ast.AST) -> Replacement:
+        """Returns a node, or what replaces it."""
+        if self._unit.is_library:
+            return super().visit(node)
+        parent = self._parent
+        self._parent = node
+        replacement = self._replacement(node, parent) if self._is_candidate(node, parent) else None
+        visited = replacement or super().visit(node)
+        self._parent = parent
+        return visited
+
+    def visit_definition(self, node: Definition) -> None:
+        """Visits a definition. A deferred method does not pass through `visit`."""
+        self._parent = node
+        super().visit_definition(node)
+
+    def _is_candidate(self, node: ast.AST, parent: ast.AST | None) -> TypeGuard[ast.expr]:
+        """Rules out most nodes quickly: those that begin with a variable, a built-in function or a task."""
+        if not isinstance(node, (ast.Call, ast.Name, ast.Attribute)):
+            return False
+        if isinstance(parent, ast.AsyncFunctionDef) or self._imported_names or self._unit.closure:
+            return True
+        path = path_of(without_call(node))
+        first = self._unit.variables.get(path[0]) if path else None
+        return first is not None and not issubclass(type(first), DEFINITION_CLASSES)
+
+    def _replacement(self, node: ast.expr, parent: ast.AST | None) -> ast.expr | None:
+        value = self._static(without_call(node))
+        if type(value) is partial:
+            value = value.func
+        context_package = self._context_package(node) if isinstance(parent, ast.AsyncFunctionDef) else None
+        is_loop_class = decorators.is_member(value, "tenacity", "AsyncRetrying")
+        package = context_package or ("tenacity" if is_loop_class else package_of(value))
+        if package not in decorators.REWRITTEN_PACKAGES or not decorators.can_replace(package, self._table):
+            return None
+        module = partial(decorators.add_replacement, package, self._table, self._unit)
+        if self._makes_loop(node, value, parent):
+            return self._call(module().resumable_loop, self._visited(node))
+        if context_package or self._makes_decorator(node, value, parent):
+            return self._call(resumable, self._library_name(module().decorate, node), self._visited(node))
+        if isinstance(node, ast.Call):
+            return None
+        if decorators.is_member(type(value), "tenacity", "AsyncRetrying"):
+            make = self._policy_name(partial(module().AsyncRetrying, policy_of_loop(value)), node)
+            return make and ast.copy_location(ast.Call(make, [], []), node)
+        if decorators.is_retry_decorator(value) and self._is_target_async(node, parent):
+            return self._policy_name(partial(module().decorate, policy_of_decorator(value)), node)
+        return None
+
+    def _context_package(self, decorator: ast.expr) -> str | None:
+        """Returns the package of a decorator such as `logger.catch` or `logger.bind(...).catch(...)`."""
+        method = first = without_call(decorator)
+        while isinstance(first, ast.Attribute) and isinstance(first.value, ast.Call):
+            first = first.value.func
+        package = package_of(self._static(first))
+        is_factory = isinstance(method, ast.Attribute) and method.attr == decorators.CONTEXT_FACTORIES.get(package)
+        return package if is_factory else None
+
+    def _makes_loop(self, node: ast.expr, callee: object, parent: ast.AST | None) -> bool:
+        if decorators.is_member(callee, "stamina", "retry_context"):  # it also serves a plain `for`
+            return isinstance(parent, ast.AsyncFor)
+        return isinstance(node, ast.Call) and decorators.is_member(callee, "tenacity", "AsyncRetrying")
+
+    def _makes_decorator(self, node: ast.expr, callee: object, parent: ast.AST | None) -> bool:
+        is_async = self._is_target_async(node, parent)
+        takes_function = decorators.is_member(callee, "tenacity", "retry")  # as in `@retry` and `retry(function)`
+        if isinstance(node, ast.Call):
+            return decorators.is_retry_factory(callee) and not (takes_function and node.args) and is_async is not False
+        if is_async is None and _argument_of(node, parent) is not None:
+            return takes_function or decorators.is_retry_decorator(callee)
+        return takes_function and bool(is_async)
+
+    def _is_target_async(self, decorator: ast.expr, parent: ast.AST | None) -> bool | None:
+        """Returns whether a decorator is applied to a coroutine function or a task; None if only a run knows."""
+        if isinstance(parent, (ast.FunctionDef, ast.AsyncFunctionDef)):
+            return isinstance(parent, ast.AsyncFunctionDef)
+        argument = _argument_of(decorator, parent)
+        if isinstance(argument, ast.Lambda):
+            return False
+        target = UNKNOWN if argument is None else self._static(argument)
+        return None if target is UNKNOWN else holds_coroutines(target)
+
+    def _visited(self, node: ast.expr) -> ast.expr:
+        """Visits the library's own expression."""
+        self._table.policy_expressions.add(node)
+        shared = {}
+        for keyword in node.keywords if isinstance(node, ast.Call) else ():
+            if name := self._shared_options(keyword):
+                shared[keyword] = name
+                keyword.value = ast.Constant(None)  # so that the global does not become a live unit
+        visited = super().visit(node)
+        for keyword, name in shared.items():
+            keyword.value = name
+        assert isinstance(visited, ast.expr)
+        return visited
+
+    def _shared_options(self, keyword: ast.keyword) -> ast.expr | None:
+        """Freezes a global with strategies of tenacity, because a run could not store the functions in a live one."""
+        value = self._static(keyword.value)
+        options = {keyword.arg: value} if keyword.arg else value
+        if type(options) is not dict or "tenacity" not in map(package_of, options.values()):
+            return None
+        policy = tenacity_options(options)
+        return self._policy_name(policy[keyword.arg] if keyword.arg else policy, keyword.value)
+
+    def _call(self, function: Callable[..., object], *arguments: ast.expr) -> ast.expr:
+        callee = self._library_name(function, arguments[0])
+        return ast.copy_location(ast.Call(callee, list(arguments), []), callee)
+
+    def _library_name(self, function: Callable[..., object], position: ast.expr) -> ast.expr:
+        return self._name(f"_{function.__name__}_", self._entry_of(function, None), position)
+
+    def _policy_name(self, policy: object, position: ast.expr) -> ast.expr | None:
+        entry = self._table.policy_entry(policy, self._unit.variables, self._unit)
+        if entry is None:
+            self._refuse(f"{ast.unparse(position)} has an option that a run cannot store: use it in a task", position)
+            return None
+        return self._name("_policy_", entry, position)
+
+    def _name(self, name: str, entry: Entry, position: ast.expr) -> ast.expr:
+        node = ast.copy_location(ast.Name(self._table.bind(self._unit, name, entry), ast.Load()), position)
+        resolve(node, self._table.unit(entry).value)
+        return node
+
+
+def _argument_of(callee: ast.expr, parent: ast.AST | None) -> ast.expr | None:
+    """Returns the first positional argument with which an expression is called."""
+    return parent.args[0] if isinstance(parent, ast.Call) and parent.func is callee and parent.args else None
