@@ -111,7 +111,8 @@ def test_a_rerun_by_task_lists_what_it_would_repeat(open_page: OpenPage, program
         page.get_by_role("textbox", name="Task").fill(f"price-{program.number}")
         page.get_by_label("Condition").fill("input.item.currency=USD")
         page.get_by_role("button", name="Find these runs").click()
-        page.get_by_text(f"with new idempotency keys: quote-{program.number} in 1 run").wait_for()
+        repeats = f"would run again: quote-{program.number} in 1 run."
+        page.get_by_text(f"{repeats} Steps after the chosen one get new idempotency keys").wait_for()
         assert len(WORLD.subjects("mail")) == 2
         page.get_by_role("button", name="Try it with one").click()
         eventually(lambda: WORLD.subjects("mail")[2:] or None, "the run is rerun")

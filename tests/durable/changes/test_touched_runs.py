@@ -86,3 +86,17 @@ async def test_a_wrong_selection_is_refused(company: Company, flags: list[str], 
     assert message in await company.lh(
         "repairs", "rerun", company.workflow, "--status", "completed", *flags, exit_code=1
     )
+
+
+@pytest.mark.parametrize("first", ["price", "quote"])
+async def test_a_preview_lists_the_failed_step(company: Company, first: str) -> None:
+    """07/E-2431: the mail may have been sent although its task has failed."""
+    company.program = PRICING
+    await company.deploy()
+    WORLD.down.add("mail")
+    async with company.workers():
+        run = await company.failed_run(name="euro", currency="EUR")
+    flags = ("--from", company.name(first), "--dry-run")
+    shown = await company.lh("repairs", "rerun", company.workflow, "--status", "error", *flags)
+    assert f"Would run again {company.name('quote')} in 1 run" in shown
+    assert await company.json("runs", "rerun", run.id, *flags) == {"repeats": [company.name("quote")]}

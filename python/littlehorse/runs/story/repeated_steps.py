@@ -13,13 +13,16 @@ _WORK = ("task", "run_child_wf", "user_task", "throw_event")
 
 
 def repeated_steps(nodes: Sequence[NodeRun], thread: int, position: int) -> list[str]:
-    """Returns the names of the nodes whose work has begun after a step, and has completed, in that order.
+    """Returns the names of the nodes whose work has begun after a step, in that order, led by the step if it failed.
 
-    A rerun from a failed step may keep some of those in other branches (03/E-1414).
+    Work that has failed or is still open counts, because it may have had its effect. A rerun from a failed step may
+    keep some of the work of other branches (03/E-1414).
     """
     if (first := _node_at(nodes, thread, position)) is None:
         return []
-    return [node.node_name for node in _steps_after(first, nodes) if node.status == COMPLETED and _kind(node) in _WORK]
+    later = [node.node_name for node in _steps_after(first, nodes) if _kind(node) in _WORK]
+    is_work = _kind(first) in (*_WORK, "wait_for_child_wf") and not is_internal(first.node_name)
+    return [first.node_name, *later] if is_work and first.status in (ERROR, EXCEPTION) else later
 
 
 def describe_repeats(nodes: Sequence[NodeRun], thread: int, position: int, *, has_failed: bool) -> list[str]:

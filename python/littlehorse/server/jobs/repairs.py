@@ -179,7 +179,7 @@ class RepairRunner:
             repair.state = AWAITING_DECISION if preview.runs else DONE
 
     def _repeated_titles(self, index: RunIndex, repair: RepairJob, id: WfRunId) -> list[str]:
-        """Returns the later steps that the rerun of a run would execute again."""
+        """Returns the failed and the later steps that the rerun of a run would execute again."""
         nodes = RunReads(self._services, index.tenant).node_runs(id) if repair.does == RERUN else []
         if (step := self._first_step(repair, id, nodes) if nodes else None) is None:
             return []

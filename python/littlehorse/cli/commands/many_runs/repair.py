@@ -357,7 +357,7 @@ def _next_step_hint(repair: Repair) -> str:
     if state == "done":
         return "" if repair.results else NOTHING
     if state == "tried" and not repair.results:
-        keys = "Steps that run again get new idempotency keys. " if repair.preview.repeats else ""
+        keys = "Steps after the chosen one get new idempotency keys. " if repair.preview.repeats else ""
         return f"{keys}Nothing has been changed yet. Next: lh repairs try {id}"
     if state in ("tried", "paused"):
         return f"Next: lh repairs continue {id}"

@@ -97,8 +97,8 @@ def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResul
     version = "" if original is None else version_of_rerun(connection.call, original.wf_spec_id)
     repeats = describe_repeats(nodes, step.thread_run_number, step.position, has_failed=status in (ERROR, EXCEPTION))
     if arguments.dry_run:
-        completed = repeated_steps(nodes, step.thread_run_number, step.position)
-        content = struct_of({"repeats": [node_title(name) for name in completed]})
+        names = repeated_steps(nodes, step.thread_run_number, step.position)
+        content = struct_of({"repeats": [node_title(name) for name in names]})
         repeated = "\n".join(repeats) or "The rerun would repeat no task, form or event."
         return CommandResult(content, [], f"{version}\n{repeated}".lstrip())
     request = RerunWfRunRequest(wf_run_id=wf_run_id, thread_run_number=step.thread_run_number, position=step.position)

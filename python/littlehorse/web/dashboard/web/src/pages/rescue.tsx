@@ -89,7 +89,7 @@ export function Preview({ repair: { preview, does } }: { repair: Repair }) {
   return (
     <p>
       {count(preview.runs, "run")} selected.
-      {does === "rerun" && (repeats ? <> These later steps would run again, with new idempotency keys: <bdi>{repeats}</bdi>.</> : " No later step would run again.")}
+      {does === "rerun" && (repeats ? <> These steps would run again: <bdi>{repeats}</bdi>. Steps after the chosen one get new idempotency keys.</> : " No later step would run again.")}
     </p>
   );
 }
