@@ -17,7 +17,10 @@ from littlehorse.runs.story.run_data import Call
 
 _OPEN = ("STARTING", "RUNNING", "HALTING", "HALTED")
 
-NO_FIX_IN_RERUN = "It gets fixes in the bodies of tasks, but a fix in the workflow's own code needs a new run."
+NO_FIX_IN_RERUN = (
+    "It gets fixes in the bodies of tasks, but none in the workflow's own code. If a run has failed, rescue it with "
+    "the latest version, which repeats no completed step. Any other run needs a new start."
+)
 
 
 def counted(number: int, noun: str) -> str:

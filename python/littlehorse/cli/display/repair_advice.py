@@ -38,3 +38,12 @@ def repair_advice(run: str, history: WfRunHistory, *, has_failed: bool, is_pytho
     else:
         lines.append(f"After you have fixed the cause: {command}")
     return "\n".join(lines)
+
+
+def refusal_of_migrated_rerun(rescue: str) -> str:
+    """Says why a rerun has no `--migrate` (decision 071). `rescue` is the command that rescues instead."""
+    return (
+        "A rerun cannot move to the latest version, so none was started: its first step would have the arguments that "
+        f"the old code has computed. To continue after a failure with the new code: {rescue} --migrate\n"
+        "To repeat completed work with it, start a new run, which executes every step again."
+    )

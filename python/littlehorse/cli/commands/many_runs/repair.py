@@ -17,6 +17,7 @@ from littlehorse.cli.commands.many_runs.causes import (
 from littlehorse.cli.commands.run import get_wf_spec, parse_assignment
 from littlehorse.cli.commands.runs.filters import search_request
 from littlehorse.cli.display.output import Block, CommandResult, FieldList, Table
+from littlehorse.cli.display.repair_advice import refusal_of_migrated_rerun
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.cli.parser import Assignments, add_command, whole_number
@@ -146,6 +147,7 @@ def _add_filters(parser: argparse.ArgumentParser, does: str) -> None:
             help="a new value to use from that step on; repeatable (`--var` selects the runs)",
         )
         parser.add_argument("--force", action="store_true", help="even if that repeats work that a run has completed")
+        parser.add_argument("--migrate", action="store_true", help=argparse.SUPPRESS)  # refused with advice
     unused = dict.fromkeys(("failure", "cause", "status", "step", "set"))
     parser.set_defaults(carry_out=create, does=does, skip=False, force=False, migrate=False, cleanup=False, **unused)
 
@@ -173,6 +175,8 @@ def _add_rate(parser: argparse.ArgumentParser) -> None:
 
 def create(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls CreateRepair, and waits for the result of the trial."""
+    if arguments.does == "rerun" and arguments.migrate:
+        raise CliError(refusal_of_migrated_rerun(f"lh repairs rescue {arguments.wf_spec}"), exit_code=2)
     request = CreateRepairRequest(
         wf_spec=arguments.wf_spec,
         does=arguments.does,

@@ -8,6 +8,7 @@ from itertools import islice
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult, struct_of
+from littlehorse.cli.display.repair_advice import refusal_of_migrated_rerun
 from littlehorse.cli.display.run_status import run_status
 from littlehorse.cli.display.wait_reasons import obstacle
 from littlehorse.cli.errors import CliError
@@ -82,10 +83,13 @@ def add_rerun_arguments(parser: argparse.ArgumentParser) -> None:
         "--force", action="store_true", help="even if that repeats an earlier rerun, or the work of other branches"
     )
     parser.add_argument("--dry-run", action="store_true", help="only list the steps that would run again")
+    parser.add_argument("--migrate", action="store_true", help=argparse.SUPPRESS)  # refused with advice
 
 
 def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls RerunWfRun. The new run has the results of all earlier steps."""
+    if arguments.migrate:
+        raise CliError(refusal_of_migrated_rerun(f"lh runs rescue {arguments.wf_run}"), exit_code=2)
     wf_run_id = parse_wf_run_id(arguments.wf_run)
     try:
         step = find_step(connection.call, wf_run_id, arguments.step)
