@@ -25,11 +25,6 @@ TEST_PACKAGES = (
     "psycopg[binary]",
     "coverage",
     "debugpy",
-    "backoff",
-    "loguru",
-    "opentelemetry-sdk",
-    "stamina",
-    "tenacity",
 )
 
 
@@ -42,7 +37,7 @@ def install(combination: Combination, wheels: Path) -> Path:
     subprocess.run([python, "-m", "venv", "--clear", folder], check=True)
     (wheel,) = wheels.glob("*-abi3-*.whl" if combination.has_server else "*-none-any.whl")
     pip = [str(folder / "bin" / "pip"), "--disable-pip-version-check"]
-    packages = [f"{wheel}[{','.join(EXTRAS)}]", *TEST_PACKAGES, *combination.pins]
+    packages = [f"{wheel}[{','.join(EXTRAS)}]", *TEST_PACKAGES, *combination.packages, *combination.pins]
     subprocess.run([*pip, "install", "--quiet", "--no-compile", *packages], check=True)
     frozen = subprocess.run([*pip, "freeze", "--exclude", "littlehorse-engine"], check=True, stdout=subprocess.PIPE)
     print(" ".join(frozen.stdout.decode().split()), flush=True)

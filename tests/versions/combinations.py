@@ -43,6 +43,25 @@ PYTHON_TESTS = (
     "tests/sdk/worker/test_worker_stop.py",
     "tests/sdk/workflow",
 )
+# The libraries that the workflows of these tests use.
+WORKFLOW_PACKAGES = (
+    "anthropic",
+    "backoff",
+    "email-validator",
+    "loguru",
+    "numpy",
+    "openai",
+    "opentelemetry-sdk",
+    "pandas",
+    "pendulum",
+    "python-dateutil",
+    "pytz",
+    "sqlmodel",
+    "stamina",
+    "stripe",
+    "structlog",
+    "tenacity",
+)
 # The parts of the server that use a dependency.
 SERVER_TESTS = (
     "tests/security/test_tokens.py",
@@ -67,6 +86,8 @@ class Combination:
     has_server: bool
     # Exact versions. pip chooses the newest version of all other packages, as it does for users.
     pins: tuple[str, ...] = ()
+    # What only the tests of this combination import.
+    packages: tuple[str, ...] = ()
 
 
 def combinations(repository: Path) -> list[Combination]:
@@ -84,7 +105,9 @@ def combinations(repository: Path) -> list[Combination]:
             pins=tuple(map(lowest, ranges)),
         ),
         Combination("newest", pythons[-1], SERVER_TESTS + EXTRAS_TESTS + APPLICATION_TESTS, has_server=True),
-        Combination("sdk", f"python3.{NEWEST_MINOR}", LIBRARY_TESTS + PYTHON_TESTS, has_server=False),
+        Combination(
+            "sdk", f"python3.{NEWEST_MINOR}", LIBRARY_TESTS + PYTHON_TESTS, has_server=False, packages=WORKFLOW_PACKAGES
+        ),
     ]
 
 
