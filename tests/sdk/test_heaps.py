@@ -186,6 +186,53 @@ def test_attributes_are_read_without_the_code_of_their_class(attributes: Any) ->
     assert heap.parts_of(value) == [Mixed, *(part for item in own.items() for part in item), "second", 2]
 
 
+class Slotted:
+    __slots__ = ("__private", "first", "second")
+
+
+class Extended(Slotted):
+    """Hides a slot of its base behind a slot of its own."""
+
+    __slots__ = ("__dict__", "second", "third")
+
+
+class Renamed(Extended):
+    __slots__ = ()
+
+
+_DELETED = object()
+_ATTRIBUTE_NAMES = st.sampled_from(["first", "second", "third", "_Slotted__private", "in_dict", "cell_contents"])
+_EDITS = st.tuples(_ATTRIBUTE_NAMES, st.sampled_from([_DELETED, None, 1, True, "a", (1, 2), (1, 2, 3), (1, 2.0)]))
+_CLASS_CHANGES = st.tuples(st.just("__class__"), st.sampled_from([Extended, Renamed]))
+
+
+@seeded
+@given(st.lists(st.lists(_EDITS | _CLASS_CHANGES, max_size=3), min_size=2, max_size=8))
+def test_both_find_the_same_changes_of_slots_and_cells(activations: list[list[tuple[str, object]]]) -> None:
+    """The extension reads them from memory, and Python through their descriptors."""
+    table = Table()
+    for cls in (Extended, Renamed):
+        table.plain_shapes[cls] = INSTANCE
+        table.named_parts[id(cls)] = ["@", cls.__name__]
+    instance = Extended()
+    cell = CellType()
+    native = new_heap(table)
+    python = Heap(table)
+    root = [instance, cell]
+    native.write_all(root)
+    python.write_all(root)
+    assert _rows(native) == _rows(python)
+    for edits in activations:
+        for name, value in edits:
+            owner = cell if name == "cell_contents" else instance
+            setattr(owner, name, value)
+            if value is _DELETED:
+                delattr(owner, name)
+        native.write_changes(None)
+        python.write_changes(None)
+        assert native.encode(None) == python.encode(None)
+
+
 def test_a_long_chain_of_objects_needs_no_deep_stack() -> None:
     chain: list[Any] = []
     for _ in range(200_000):

@@ -7,7 +7,7 @@
 //! worker's connection · `identity_provider` = finds the owners of tokens ·
 //! `certificates` = properties of certificate files · `tracer` = the spans that Python exports ·
 //! `heap` = the objects of a Python workflow's run
-#![allow(unsafe_code, reason = "the macros of pyo3 expand to unsafe code; only `heap/attributes.rs` has its own")]
+#![allow(unsafe_code, reason = "the macros of pyo3 expand to unsafe code; only `heap/` has its own")]
 
 mod certificates;
 mod checks;

@@ -7,15 +7,15 @@ use pyo3::{
     exceptions::PyKeyError,
     intern,
     prelude::*,
-    types::{PyDict, PyList, PySet, PyString, PyTuple},
+    types::{PyDict, PyInt, PyList, PySet, PyString, PyTuple},
 };
 
 use super::{
     Object, attributes,
     entries::{Follow, HeapEntry, Slot},
-    id_of, json,
+    id_of,
     rules::{Context, has_class},
-    shapes::{self, Layout, ShapeKind},
+    shapes::{self, ShapeKind},
     writing::Writer,
 };
 
@@ -39,7 +39,7 @@ impl<'py> Writer<'_, 'py> {
         let edits = reads.map(|reads| self.edits(reads, &compared)).transpose()?;
         let classes = &self.context.rules.short_lived;
         let mut short_lived = Vec::new();
-        let mut parts = Vec::new();
+        let mut parts = Vec::with_capacity(Self::USUAL_PARTS);
         for slot in compared {
             let value = self.entries[slot].value.bind(self.context.py);
             match classes.iter().position(|class| has_class(value, class)) {
@@ -52,7 +52,7 @@ impl<'py> Writer<'_, 'py> {
         }
         short_lived.sort_by_key(|(rank, _)| *rank);
         for (_, slot) in short_lived {
-            if self.is_garbage(slot) {
+            if self.is_garbage(slot)? {
                 self.entries.remove(slot);
             } else {
                 self.write_patch(slot, &mut parts)?;
@@ -102,9 +102,12 @@ impl<'py> Writer<'_, 'py> {
         if matches!(entry.kind, ShapeKind::Tuple | ShapeKind::Unchanging) {
             return Ok(());
         }
-        shapes::read_parts(self.context, (&entry.shape, entry.kind), entry.value.bind(py), new)?;
         let old = &entry.parts;
         self.written.visited_parts += old.len();
+        if shapes::has_parts(self.context, entry.kind, entry.value.bind(py), old)? {
+            return Ok(());
+        }
+        shapes::read_parts(self.context, (&entry.shape, entry.kind), entry.value.bind(py), new)?;
         let start = old.iter().zip(new.iter()).take_while(|(old, new)| old.is(new)).count();
         if old.len() == new.len() && are_same(self.context, &old[start..], &new[start..])? {
             new.clear(); // its references would keep garbage alive
@@ -123,11 +126,16 @@ impl<'py> Writer<'_, 'py> {
     /// Returns whether nothing refers to an object, not even the stored parts of another. No load reaches its row.
     ///
     /// One with an exception stays, since freeing a traceback may execute `finally` blocks after the comparison.
-    fn is_garbage(&self, slot: Slot) -> bool {
+    fn is_garbage(&self, slot: Slot) -> PyResult<bool> {
         let py = self.context.py;
         let value = self.entries[slot].value.bind(py);
-        let has_error = || attributes::get(value, intern!(py, "error")).is_ok_and(|error| !error.is_none());
-        attributes::is_only_reference(value) && !has_error()
+        if !attributes::is_only_reference(value) {
+            return Ok(false);
+        }
+        let error = intern!(py, "error");
+        let can_have_error = self.context.rules.layouts.of(value)?.slot_names.iter().any(|name| name.is(error));
+        let has_error = can_have_error && attributes::get(value, error).is_ok_and(|error| !error.is_none());
+        Ok(!has_error)
     }
 
     /// Writes the change of a container that has only grown, or got other values under some keys.
@@ -224,7 +232,7 @@ fn exposed_parts(context: Context<'_, '_>, entry: &HeapEntry) -> PyResult<Follow
             return Ok(Follow::Only(id_of(function.as_unbound())));
         }
     }
-    let reports_itself = is_of_machine(context, entry)? && !Layout::of(&value.get_type(), context)?.has_dict;
+    let reports_itself = is_of_machine(context, entry)? && !context.rules.layouts.of(value)?.has_dict;
     Ok(if reports_itself { Follow::Nothing } else { Follow::From(0) })
 }
 
@@ -238,18 +246,37 @@ pub(super) fn is_of_machine(context: Context<'_, '_>, entry: &HeapEntry) -> PyRe
 
 /// Returns whether parts have the same stored form. A shape may compute equal parts again each time.
 fn are_same(context: Context<'_, '_>, old: &[Py<PyAny>], new: &[Object<'_>]) -> PyResult<bool> {
-    let differing = || old.iter().map(|old| old.bind(context.py)).zip(new).filter(|(old, new)| !old.is(new));
-    // Most changes show in a class, a text or a number, and need no call of Python.
-    for (old, new) in differing() {
-        let is_simple = old.is_exact_instance_of::<PyString>() || json::small_integer(old).is_some();
-        if old.get_type_ptr() != new.get_type_ptr() || is_simple && old.ne(new)? {
-            return Ok(false);
-        }
-    }
-    for (old, new) in differing().filter(|(old, _)| !old.is_exact_instance_of::<PyString>()) {
-        if !context.rules.is_same.bind(context.py).call1((old, new))?.is_truthy()? {
+    for (old, new) in old.iter().zip(new) {
+        if !is_same(context, old.bind(context.py), new, context.rules.inline_depth_max)? {
             return Ok(false);
         }
     }
     Ok(true)
+}
+
+/// Does what `is_same` of `parts.py` does, which it calls for rare classes and for tuples below this `depth`.
+fn is_same(context: Context<'_, '_>, old: &Object<'_>, new: &Object<'_>, depth: usize) -> PyResult<bool> {
+    if old.is(new) {
+        return Ok(true);
+    }
+    if old.get_type_ptr() != new.get_type_ptr() {
+        return Ok(false);
+    }
+    if old.is_exact_instance_of::<PyString>() || old.is_exact_instance_of::<PyInt>() {
+        return old.eq(new);
+    }
+    if depth > 0
+        && let (Ok(old), Ok(new)) = (old.cast_exact::<PyTuple>(), new.cast_exact::<PyTuple>())
+    {
+        for (old, new) in old.iter().zip(new) {
+            if !is_same(context, &old, &new, depth - 1)? {
+                return Ok(false);
+            }
+        }
+        return Ok(old.len() == new.len());
+    }
+    if old.get_type().is_subclass(context.rules.classes.tracked.bind(context.py))? {
+        return Ok(false);
+    }
+    context.rules.is_same.bind(context.py).call1((old, new))?.is_truthy()
 }

@@ -2,7 +2,7 @@
 
 use std::ops::{ControlFlow, Index, IndexMut};
 
-use foldhash::HashMap;
+use foldhash::{HashMap, HashMapExt};
 use pyo3::{PyTraverseError, PyVisit, prelude::*, types::PyDict};
 
 use super::{
@@ -55,6 +55,15 @@ pub(super) enum Follow {
 }
 
 impl Entries {
+    pub fn with_capacity(capacity: usize) -> Self {
+        Self {
+            slots: Vec::with_capacity(capacity),
+            by_id: HashMap::with_capacity(capacity),
+            by_number: HashMap::with_capacity(capacity),
+            ..Self::default()
+        }
+    }
+
     pub fn len(&self) -> usize {
         self.by_number.len()
     }

@@ -16,7 +16,7 @@ use super::{
     entries::{Entries, HeapEntry, Slot},
     id_of,
     rules::{Context, has_class},
-    shapes::{Layout, Shape, ShapeKind, plain_dict_of},
+    shapes::{Shape, ShapeKind, plain_dict_of},
 };
 
 /// Number of the objects that may be in the making at once, which bounds the stack. Only a cycle of immutable objects
@@ -338,11 +338,11 @@ fn set_attributes<'py>(context: Context<'_, 'py>, value: &Object<'py>, parts: &m
     for name in parts.iter_mut().skip(1).step_by(2) {
         *name = context.rules.intern.bind(context.py).call1((&*name,))?;
     }
-    let layout = Layout::of(&value.get_type(), context)?;
+    let layout = context.rules.layouts.of(value)?;
     let (pairs, []) = parts.get(1..).unwrap_or_default().as_chunks() else { return Ok(false) };
-    let Some(dict_length) = pairs.len().checked_sub(layout.slots.len()) else { return Ok(false) };
+    let Some(dict_length) = pairs.len().checked_sub(layout.slot_names.len()) else { return Ok(false) };
     let (in_dict, in_slots) = pairs.split_at(dict_length);
-    let has_all_slots = in_slots.iter().zip(&layout.slots).all(|([name, _], slot)| name.is(slot));
+    let has_all_slots = in_slots.iter().zip(&layout.slot_names).all(|([name, _], slot)| name.is(slot));
     if !has_all_slots || value.is_instance_of::<PyType>() {
         return Ok(false);
     }

@@ -7,12 +7,13 @@
 //! `rules` has what Python tells it · `entries` has the objects and walks them · `shapes` reads their parts ·
 //! `writing` writes new rows · `changes` writes patches · `loading` builds objects from rows · `json` writes values ·
 //! `variables` finds the cells whose data has changed · `recorder` collects what an activation touches ·
-//! `attributes` bypasses the code of classes.
+//! `attributes` bypasses the code of classes · `layouts` reads slots.
 
 mod attributes;
 mod changes;
 mod entries;
 mod json;
+mod layouts;
 mod loading;
 pub mod recorder;
 mod rules;
@@ -38,6 +39,9 @@ use self::{
 };
 
 type Object<'py> = Bound<'py, PyAny>;
+
+/// Number of the rows of a small run. A heap reserves space for them at once.
+const USUAL_ROWS: usize = 48;
 
 /// Returns what `id()` returns in Python.
 fn id_of<T>(value: &Py<T>) -> usize {
@@ -102,7 +106,7 @@ impl NativeHeap {
 
     #[pyo3(signature = (root, /))]
     fn write_all(&mut self, root: &Object<'_>) -> PyResult<()> {
-        self.entries = Entries::default();
+        self.entries = Entries::with_capacity(USUAL_ROWS);
         self.reach.clear();
         self.writer(root.py())?.write_all(root)
     }

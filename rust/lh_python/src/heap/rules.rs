@@ -6,7 +6,7 @@ use pyo3::{
     types::{PyDict, PyFrozenSet, PyList, PySet, PyString, PyTuple, PyType},
 };
 
-use super::{Object, shapes::Shape};
+use super::{Object, layouts::Layouts, shapes::Shape};
 
 /// The constants and functions of `littlehorse/durable/state/parts.py`, and the classes that a heap recognises.
 #[pyclass(frozen, module = "littlehorse._core")]
@@ -22,11 +22,9 @@ pub struct HeapRules {
     pub(super) part_without_row: Py<PyAny>,
     pub(super) describe_row: Py<PyAny>,
     pub(super) is_same: Py<PyAny>,
-    pub(super) layout_of: Py<PyAny>,
+    pub(super) layouts: Layouts,
     pub(super) reports_receiver: Py<PyAny>,
     pub(super) encode_json: Py<PyAny>,
-    /// `gc.get_referents`, which reads a cell that may be empty without an exception.
-    pub(super) get_referents: Py<PyAny>,
     /// `sys.intern`.
     pub(super) intern: Py<PyAny>,
     /// `object.__new__`.
@@ -98,10 +96,9 @@ impl HeapRules {
             part_without_row: function("part_without_row")?,
             describe_row: function("describe_row")?,
             is_same: function("is_same")?,
-            layout_of: function("layout_of")?,
+            layouts: Layouts::new(function("layout_of")?),
             reports_receiver: function("reports_receiver")?,
             encode_json: function("encode_json")?,
-            get_referents: imported("gc", "get_referents")?.unbind(),
             intern: imported("sys", "intern")?.unbind(),
             new_object: py.get_type::<PyAny>().getattr("__new__")?.unbind(),
         })

@@ -1,14 +1,15 @@
 //! Reads the parts of objects: those of the most common shapes natively, and all others with the shape's function.
 
 use pyo3::{
-    PyTraverseError, PyVisit,
-    exceptions::PyAttributeError,
-    intern,
+    PyTraverseError, PyVisit, intern,
     prelude::*,
-    types::{PyDict, PyList, PySet, PyString, PyTuple, PyType},
+    types::{PyDict, PyList, PySet, PyTuple},
 };
 
-use super::{Object, attributes, id_of, rules::Context};
+use super::{
+    Object, attributes, id_of,
+    rules::{Context, has_class},
+};
 
 /// A `Shape` of `littlehorse/durable/state/shapes/registry.py`, which is a named tuple.
 pub(super) struct Shape(Py<PyTuple>);
@@ -91,20 +92,6 @@ impl Shape {
     }
 }
 
-/// Where the instances of a class have their attributes.
-pub(super) struct Layout<'py> {
-    pub has_dict: bool,
-    pub slots: Bound<'py, PyTuple>,
-}
-
-impl<'py> Layout<'py> {
-    /// Returns the first two fields of a `Layout` of `littlehorse/durable/state/instances.py`.
-    pub fn of(class: &Bound<'py, PyType>, context: Context<'_, 'py>) -> PyResult<Self> {
-        let layout = context.rules.layout_of.bind(context.py).call1((class,))?.cast_into::<PyTuple>()?;
-        Ok(Self { has_dict: !layout.get_item(0)?.is_none(), slots: layout.get_item(1)?.cast_into()? })
-    }
-}
-
 /// Returns the `__dict__` of an instance, unless that has a class of its own.
 pub(super) fn plain_dict_of<'py>(value: &Object<'py>) -> PyResult<Option<Bound<'py, PyDict>>> {
     Ok(attributes::get(value, intern!(value.py(), "__dict__"))?.cast_into_exact().ok())
@@ -118,49 +105,62 @@ pub(super) fn read_parts<'py>(
     parts: &mut Vec<Object<'py>>,
 ) -> PyResult<()> {
     parts.clear();
-    match kind {
-        ShapeKind::Instance if read_instance(context, value, parts)? => {}
-        ShapeKind::Function if read_function(context, value, parts)? => {}
-        ShapeKind::List => parts.extend(value.cast::<PyList>()?),
-        ShapeKind::Tuple => parts.extend(value.cast::<PyTuple>()?),
-        ShapeKind::Set => parts.extend(value.cast::<PySet>()?),
-        ShapeKind::Dict => read_items(value.cast::<PyDict>()?, parts),
-        ShapeKind::Cell => {
-            parts.extend(context.rules.get_referents.bind(context.py).call1((value,))?.cast_into::<PyList>()?);
-        }
-        _ => {
-            parts.clear();
-            parts.extend(shape.parts_function(context.py)?.call1((value,))?.cast_into::<PyList>()?);
-        }
+    if !visit_parts(context, kind, value, &mut |part| parts.push(part.clone()))? {
+        parts.clear();
+        parts.extend(shape.parts_function(context.py)?.call1((value,))?.cast_into::<PyList>()?);
     }
     Ok(())
 }
 
-fn read_items<'py>(items: &Bound<'py, PyDict>, parts: &mut Vec<Object<'py>>) {
-    parts.reserve(2 * items.len());
-    for (key, item) in items {
-        parts.push(key);
-        parts.push(item);
-    }
+/// Returns whether an object certainly has exactly these parts.
+///
+/// Most objects are unchanged. Comparing addresses finds that out without loading the parts into the processor's cache.
+pub(super) fn has_parts<'py>(
+    context: Context<'_, 'py>,
+    kind: ShapeKind,
+    value: &Object<'py>,
+    parts: &[Py<PyAny>],
+) -> PyResult<bool> {
+    let mut expected = parts.iter();
+    let mut are_identical = true;
+    let mut compare = |part: &Object<'py>| are_identical &= expected.next().is_some_and(|stored| stored.is(part));
+    let is_read = visit_parts(context, kind, value, &mut compare)?;
+    Ok(is_read && are_identical && expected.next().is_none())
 }
 
-/// Reads the class of an instance, and the names and values of its attributes. Returns `false` if Python must do that.
-fn read_instance<'py>(context: Context<'_, 'py>, value: &Object<'py>, parts: &mut Vec<Object<'py>>) -> PyResult<bool> {
-    let class = value.get_type();
-    let layout = Layout::of(&class, context)?;
-    parts.push(class.into_any());
-    if layout.has_dict {
-        let Some(own) = plain_dict_of(value)? else { return Ok(false) };
-        read_items(&own, parts);
-    }
-    for name in layout.slots {
-        match attributes::get(value, name.cast::<PyString>()?) {
-            Ok(content) => parts.extend([name, content]),
-            Err(error) if error.is_instance_of::<PyAttributeError>(context.py) => {} // the slot has no value
-            Err(error) => return Err(error),
-        }
+/// Visits the parts of an object. Returns `false` if Python must read them. `visit` must execute no Python code.
+fn visit_parts<'py>(
+    context: Context<'_, 'py>,
+    kind: ShapeKind,
+    value: &Object<'py>,
+    visit: &mut impl FnMut(&Object<'py>),
+) -> PyResult<bool> {
+    match kind {
+        ShapeKind::Instance => return visit_instance(context, value, visit),
+        ShapeKind::Function => return visit_function(context, value, visit),
+        ShapeKind::List => value.cast::<PyList>()?.iter().for_each(|item| visit(&item)),
+        ShapeKind::Tuple => value.cast::<PyTuple>()?.iter().for_each(|item| visit(&item)),
+        ShapeKind::Set => value.cast::<PySet>()?.iter().for_each(|item| visit(&item)),
+        ShapeKind::Dict => attributes::visit_items(value.cast()?, visit),
+        ShapeKind::Cell if has_class(value, &context.rules.classes.cell) => attributes::visit_cell(value, visit),
+        ShapeKind::Cell | ShapeKind::Other | ShapeKind::Unchanging => return Ok(false),
     }
     Ok(true)
+}
+
+/// Visits the class of an instance, and the names and values of its attributes.
+fn visit_instance<'py>(
+    context: Context<'_, 'py>,
+    value: &Object<'py>,
+    visit: &mut impl FnMut(&Object<'py>),
+) -> PyResult<bool> {
+    let layout = context.rules.layouts.of(value)?;
+    visit(layout.class.bind(context.py));
+    if layout.has_dict {
+        let Some(own) = plain_dict_of(value)? else { return Ok(false) };
+        attributes::visit_items(&own, visit);
+    }
+    Ok(layout.visit_slots(value, visit))
 }
 
 /// Returns the number of a frozen function; `None` for any other function.
@@ -169,8 +169,12 @@ pub(super) fn function_number<'py>(context: Context<'_, 'py>, function: &Object<
     context.table.code_numbers.bind(context.py).get_item(id_of(code.as_unbound()))
 }
 
-/// Reads a frozen function that has its original names and no attributes. Returns `false` for any other function.
-fn read_function<'py>(context: Context<'_, 'py>, value: &Object<'py>, parts: &mut Vec<Object<'py>>) -> PyResult<bool> {
+/// Visits a frozen function that has its original names and no attributes. Returns `false` for any other function.
+fn visit_function<'py>(
+    context: Context<'_, 'py>,
+    value: &Object<'py>,
+    visit: &mut impl FnMut(&Object<'py>),
+) -> PyResult<bool> {
     let py = context.py;
     let Some(number) = function_number(context, value)? else { return Ok(false) };
     let code = value.getattr(intern!(py, "__code__"))?;
@@ -181,10 +185,10 @@ fn read_function<'py>(context: Context<'_, 'py>, value: &Object<'py>, parts: &mu
         return Ok(false);
     }
     let closure = value.getattr(intern!(py, "__closure__"))?;
-    parts.push(number);
-    parts.push(if closure.is_none() { PyTuple::empty(py).into_any() } else { closure });
-    parts.push(value.getattr(intern!(py, "__defaults__"))?);
-    parts.push(value.getattr(intern!(py, "__kwdefaults__"))?);
-    parts.push(py.None().into_bound(py));
+    visit(&number);
+    visit(&if closure.is_none() { PyTuple::empty(py).into_any() } else { closure });
+    visit(&value.getattr(intern!(py, "__defaults__"))?);
+    visit(&value.getattr(intern!(py, "__kwdefaults__"))?);
+    visit(&py.None().into_bound(py));
     Ok(true)
 }

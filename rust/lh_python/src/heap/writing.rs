@@ -62,6 +62,9 @@ impl<'a, 'py> Writer<'a, 'py> {
     /// Size of the rows of a usual activation, in bytes.
     const USUAL_BYTES: usize = 4 << 10;
 
+    /// Number of the parts of a large instance.
+    pub const USUAL_PARTS: usize = 32;
+
     /// Begins a write, and drops the result of the previous one.
     pub fn new(context: Context<'a, 'py>, entries: &'a mut Entries, written: &'a mut WrittenRows) -> Self {
         written.text = Vec::with_capacity(Self::USUAL_BYTES);
@@ -78,7 +81,7 @@ impl<'a, 'py> Writer<'a, 'py> {
 
     pub fn write_new_rows(&mut self) -> PyResult<()> {
         let Context { py, rules, .. } = self.context;
-        let mut parts = Vec::new();
+        let mut parts = Vec::with_capacity(Self::USUAL_PARTS);
         while let Some(slot) = self.unwritten.pop() {
             let value = self.entries[slot].value.bind(py).clone();
             if value.is_exact_instance_of::<PyString>() {
