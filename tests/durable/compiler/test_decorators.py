@@ -28,6 +28,9 @@ from tests.durable.simulated.runs import simulate
 from tests.durable.simulated.workers import Mode
 from tests.durable.values.modules import module_of
 
+# backoff calls this function, which is deprecated from Python 3.14 on.
+pytestmark = pytest.mark.filterwarnings("ignore:'asyncio.iscoroutinefunction' is deprecated:DeprecationWarning:backoff")
+
 Load = Callable[[str], ModuleType]
 Observe = Callable[[ModuleType], list[object]]
 

@@ -247,7 +247,7 @@ class _Flow(ast.NodeVisitor):
         outer_broken = walk.broken
         outer_continued = walk.continued
         walk.broken = walk.continued = _NONE
-        head = ast.AST()  # stands for all that precedes a round, which is known only after the body
+        head = ast.Pass()  # stands for all that precedes a round, which is known only after the body
         tested = self._follow([test], frozenset([head]))
         again = (self._follow(body, tested) | walk.continued) - {head}
         walk.continued = outer_continued

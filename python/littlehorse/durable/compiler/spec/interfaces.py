@@ -130,7 +130,7 @@ class Interfaces:
         """Returns the docstrings of the classes of the forms, by the names of the forms (06/E-2620)."""
         found = {}
         for name, form in self._forms.items():
-            text = vars(form).get("__doc__") or ""
+            text = form.__doc__ or ""
             # A dataclass without a docstring gets its signature as one.
             if text.strip() and not text.startswith(f"{form.__name__}("):
                 found[name] = inspect.cleandoc(text)
