@@ -255,6 +255,33 @@ async def test_a_task_that_all_runs_have_passed_may_change(company: Company, edi
     await company.deploy(edits | RENAMED, "--check", exit_code=int(not is_passed))
 
 
+CATCHING = """
+class Declined(Exception):
+    pass
+
+@task
+async def charge_N() -> None:
+    raise Declined
+
+@workflow
+async def main_N() -> None:
+    try:
+        await charge_N()
+    except Declined:
+        pass
+    await receive("go-N", bool)
+"""
+
+
+async def test_the_exception_of_a_passed_task_keeps_its_name(company: Company) -> None:
+    """03/E-2455: a new run would not catch what an old worker raises during the rollout."""
+    company.program = CATCHING
+    await company.deploy()
+    async with company.workers():
+        await until_it_says(await company.start(), company.name("go"))
+    assert "Keep the old name" in await company.deploy({"Declined": "Refused"}, "--check", exit_code=1)
+
+
 def test_an_error_that_is_its_own_cause_lacks_no_member() -> None:
     """A validator may raise it, and the worker follows the causes in its event loop."""
     error = ValueError("no price")

@@ -225,7 +225,7 @@ class DeploymentCheck:
             advice = "Keep its function, and deploy it with the program"
             yield Problem(f"task {name}", "the new code does not have it, so no new worker executes it", advice)
         if is_resumable(version.spec):
-            yield from self._code.problems(version, defaulted, gets_exceptions=remaining is None or bool(remaining))
+            yield from self._code.problems(version, defaulted)
         else:
             self._findings.note_on(
                 version,

@@ -52,8 +52,8 @@ class CodeCheck:
             _log.debug("The code of %s was not read: %s", version.workflow, error)
             return None
 
-    def problems(self, version: Version, defaulted: Mapping[str, str], gets_exceptions: bool) -> Iterator[Problem]:
-        """Yields the problems of a resumable version. Its runs may still get exceptions if `gets_exceptions`."""
+    def problems(self, version: Version, defaulted: Mapping[str, str]) -> Iterator[Problem]:
+        """Yields the problems of a resumable version."""
         if not needs_worker(version.spec):
             return
         code_digest, _ = digests_in(activation_header(version.spec))
@@ -64,8 +64,7 @@ class CodeCheck:
             # Even the same code may meet other exception classes, because no digest covers those that only tasks name.
             bundle = self._bundle(version)
             if bundle is not None:
-                if gets_exceptions:
-                    yield from self._names.exception_problems(bundle, defaulted)
+                yield from self._names.exception_problems(bundle, defaulted)
                 yield from self._names.live_problems(bundle)
         except (grpc.RpcError, ValueError) as error:
             is_denied = isinstance(error, grpc.RpcError) and error.code() is grpc.StatusCode.PERMISSION_DENIED
