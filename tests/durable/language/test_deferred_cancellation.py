@@ -1,4 +1,4 @@
-"""If cancelled work succeeds, the cancellation spares the cleanup that follows, and hits the next other `await`."""
+"""If cancelled work ends anyway, the cancellation spares the cleanup that follows, and hits the next other `await`."""
 
 import asyncio
 import contextlib
@@ -47,6 +47,18 @@ async def pay(shape: str, log: list[int]) -> None:
             raise KeyError
         except KeyError:
             log.append(await echo(2))
+    elif shape == "caught failure":
+        try:
+            await echo(-1)
+        except ValueError:
+            log.append(await echo(2))
+    elif shape == "retried failure":
+        for number in (-1, 1):
+            try:
+                with contextlib.suppress(ValueError):
+                    log.append(await echo(number))
+            finally:
+                log.append(0)
     elif shape == "suspended generator":
         log.append(await echo(1))
         next(generator := in_a_handler())
@@ -81,7 +93,7 @@ async def cancels(shape: str) -> list[int]:
 
 
 EXPECTED = {"finally": [1, 2, 3], "with": [1, 2], "except": [1, 2], "group": [1], "in an earlier finally": [1]}
-EXPECTED |= {"suspended generator": [1], "finished generator": [1, 2]}
+EXPECTED |= {"suspended generator": [1], "finished generator": [1, 2], "caught failure": [2], "retried failure": [0, 0]}
 
 
 @pytest.mark.parametrize("shape", EXPECTED)

@@ -1,4 +1,4 @@
-"""Adds a rule to the real asyncio: if cancelled work succeeds, the next `await` that is no cleanup is cancelled.
+"""Adds a rule to the real asyncio: if cancelled work ends anyway, the next `await` that is no cleanup is cancelled.
 
 Unlike the machine, it finds the handlers in which a task is from CPython's frames and their source.
 """

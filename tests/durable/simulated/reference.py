@@ -126,7 +126,12 @@ async def _operation(definition: Any, /, *args: Any, **kwargs: Any) -> Any:
         work = loop.start(lambda: completed(definition._call(partial(definition.function, *args, **kwargs))))
     else:
         work = loop.start(lambda: in_cpython(definition, *args, seed=loop.seed, **kwargs))
-    result = await work
+    try:
+        result = await work
+    except Exception:
+        if work.operation.is_stopping:
+            defer_cancellation(work.message)
+        raise
     if work.is_late:
         raise asyncio.CancelledError
     if work.operation.is_stopping:

@@ -249,14 +249,19 @@ class Operation(Future):
     def result_after_trouble(self, error: BaseException | None) -> Any:
         """Returns or raises the outcome after a failure, or a cancellation of it or, with `error`, of its asyncio task.
 
-        Work that was done counts, so that the workflow can undo it, and the next `await` that is no cleanup is
-        cancelled instead. Only a timeout discards a result. An event that nothing takes is kept for the next `receive`.
+        Work that has ended counts, so that the workflow can undo it or handle its failure, and the next `await` that is
+        no cleanup is cancelled instead. Only a timeout discards a result. An event that nothing takes is kept for the
+        next `receive`.
         """
-        if self.cancelled() or self.error is not None:
-            return self.result() if error is None or self.kind in (TASK, CHILD) else throw(error)
-        if self.kind in (TASK, CHILD) and not self.is_late and (self.is_stopping or isinstance(error, CancelledError)):
+        is_work = self.kind in (TASK, CHILD)
+        has_failed = self.error is not None
+        was_cancelled = self.is_stopping or isinstance(error, CancelledError)
+        if is_work and was_cancelled and self.state == FINISHED and (has_failed or not self.is_late):
             assert scope.task is not None
             scope.task.deferral = 0
+        elif self.cancelled() or has_failed:
+            if error is not None and not is_work:
+                throw(error)
         elif self.is_late or error is not None:
             if self.kind == RECEIVE:
                 scope.loop.put_back(self.target, self.detail, self.value)
