@@ -226,12 +226,14 @@ class Case:
 
     def _executed(self, release: Release, error: type) -> dict[str, Any]:
         """Returns functions whose objects pass unchanged between the releases, whatever fields they have."""
-        known = {it.name[:2] for it in self.old.fields}
-        added = {it.name[:2]: it.default for it in self.new.fields if it.name[:2] not in known and it.default}
+        # A release that knows a field gives it its default if the object comes from the other release.
+        common = {it.name[:2] for it in self.old.fields} & {it.name[:2] for it in self.new.fields}
+        unshared = [it for it in (*self.old.fields, *self.new.fields) if it.name[:2] not in common]
+        defaults = {it.name[:2]: it.default for it in unshared if it.default is not None}
 
         class Order(types.SimpleNamespace):
             def __init__(self, **values: int) -> None:
-                super().__init__(**added | {name[:2]: value for name, value in values.items()})
+                super().__init__(**defaults | {name[:2]: value for name, value in values.items()})
 
             def __getattr__(self, name: str) -> int:
                 return int(vars(self)[name[:2]])
