@@ -240,3 +240,30 @@ async def test_rows_pass_a_server_as_input_event_and_result(engine: Engine, tmp_
         club = await run.result(timeout=SECONDS)
     assert [player.name for player in club.players] == ["ada", "bob", "cy"]
     assert [skill.name for skill in load(engine)[0].players[2].skills] == ["hop"]
+
+
+@pytest.mark.parametrize("mode", list(Mode))
+@pytest.mark.parametrize("change", [change for change in CHANGES if "clubs" not in change] + ["ada.club = blue"])
+def test_the_changes_of_a_task_are_held_as_saved(engine: Engine, change: str, mode: Mode, tmp_path: Path) -> None:
+    """03/E-2215"""
+    source = f"""
+from sqlmodel import Session
+def shown(red, blue):
+    return [red.name, blue.id, [(it.id, it.pay, it.club.id, len(vars(it).get("skills", ()))) for it in red.players]]
+@task
+async def edit(red: Club, blue: Club) -> list:
+    with Session(test_rows.engines[0], expire_on_commit=False) as session, session.begin():
+        session.add_all([red, blue])
+        ada = red.players[0]
+        {change}
+    return [shown(red, blue), test_rows.save(test_rows.engines[0], [])]
+"""
+    body = """
+    clubs = await load()
+    in_task = await edit(*clubs)
+    await step()
+    return [in_task, [shown(*clubs), await save(clubs)]]
+    """
+    engines[:] = [engine]
+    in_task, afterwards = simulate(module_of(PROGRAM + source + main_with(body), tmp_path).main, mode=mode)
+    assert afterwards == in_task

@@ -219,7 +219,9 @@ class Delivery:
             self._settle_unfinished(operation, outcome)
         elif operation.kind in (kinds.TASK, kinds.CHILD):
             try:
-                value = take_receipt(outcome.value, touch(operation.detail)) if operation.detail else outcome.value
+                value = outcome.value
+                if operation.detail:
+                    value = take_receipt(value, touch(operation.detail), outcome.is_masked)
                 result = self._program.plan.result_reader(operation.target)(value)
             except Exception as error:
                 self._refuse_result(operation, error, outcome.is_masked)

@@ -75,7 +75,7 @@ def as_task(call: partial[Any], signature: Signature, name: str) -> Iterator[par
     try:
         yield call
     finally:
-        mark_saved(changes, received.saved)
+        mark_saved(changes, received.saved, received.updates)
 
 
 def with_passed_arguments(

@@ -113,6 +113,20 @@ def generated_columns(row: Any) -> set[str]:
     }
 
 
+def force_write(row: Any, name: str) -> None:
+    """Has the next flush write an assigned column or reference, even if its value seems unchanged."""
+    from sqlalchemy.orm import NO_VALUE
+
+    state = _state(row)
+    mapper = state.mapper
+    if name in mapper.relationships:
+        can_force = mapper.relationships[name].direction.name == "MANYTOONE"
+    else:  # the previous key and version select the row
+        can_force = name not in key_columns(row) and mapper.columns.get(name) is not mapper.version_id_col
+    if can_force and not state.attrs[name].history.has_changes():
+        state.committed_state[name] = NO_VALUE
+
+
 def session_of(row: Any) -> object:
     """Returns the session that has a row, or None."""
     return _state(row).session

@@ -22,6 +22,9 @@ sent_tickets: ContextVar[RowNumbers | None] = ContextVar("sent_tickets", default
 received_tickets: ContextVar[dict[int, Any] | None] = ContextVar("received_tickets", default=None)
 """The rows in all arguments of the call that is being written or read: see `passing/saved_rows.py`."""
 
+written_rows: ContextVar[list[Any] | None] = ContextVar("written_rows", default=None)
+"""A list that collects the rows of the values that are being written."""
+
 
 class UnpassableRow(Unpassable):
     """A related row cannot be passed. Sending the value without notes would hide that."""
@@ -77,6 +80,8 @@ class RowNumbers:
                 entry["columns"] = orm.loaded_columns(row)
                 entry["unset"] = records.unset_fields(row)
             table.append(entry)
+        if (written := written_rows.get()) is not None:
+            written.extend(self._rows)
         return table
 
     def _entry(self, row: Any) -> Entry:
@@ -120,16 +125,17 @@ def earlier_rows(table: list[Entry]) -> dict[int, Any]:
 
 def is_changed_in_place(value: Any) -> bool:
     """Returns whether code can change the value of a column without assigning it."""
-    return type(value) in (dict, list)
+    return isinstance(value, (dict, list))
 
 
 class RowLinker:
     """Completes the rows that have been read from the JSON. A table of any other shape raises some Exception."""
 
-    def __init__(self, table: list[Entry], rows: dict[int, Any]) -> None:
+    def __init__(self, table: list[Entry] | dict[int, Entry], rows: dict[int, Any], are_complete: bool = False) -> None:
+        """If the rows `are_complete`, only those that `follow` creates get their entries."""
         self._table = table
         self._rows = rows
-        self._pending = list(rows)
+        self._pending = [] if are_complete else list(rows)
 
     def link(self) -> None:
         """Applies the entries of those rows, and of all that they lead to."""
@@ -140,19 +146,20 @@ class RowLinker:
         if "ticket" in entry and (known := received_tickets.get()) is not None:
             known[entry["ticket"]] = row
         relationships = orm.relationships_of(row)
-        related = {name: self._follow(link, relationships[name]) for name, link in entry.get("related", {}).items()}
+        related = {name: self.follow(link, relationships[name]) for name, link in entry.get("related", {}).items()}
         for name, value in related.items():
             orm.set_related(row, name, value)
         previous = _previous_columns(entry, row)
         for name in related.keys() & entry.get("changed", ()):
             links = entry.get("previous", {})
-            previous[name] = self._follow(links[name], relationships[name]) if name in links else orm.UNKNOWN
+            previous[name] = self.follow(links[name], relationships[name]) if name in links else orm.UNKNOWN
             before = set(map(id, _as_list(previous[name])))
             orm.mark_parents(row, name, [member for member in _as_list(related[name]) if id(member) not in before])
         orm.set_history(row, entry.get("identity"), previous)
         orm.expire(row, orm.unloaded_columns(row))
 
-    def _follow(self, link: Link, relationship: Any) -> Any:
+    def follow(self, link: Link, relationship: Any) -> Any:
+        """Returns the value of a relationship. `link` completes its new rows."""
         if isinstance(link, list) != relationship.uselist:
             raise ValueError(f"{relationship} has another shape")
         if isinstance(link, list):

@@ -4,6 +4,7 @@
 |---|---|
 | `sending.py` | writes and reads any value with its type notes |
 | `contents.py` | does the same for events and forms, whose senders do not know the annotation |
+| `row_updates.py` | finds and applies what a task has changed in those rows that it has saved |
 | `saved_rows.py` | tells a caller which of its database rows a task has saved |
 | `arguments.py` | converts a value to its annotation |
 | `conditions.py` | checks bounds and validators outside a model |

@@ -2,7 +2,7 @@
 
 The caller gives each row in the arguments a *ticket*, and keeps a list of the changes that it has sent. The outcome of
 the task has a *receipt*: the tickets of the rows that a session has committed, with the keys that they have got.
-Other columns stay in the task, like its changes to any argument.
+It also has their other changes (`row_updates.py`), unless those may be secret or do not fit.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ from littlehorse.values.notes.format import Kind, compact, encode_notes, notes_o
 from littlehorse.values.notes.messages import Unpassable, json_data
 from littlehorse.values.notes.parts import Part
 from littlehorse.values.notes.restoring import Rules, restore
+from littlehorse.values.passing.row_updates import UpdateRecorder, Updates, apply_updates
 
 T = TypeVar("T")
 
@@ -42,8 +43,13 @@ Keys = dict[int, dict[str, Any]]
 _NONE = "none"
 """The type of a placeholder for the result None, which cannot have notes itself."""
 
+_PLACEHOLDER_NOTE_START = f'{{"type":"{_NONE}","{RECEIPT}":'.encode()
+
 _FAILURE_RECEIPT_LENGTH_MAX = 8 * 1024
 """Size of a receipt that leaves room for the rest of an exception. It suffices for several hundred rows."""
+
+_RESULT_WITH_UPDATES_BYTES_MAX = 1024 * 1024
+"""Size of a result and its receipt that is well below the limit of a value, so that updates cannot fail a task."""
 
 _EMPTY_OBJECT = VariableValue(json_obj='{"value":null}')
 _PLACEHOLDERS: dict[object, VariableValue] = {
@@ -116,7 +122,7 @@ def _unsaved_values(row: Any) -> dict[str, Any]:
     return values
 
 
-def mark_saved(changes: SentChanges, saved: Keys) -> None:
+def mark_saved(changes: SentChanges, saved: Keys, updates: Updates) -> None:
     """Updates the caller's rows. What it has changed since the call stays unsaved."""
     updated = []
     for ticket, keys in saved.items():
@@ -126,9 +132,11 @@ def mark_saved(changes: SentChanges, saved: Keys) -> None:
             _log.warning("Two concurrent tasks have each inserted the same %s. %s", type(row).__name__, advice)
         elif orm.session_of(row) is None:  # the session of a direct caller keeps its own history
             _mark_columns(row, sent, keys)
-            updated.append((row, sent))
-    for row, sent in updated:
+            updated.append(ticket)
+    for ticket in updated:
+        row, _, sent = changes[ticket]
         _mark_relationships(row, sent)
+    apply_updates(updates, [row for row, _, _ in changes], updated)
 
 
 def _mark_columns(row: Any, sent: dict[str, Any], keys: dict[str, Any]) -> None:
@@ -162,21 +170,27 @@ def _mark_relationships(row: Any, sent: dict[str, Any]) -> None:
     orm.set_history(row, orm.identity_of(row), previous)
 
 
-def _read_receipt(receipt: list[Any]) -> Keys:
+def _read_receipt(receipt: list[Any]) -> tuple[Keys, Updates]:
     """Reverses `ReceivedRows.receipt`. Raises some Exception for any other list."""
     data, note = receipt
-    saved: Keys = restore(encode_notes(Kind.REQUIRED, note), Part(data, ANYTHING, data), Rules())
-    return saved
+    saved, updates = restore(encode_notes(Kind.REQUIRED, note), Part(data, ANYTHING, data), Rules())
+    return saved, updates
 
 
-def take_receipt(result: VariableValue, changes: SentChanges) -> VariableValue:
+def without_placeholder(result: VariableValue) -> VariableValue:
+    """Returns the result of a task for display: NULL if it only carries the receipt for None."""
+    return VariableValue() if notes_of(result).startswith(_PLACEHOLDER_NOTE_START, 1) else result
+
+
+def take_receipt(result: VariableValue, changes: SentChanges, is_masked: bool) -> VariableValue:
     """Applies the receipt in the result of a task, if it has one, and returns the result without it."""
     notes = notes_of(result)
     first, *added_by_server = notes[1:].split(b"\n")
     note = json.loads(first or "null")
     if not isinstance(note, dict) or RECEIPT not in note:
         return result
-    mark_saved(changes, _read_receipt(note.pop(RECEIPT)))
+    saved, updates = _read_receipt(note.pop(RECEIPT))
+    mark_saved(changes, saved, {} if is_masked else updates)  # a column may have the masked result
     if note.get("type") == _NONE:
         return VariableValue()
     return _with_other_notes(result, notes[:1] + b"\n".join([compact(note or None).encode(), *added_by_server]))
@@ -186,7 +200,7 @@ def take_receipt_of_failure(exception_data: dict[str, Any], changes: SentChanges
     """Applies the receipt of a task that has raised an exception after its commit."""
     if RECEIPT in exception_data:
         try:
-            mark_saved(changes, _read_receipt(json.loads(exception_data[RECEIPT])))
+            mark_saved(changes, *_read_receipt(json.loads(exception_data[RECEIPT])))
         except (LookupError, TypeError, ValueError) as error:  # a mask may have replaced a part of it
             _log.warning("A failed task has saved rows whose keys cannot be read (%s)", type(error).__name__)
 
@@ -207,25 +221,48 @@ class ReceivedRows:
         self._is_masked = is_masked
         self._rows: dict[int, Any] = {}
         self._first_columns: dict[int, dict[str, Any]] = {}
+        self._tickets: dict[int, int] = {}
         self._unsaved: set[int] = set()
+        self._recorder: UpdateRecorder | None = None
         self.saved: Keys = {}
+        self.updates: Updates = {}
 
     def read(self, reader: Callable[..., T], *arguments: Any) -> T:
         """Calls a reader, and watches the rows with tickets that it creates."""
         value = _call_with(rows.received_tickets, self._rows, reader, *arguments)
-        self._watch()
+        if self._rows:
+            self._watch()
         return value
 
     def _watch(self) -> None:
+        self._tickets = {id(row): ticket for ticket, row in self._rows.items()}
         for ticket, row in self._rows.items():
             _listen_to_sessions()
             _owners[id(row)] = self
             self._first_columns[ticket] = orm.loaded_columns(row)
             if rows.unsaved_attributes(row):
                 self._unsaved.add(ticket)
+        if not self._is_masked:  # any column may be computed from a masked input
+            self._recorder = UpdateRecorder(self._rows)
+
+    def on_flush(self, changed: Iterable[Any]) -> None:
+        """Has a session write each assignment, because the database may have other values than the caller has sent."""
+        for row in changed:
+            if (ticket := self._tickets.get(id(row))) is None:
+                continue
+            if self._recorder is not None:
+                self._recorder.on_flush(ticket, row)
+            for name in orm.previous_values(row):
+                value = vars(row)[name]
+                # A container that has arrived has a previous value without having been assigned.
+                if not rows.is_changed_in_place(value) or value is not self._first_columns[ticket].get(name):
+                    orm.force_write(row, name)
 
     def on_commit(self, session: object) -> None:
         """Records the rows of a session, which is about to expire their columns."""
+        if self._recorder is not None:
+            self._recorder.on_commit(session)
+            self.updates = self._recorder.updates
         for ticket, row in self._rows.items():
             if orm.session_of(row) is not session or orm.identity_of(row) is None:
                 continue
@@ -234,37 +271,47 @@ class ReceivedRows:
             keys = {name: columns[name] for name in orm.generated_columns(row) & columns.keys()}
             keys = self.saved.get(ticket, {}) | keys
             changed = {name: key for name, key in keys.items() if key != first.get(name)}
-            if changed or ticket in self._unsaved or ticket in self.saved:
+            if changed or ticket in self._unsaved or ticket in self.saved or ticket in self.updates:
                 self.saved[ticket] = changed
 
     def call_in_process(self, execute: Callable[[Callable[[], Any]], Any], call: Callable[[], Any]) -> Any:
         """Has `execute` pickle a call together with its rows, and takes over what the other process has saved."""
         if not self._rows:
             return execute(call)
-        result, self.saved = execute(functools.partial(self._call_as_copy, call))
+        result, self.saved, self.updates = execute(functools.partial(self._call_as_copy, call))
         return result
 
-    def _call_as_copy(self, call: Callable[[], Any]) -> tuple[Any, Keys]:
+    def _call_as_copy(self, call: Callable[[], Any]) -> tuple[Any, Keys, Updates]:
         self._watch()
         current_rows.set(self)
-        return call(), self.saved
+        return call(), self.saved, self.updates
 
     @property
     def is_secret(self) -> bool:
         """Whether the task may have made a key from a masked input."""
         return self._is_masked and any(isinstance(key, str) for keys in self.saved.values() for key in keys.values())
 
-    def receipt(self) -> list[Any]:
-        """Returns the JSON data of `saved`, and its note. Raises Unpassable."""
-        data = json_data(self.saved)
-        return [data, Describer().describe(self.saved, Part(data, ANYTHING, data))]
+    def receipt(self, length_max: int) -> list[Any]:
+        """Returns the JSON data of `saved` and, if they fit, of `updates`, and its note. Raises Unpassable."""
+        if self.updates:
+            describer = Describer()
+            try:
+                receipt = _embed([self.saved, self.updates], describer)
+            except Unpassable as error:
+                reason = error.reason
+            else:
+                if describer.kind is not Kind.SECRET and len(compact(receipt)) <= length_max:
+                    return receipt
+                reason = "it has a secret" if describer.kind is Kind.SECRET else "it is too large"
+            _log.warning("The caller of a task does not learn what that has changed in its rows: %s", reason)
+        return _embed([self.saved, {}], Describer())
 
     def receipt_of_failure(self) -> dict[str, str]:
         """Returns the entry for the data of an exception, which any client can read."""
         if not self.saved:
             return {}
         try:
-            text = compact(self.receipt())
+            text = compact(self.receipt(_FAILURE_RECEIPT_LENGTH_MAX))
         except Unpassable as error:
             reason = error.reason
         else:
@@ -288,7 +335,13 @@ class ReceivedRows:
         kind = Kind.SECRET if self.is_secret else Kind(notes[:1])
         note = json.loads(notes[1:])
         note = {"type": note} if isinstance(note, str) else note
-        return _with_other_notes(result, encode_notes(kind, note | {RECEIPT: self.receipt()})).SerializeToString()
+        note[RECEIPT] = self.receipt(_RESULT_WITH_UPDATES_BYTES_MAX - len(written))
+        return _with_other_notes(result, encode_notes(kind, note)).SerializeToString()
+
+
+def _embed(value: Any, describer: Describer) -> list[Any]:
+    data = json_data(value)
+    return [data, describer.describe(value, Part(data, ANYTHING, data))]
 
 
 @functools.cache
@@ -297,12 +350,18 @@ def _listen_to_sessions() -> None:
     from sqlalchemy.orm import Session
 
     event.listen(Session, "after_attach", _on_attach)
+    event.listen(Session, "before_flush", _on_flush)
     event.listen(Session, "after_commit", _on_commit)
 
 
 def _on_attach(session: Any, row: object) -> None:
     if (owner := _owners.get(id(row))) is not None:
         session.info.setdefault(__name__, weakref.WeakSet()).add(owner)
+
+
+def _on_flush(session: Any, _context: object, _instances: object) -> None:
+    for owner in session.info.get(__name__, ()):
+        owner.on_flush([*session.new, *session.dirty])
 
 
 def _on_commit(session: Any) -> None:
