@@ -17,6 +17,7 @@ from littlehorse.runs.story.function_steps import is_computing, task_run_as_call
 from littlehorse.runs.story.python_values import raised_in, raising_function
 from littlehorse.runs.story.resumable.step_context import context_of
 from littlehorse.text.run_ids import run_name
+from littlehorse.values.passing.saved_rows import without_placeholder
 from littlehorse.values.readers.variables import value_text
 
 VALUE_LENGTH_MAX = 60
@@ -202,11 +203,12 @@ def task_record(task: TaskRun) -> TaskRecord:
     if is_computing(task.task_def_id.name, (given.var_name for given in task.input_variables)):
         task = task_run_as_call(task)
     last = task.attempts[-1] if task.attempts else TaskAttempt()
+    output = without_placeholder(last.output)
     return TaskRecord(
         name=sys.intern(task.task_def_id.name),
         status=_TASK_STATUSES[task.status],
         arguments=arguments_text([(given.var_name, given.value) for given in task.input_variables]),
-        result=short_text(last.output) if last.output.WhichOneof("value") else "",
+        result=short_text(output) if output.WhichOneof("value") else "",
         attempts=tuple(map(_attempt_record, task.attempts)),
         is_supplied=last.task_worker_id == _SUPPLYING_WORKER,
     )

@@ -14,6 +14,7 @@ from littlehorse.runs.fallback.names import queue_title
 from littlehorse.runs.story.model import NamedValue, Task
 from littlehorse.runs.story.python_values import readable
 from littlehorse.utils import extract_value, to_variable_value
+from littlehorse.values.passing.saved_rows import without_placeholder
 
 
 def as_call(task: Task, title: str) -> Task:
@@ -32,7 +33,7 @@ def task_run_as_call(run: TaskRun) -> TaskRun:
     """Does the same for a TaskRun, whose title is that of its queue."""
     inputs = {input.var_name: input.value for input in run.input_variables}
     if not is_computing(run.task_def_id.name, inputs):
-        return run
+        return _without_placeholder(run)
     shown = copy(run)
     shown.task_def_id.name = queue_title(run.task_def_id.name)
     del shown.input_variables[:]
@@ -44,6 +45,17 @@ def task_run_as_call(run: TaskRun) -> TaskRun:
     for attempt in shown.attempts:
         if attempt.HasField("output"):
             attempt.output.CopyFrom(_result(attempt.output) or VariableValue())
+    return shown
+
+
+def _without_placeholder(run: TaskRun) -> TaskRun:
+    if not run.attempts:
+        return run
+    output = run.attempts[-1].output
+    if without_placeholder(output) is output:
+        return run
+    shown = copy(run)
+    shown.attempts[-1].output.Clear()
     return shown
 
 

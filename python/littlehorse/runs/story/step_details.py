@@ -50,6 +50,7 @@ from littlehorse.runs.story.model import (
 from littlehorse.runs.story.run_data import RunData
 from littlehorse.runs.story.stops import Stops
 from littlehorse.text.colour_codes import without_colour_codes
+from littlehorse.values.passing.saved_rows import without_placeholder
 
 _YEAR_9999 = 253_370_764_800
 """In seconds since the epoch. Later times cannot be shown."""
@@ -214,7 +215,7 @@ def _task(run: TaskRun, workers: Mapping[str, TaskWorkerGroup | None]) -> Task:
                 worker=attempt.task_worker_id,
                 started=optional(attempt, "start_time"),
                 ended=optional(attempt, "end_time"),
-                output=optional(attempt, "output"),
+                output=without_placeholder(attempt.output) if attempt.HasField("output") else None,
                 problem=found,
                 log=_log(attempt.log_output),
                 same_as=same[0] if same else None,

@@ -25,6 +25,7 @@ from littlehorse.model import (
 from littlehorse.runs.fallback.names import is_python
 from littlehorse.runs.story.program import variable_title
 from littlehorse.text.run_ids import run_name
+from littlehorse.values.passing.saved_rows import without_placeholder
 from littlehorse.web.dashboard.expressions import condition_of
 from littlehorse.web.dashboard.gaps import note_gap
 from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, value_text
@@ -249,7 +250,9 @@ def _result(client: ServerClient, run: WfRun, visit: Visit) -> VariableValue | N
     if node is None or not node.task.HasField("task_run_id"):
         return None
     task: TaskRun | None = client.find("GetTaskRun", node.task.task_run_id, PERMISSION_DENIED)
-    return task.attempts[-1].output if task and task.attempts and task.attempts[-1].HasField("output") else None
+    if task and task.attempts and task.attempts[-1].HasField("output"):
+        return without_placeholder(task.attempts[-1].output)
+    return None
 
 
 def _different_variables(client: ServerClient, one: WfRun, other: WfRun) -> list[dict[str, Any]]:
