@@ -22,7 +22,7 @@ from littlehorse.config import LHConfig
 from littlehorse.outbox.delivery import LEASE_MS, Delivery, Offload, Row, relaying
 from littlehorse.outbox.message import TITLE_LENGTH_MAX, Message
 from littlehorse.outbox.sender import Outcomes
-from littlehorse.outbox.writer import OutboxWriter
+from littlehorse.outbox.writer import Draft, OutboxWriter
 
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession
@@ -70,7 +70,7 @@ class Outbox:
         plain = getattr(given, "sync_session", given)
         if not isinstance(plain, orm.Session):
             raise TypeError(f"The outbox needs a Session or an AsyncSession, not {type(session).__name__}")
-        return OutboxWriter(partial(self._add, plain))
+        return OutboxWriter(partial(self._add, plain), partial(self._add_draft, plain))
 
     @contextlib.asynccontextmanager
     async def relay(self, engine: sa.Engine | AsyncEngine) -> AsyncIterator[None]:
@@ -88,7 +88,7 @@ class Outbox:
         finally:
             await asyncio.to_thread(thread.shutdown)
 
-    def _add(self, session: orm.Session, message: Message) -> None:
+    def _add(self, session: orm.Session, message: Message) -> Any:
         row = self._row_class()
         row.stream = message.stream
         row.title = message.title
@@ -100,11 +100,32 @@ class Outbox:
             # Unlike `after_commit`, this event comes when the session has returned its connection to the pool.
             event.listen(session, "after_transaction_end", self._on_transaction_end)
         session.info[self].append(message.stream)
+        return row
+
+    def _add_draft(self, session: orm.Session, draft: Draft) -> None:
+        """Waits for the next flush, because that of an AsyncSession would need an `await`."""
+        row = self._add(session, draft.message)
+        if (self, Draft) not in session.info:
+            session.info[self, Draft] = {}
+            event.listen(session, "after_flush_postexec", self._on_flush)
+        session.info[self, Draft][row] = draft
+
+    def _on_flush(self, session: orm.Session, _context: object) -> None:
+        drafts = session.info[self, Draft]
+        for row, draft in list(drafts.items()):
+            if sa.inspect(row).persistent and any(unsaved in session for unsaved in draft.unsaved_rows):
+                draft.refresh()
+                # An assignment would wait for another flush, which the rollback of a savepoint could undo.
+                update = sa.update(self.table).where(self.table.c.id == row.id).values(message=draft.message.encode())
+                session.execute(update, bind_arguments={"mapper": self._row_class})
+            if not draft.unsaved_rows:
+                del drafts[row]
 
     def _on_transaction_end(self, session: orm.Session, transaction: orm.SessionTransaction) -> None:
         """Sends what another connection can read of the session's streams, which is only what was committed."""
         if transaction.parent is not None or not session.info[self]:
             return
+        session.info.get((self, Draft), {}).clear()
         streams = session.info[self]
         session.info[self] = []
         engine = session.get_bind(self._row_class)

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import base64
+import copy
 import json
 import uuid
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from datetime import timedelta
+from functools import partial
 from typing import Any, Literal, ParamSpec, TypedDict, Unpack, overload
 
 from littlehorse.client.errors import InvalidRequest
@@ -21,6 +24,8 @@ from littlehorse.durable.deploying.job_workflow import Job
 from littlehorse.durable.options import Duration, seconds_of
 from littlehorse.model import TaskDef, TaskDefId, VariableDef
 from littlehorse.outbox.message import Kind, Message
+from littlehorse.values.notes import orm
+from littlehorse.values.notes.rows import unsaved_attributes, written_rows
 from littlehorse.worker.task_definition import require_name, task_inputs
 
 P = ParamSpec("P")
@@ -43,6 +48,21 @@ class KeyOptions(TypedDict, total=False):
     request_id: Key | None
 
 
+@dataclass
+class Draft:
+    """A message with rows of SQLAlchemy that have not been flushed. Its receiver would save them again."""
+
+    message: Message
+    unsaved_rows: list[Any]
+    build: Callable[[], Message]
+
+    def refresh(self) -> None:
+        """Converts the values again after a flush."""
+        self.message.values = self.build().values
+        self.unsaved_rows = [row for row in self.unsaved_rows if orm.identity_of(row) is None]
+        _require_sizes(self.message)
+
+
 class OutboxWriter:
     """Starts runs and sends events as part of a database transaction. If that is rolled back, nothing happens.
 
@@ -51,10 +71,12 @@ class OutboxWriter:
 
     Args:
         add: Inserts a message in the transaction.
+        add_draft: Does so for a message that it refreshes after a flush.
     """
 
-    def __init__(self, add: Callable[[Message], None]) -> None:
+    def __init__(self, add: Callable[[Message], object], add_draft: Callable[[Draft], None] | None = None) -> None:
         self._add = add
+        self._add_draft = add_draft
 
     def start(self, workflow: WorkflowDefinition[..., Any], /, *args: Any, key: Key | None = None, **named: Any) -> str:
         """Starts a run after the commit, unless its key has one. `workflow` has further options, and checks types."""
@@ -89,7 +111,7 @@ class OutboxWriter:
         if key is None and not isinstance(workflow, str):
             key = workflow.overrides.get("key")
 
-        def start(*args: Any, **named: Any) -> str:
+        def build(args: tuple[Any, ...], named: dict[str, Any]) -> Message:
             message = _start_message("workflow", name, key, delay, of_key)
             if isinstance(workflow, str):
                 _require_named_inputs(name, args)
@@ -98,14 +120,17 @@ class OutboxWriter:
             else:
                 message.values = inputs_of_call(workflow, args, named)
                 message.schema = json.dumps(own_inputs(workflow)) if has_records(workflow) else ""
-            return self._write(message)
+            return message
+
+        def start(*args: Any, **named: Any) -> str:
+            return self._write(build, args, named)
 
         return start
 
     def run_task(self, task: Task, /, *inputs: Any, key: Key | None = None, **named: Any) -> str:
         """Starts a job after the commit, unless its key has one. `task` has further options, and checks types."""
         options = {} if key is None else {"key": key}
-        return self._start_job(JobCall(task, inputs, named, options, shares_keywords=True), {})
+        return self._write(partial(_job_message, task, options, {}, shares_keywords=True), inputs, named)
 
     @overload
     def task(
@@ -151,54 +176,49 @@ class OutboxWriter:
         options = {"key": key, "retries": retries, "timeout": timeout, "delay": delay, "expires": expires}
 
         def start(*inputs: Any, **named: Any) -> str:
-            return self._start_job(JobCall(task, inputs, named, options, shares_keywords=False), of_key)
+            return self._write(partial(_job_message, task, options, of_key, shares_keywords=False), inputs, named)
 
         return start
 
     def send_event(self, name: str, key: Key, content: Any = None, *, event_id: Key | None = None) -> None:
         """After the commit, sends an event to any run that waits for this correlation key, as `Client.send_event`."""
-        self._write(_event_message("event", name, key_text(key), content, event_id))
+        self._write(_event_message, "event", name, key_text(key), content, event_id)
 
     def run(self, key: Key) -> OutboxRun:
         """Returns the run that was started with this key, or will be."""
         id_of_key(key)
         return OutboxRun(self._write, key_text(key))
 
-    def _start_job(self, call: JobCall, of_key: KeyOptions) -> str:
-        options = call.options
-        message = _start_message("job", call.name, options.get("key"), options.get("delay", 0), of_key)
-        function = call.function
-        message.is_untyped = function is None
-        if function is None:
-            _require_named_inputs(call.name, call.positional)
-            task_def = TaskDef(input_vars=[VariableDef(name=name) for name in call.named])
-        else:
-            task_def = _task_def_of(function, call.name)
-            written_tasks[call.name] = call.task
-        _set_job(message, call.to_job(task_def))
-        return self._write(message)
-
-    def _write(self, message: Message) -> str:
+    def _write(self, build: Callable[..., Message], *arguments: Any) -> str:
+        rows: list[Any] = []
+        token = written_rows.set(rows)
+        try:
+            message = build(*arguments)
+        finally:
+            written_rows.reset(token)
         require_name(message.name, message.kind.removeprefix("run-"))
-        for name, value in message.values.items():
-            if value.ByteSize() > VALUE_BYTES_MAX:
-                raise InvalidRequest(
-                    f"{name} has {value.ByteSize():,} bytes, more than 3 MiB: pass a reference instead"
-                )
-        self._add(message)
+        _require_sizes(message)
+        unsaved = [row for row in rows if orm.identity_of(row) is None or unsaved_attributes(row)]
+        if unsaved and self._add_draft is not None:
+            # Everything but the rows keeps the value that it has now.
+            shared = {id(part): part for row in rows for part in (row, *vars(row).values())}
+            copies = copy.deepcopy(arguments, shared)
+            self._add_draft(Draft(message, unsaved, partial(build, *copies)))
+        else:
+            self._add(message)
         return message.key
 
 
 class OutboxRun:
     """The run of a key, as `OutboxWriter.run` returns it."""
 
-    def __init__(self, write: Callable[[Message], object], key: str) -> None:
+    def __init__(self, write: Callable[..., object], key: str) -> None:
         self._write = write
         self._key = key
 
     def send_event(self, name: str, content: Any = None, *, key: Key | None = None) -> None:
         """After the commit, sends an event to the latest run of the key. Events with the same `key` count as one."""
-        self._write(_event_message("run-event", name, self._key, content, key))
+        self._write(_event_message, "run-event", name, self._key, content, key)
 
 
 def _start_message(
@@ -217,6 +237,29 @@ def _start_message(
     return message
 
 
+def _job_message(
+    task: Task,
+    options: dict[str, Any],
+    of_key: KeyOptions,
+    inputs: tuple[Any, ...],
+    named: dict[str, Any],
+    *,
+    shares_keywords: bool,
+) -> Message:
+    call = JobCall(task, inputs, dict(named), dict(options), shares_keywords=shares_keywords)
+    message = _start_message("job", call.name, call.options.get("key"), call.options.get("delay", 0), of_key)
+    function = call.function
+    message.is_untyped = function is None
+    if function is None:
+        _require_named_inputs(call.name, call.positional)
+        task_def = TaskDef(input_vars=[VariableDef(name=name) for name in call.named])
+    else:
+        task_def = _task_def_of(function, call.name)
+        written_tasks[call.name] = call.task
+    _set_job(message, call.to_job(task_def))
+    return message
+
+
 def _event_message(kind: Kind, name: str, key: str, content: Any, event_id: Key | None) -> Message:
     id_of_key(key)
     message = Message(kind, name, key, {name: to_request_value(content, name)})
@@ -224,6 +267,12 @@ def _event_message(kind: Kind, name: str, key: str, content: Any, event_id: Key 
     if record := record_type(content):
         message.schema = json.dumps(event_schema(name, record))
     return message
+
+
+def _require_sizes(message: Message) -> None:
+    for name, value in message.values.items():
+        if value.ByteSize() > VALUE_BYTES_MAX:
+            raise InvalidRequest(f"{name} has {value.ByteSize():,} bytes, more than 3 MiB: pass a reference instead")
 
 
 def _require_named_inputs(name: str, positional: Sequence[Any]) -> None:
