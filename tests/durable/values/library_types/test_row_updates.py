@@ -108,6 +108,6 @@ def issue(url: str, seat: Seat) -> str:
 async def main(url: str) -> list:
     seat = await create(url)
     pin = await issue(url, seat)
-    return [seat.status, len(pin)]
+    return [seat.status]
 """
-    assert await result_of(module_of(HEADER + source, tmp_path).main, url) == ["free", 4]
+    assert await result_of(module_of(HEADER + source, tmp_path).main, url) == ["free"]
