@@ -17,11 +17,14 @@ import operator
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from types import FunctionType, SimpleNamespace
-from typing import Any
+from typing import Any, TypeGuard
 
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE
 
 Policy = dict[str, Any]
+
+RETRY_FACTORIES = {"tenacity": ("retry",), "stamina": ("retry",), "backoff": ("on_exception", "on_predicate")}
+"""The functions that return decorators, by their packages."""
 
 _TENACITY_OPTIONS = (
     "sleep", "stop", "wait", "retry", "before", "after", "before_sleep", "reraise", "retry_error_cls",
@@ -53,6 +56,31 @@ def package_of(value: object) -> str:
     """Returns the package that has the code of a function, even of a wrapper, or else the class of a value."""
     module = value.__globals__.get("__name__") if type(value) is FunctionType else type(value).__module__
     return str(module).partition(".")[0]
+
+
+def is_retry_factory(value: object) -> bool:
+    """Returns whether a value is a function that returns a retrying decorator."""
+    return type(value) is FunctionType and value.__qualname__ in RETRY_FACTORIES.get(package_of(value), ())
+
+
+def is_retry_decorator(value: object) -> TypeGuard[FunctionType]:
+    """Returns whether a value is the result of such a function."""
+    if type(value) is not FunctionType or is_retry_factory(value):
+        return False
+    return value.__qualname__.partition(".")[0] in RETRY_FACTORIES.get(package_of(value), ())
+
+
+def options_in(value: object) -> object:
+    """Returns the policy of a wrapper, a decorator or a loop, or the part that strategies stand for; otherwise None."""
+    if is_retry_decorator(value):
+        return policy_of_decorator(value)
+    if inspect.iscoroutinefunction(value):
+        return policy_of_wrapper(value)
+    if type(value) is dict and "tenacity" in map(package_of, value.values()):
+        return tenacity_options(value)
+    if package_of(value) != "tenacity":
+        return None
+    return policy_of_loop(value) if type(value).__name__ == "AsyncRetrying" else _tenacity_option(value)
 
 
 def policy_of_wrapper(wrapper: object) -> Policy | None:

@@ -10,13 +10,23 @@ from typing import TypeGuard
 from littlehorse.durable.compiler.freezing import decorators
 from littlehorse.durable.compiler.freezing.checks import Checks
 from littlehorse.durable.compiler.freezing.constants import holds_coroutines
+from littlehorse.durable.compiler.freezing.origins import variable_at
+from littlehorse.durable.compiler.freezing.settings import place_of_options
 from littlehorse.durable.compiler.syntax.names import Definition
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, resolve
 from littlehorse.durable.compiler.syntax.trees import Replacement, path_of, without_call
 from littlehorse.durable.definitions import DEFINITION_CLASSES
 from littlehorse.durable.format.units import Entry
 from littlehorse.durable.library.decorators.calls import resumable
-from littlehorse.durable.policies import package_of, policy_of_decorator, policy_of_loop, tenacity_options
+from littlehorse.durable.policies import (
+    is_retry_decorator,
+    is_retry_factory,
+    package_of,
+    policy_of_decorator,
+    policy_of_loop,
+    tenacity_options,
+)
+from littlehorse.durable.policy_settings import Place, with_settings
 
 
 class DecoratorUses(Checks):
@@ -67,11 +77,21 @@ class DecoratorUses(Checks):
         if isinstance(node, ast.Call):
             return None
         if decorators.is_member(type(value), "tenacity", "AsyncRetrying"):
-            make = self._policy_name(partial(module().AsyncRetrying, policy_of_loop(value)), node)
-            return make and ast.copy_location(ast.Call(make, [], []), node)
-        if decorators.is_retry_decorator(value) and self._is_target_async(node, parent):
-            return self._policy_name(partial(module().decorate, policy_of_decorator(value)), node)
+            make = decorators.bind_policy(module().AsyncRetrying, policy_of_loop(value), self._place(node))
+            return self._policy_call(make, node)
+        if is_retry_decorator(value) and self._is_target_async(node, parent):
+            decorate = decorators.bind_policy(module().decorate, policy_of_decorator(value), self._place(node))
+            return self._policy_name(decorate, node)
         return None
+
+    def _place(self, node: ast.expr) -> Place | None:
+        """Returns where a worker has the options that a path stands for, if they depend on settings."""
+        first, *rest = path_of(node)
+        binding = self._lookup(first)
+        if binding is None or binding.variable is None:
+            return None
+        variable, attributes = variable_at(binding.variable.namespace, (binding.variable.name, *rest))
+        return place_of_options(variable, attributes, self._table)
 
     def _context_package(self, decorator: ast.expr) -> str | None:
         """Returns the package of a decorator such as `logger.catch` or `logger.bind(...).catch(...)`."""
@@ -91,9 +111,9 @@ class DecoratorUses(Checks):
         is_async = self._is_target_async(node, parent)
         takes_function = decorators.is_member(callee, "tenacity", "retry")  # as in `@retry` and `retry(function)`
         if isinstance(node, ast.Call):
-            return decorators.is_retry_factory(callee) and not (takes_function and node.args) and is_async is not False
+            return is_retry_factory(callee) and not (takes_function and node.args) and is_async is not False
         if is_async is None and _argument_of(node, parent) is not None:
-            return takes_function or decorators.is_retry_decorator(callee)
+            return takes_function or is_retry_decorator(callee)
         return takes_function and bool(is_async)
 
     def _is_target_async(self, decorator: ast.expr, parent: ast.AST | None) -> bool | None:
@@ -127,7 +147,14 @@ class DecoratorUses(Checks):
         if type(options) is not dict or "tenacity" not in map(package_of, options.values()):
             return None
         policy = tenacity_options(options)
-        return self._policy_name(policy[keyword.arg] if keyword.arg else policy, keyword.value)
+        part = policy[keyword.arg] if keyword.arg else policy
+        if place := self._place(keyword.value):
+            return self._policy_call(partial(with_settings, part, place), keyword.value)
+        return self._policy_name(part, keyword.value)
+
+    def _policy_call(self, make: partial[object], position: ast.expr) -> ast.expr | None:
+        name = self._policy_name(make, position)
+        return name and ast.copy_location(ast.Call(name, [], []), position)
 
     def _call(self, function: Callable[..., object], *arguments: ast.expr) -> ast.expr:
         callee = self._library_name(function, arguments[0])

@@ -6,45 +6,35 @@
 | a decorator or a loop in a global variable | likewise, with its policy as a computed constant |
 | `retry(...)` in frozen code, as on a method | `resumable(decorate, retry(...))`, which reads the policy when it runs |
 | `AsyncRetrying(...)` in frozen code | `resumable_loop(AsyncRetrying(...))` |
+
+A constant whose source reads a setting also has the place of the worker's own options (`durable/policy_settings.py`).
 """
 
 from __future__ import annotations
 
 import importlib
 import sys
+from collections.abc import Callable
+from functools import partial
 from types import FunctionType, ModuleType
-from typing import TypeGuard
 
 from littlehorse.durable.compiler.freezing.constants import ConstantTable
 from littlehorse.durable.compiler.freezing.sources import LIBRARY, attribute
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
-from littlehorse.durable.policies import LibraryFunction, package_of
+from littlehorse.durable.policies import RETRY_FACTORIES, LibraryFunction, package_of
+from littlehorse.durable.policy_settings import Place, apply_with_settings
 from littlehorse.durable.state.shapes import Shape
 from littlehorse.durable.state.table import Table
 
-_RETRY_FACTORIES = {"tenacity": ("retry",), "stamina": ("retry",), "backoff": ("on_exception", "on_predicate")}
-"""The functions that return decorators, by their packages."""
 CONTEXT_FACTORIES = {"loguru": "catch", "opentelemetry": "start_as_current_span"}
 """The methods whose results are context managers as well as decorators."""
 
-REWRITTEN_PACKAGES = (*_RETRY_FACTORIES, *CONTEXT_FACTORIES)
+REWRITTEN_PACKAGES = (*RETRY_FACTORIES, *CONTEXT_FACTORIES)
 """Pydantic is not among them, because its own wrapper validates the arguments of a lowered function."""
 
 WRAPPER_ATTRIBUTES = ("retry", "retry_with", "statistics")
 """What tenacity gives its wrapper, and `functools.wraps` copies to those around it."""
-
-
-def is_retry_factory(value: object) -> bool:
-    """Returns whether a value is a function that returns a retrying decorator."""
-    return type(value) is FunctionType and value.__qualname__ in _RETRY_FACTORIES.get(package_of(value), ())
-
-
-def is_retry_decorator(value: object) -> TypeGuard[FunctionType]:
-    """Returns whether a value is the result of such a function."""
-    if type(value) is not FunctionType or is_retry_factory(value):
-        return False
-    return value.__qualname__.partition(".")[0] in _RETRY_FACTORIES.get(package_of(value), ())
 
 
 def is_member(value: object, package: str, name: str) -> bool:
@@ -63,6 +53,11 @@ def add_replacement(package: str, table: UnitTable, user: Unit) -> ModuleType:
     table.entry_of(sys.modules[package], None, user)
     table.entry_of(LibraryFunction, None, user)
     return importlib.import_module(f"{LIBRARY}decorators.{'tenacity' if package == 'stamina' else package}")
+
+
+def bind_policy(apply: Callable[..., object], policy: object, place: Place | None) -> partial[object]:
+    """Gives a function its policy, which takes the worker's settings from a place if there is one."""
+    return partial(apply, policy) if place is None else partial(apply_with_settings, apply, policy, place)
 
 
 class PolicyTable(ConstantTable):

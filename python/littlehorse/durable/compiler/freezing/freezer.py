@@ -27,6 +27,7 @@ from littlehorse.durable.compiler.freezing.methods import Methods
 from littlehorse.durable.compiler.freezing.origins import Global, Origin
 from littlehorse.durable.compiler.freezing.references import References
 from littlehorse.durable.compiler.freezing.review import review
+from littlehorse.durable.compiler.freezing.settings import place_of_wrapper
 from littlehorse.durable.compiler.freezing.shared_packages import shared_package_of
 from littlehorse.durable.compiler.freezing.sources import Module, Namespace, Project, attribute, globals_of
 from littlehorse.durable.compiler.freezing.unit_table import Revisions, UnitTable
@@ -221,7 +222,9 @@ class Freezer(UnitTable):
         package = package_of(unit.value)
         self.revisions.reads_annotations |= package == "pydantic"
         decorate = decorators.add_replacement(package, self, unit).decorate
-        decorator = self.policy_entry(functools.partial(decorate, policy), inspect.unwrap(wrapped).__globals__, unit)
+        innermost = inspect.unwrap(wrapped)
+        place = place_of_wrapper(unit, innermost, self)
+        decorator = self.policy_entry(decorators.bind_policy(decorate, policy, place), innermost.__globals__, unit)
         if decorator is None:
             return self._make_live(unit)
         function = self.entry_of(wrapped, None, unit)
