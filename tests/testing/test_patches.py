@@ -7,8 +7,9 @@ from typing import Any
 from unittest import mock
 
 import pytest
+import tenacity
 
-from littlehorse.client import AsyncClient, Client
+from littlehorse.client import AsyncClient, Client, RunFailed
 from littlehorse.durable import CONTEXT, deploy, task, workflow
 from littlehorse.testing import Server
 from littlehorse.worker import WorkerContext, Workers
@@ -198,3 +199,57 @@ def test_awaits_and_parents_of_a_mock_accept_keywords(lh_server: Server) -> None
 def test_a_side_effect_gets_keywords_if_it_needs_them(effect: Any, lh_server: Server) -> None:
     with mock.patch(f"{__name__}.refund", side_effect=effect):
         assert cancel(lh_server) == "ada 5"
+
+
+def test_a_spy_executes_the_task(lh_server: Server) -> None:
+    """`mocker.spy` makes such a side effect."""
+    real = refund
+    with mock.patch(f"{__name__}.refund", side_effect=lambda *args: real(*args)) as spy:
+        assert cancel(lh_server) == "real"
+    spy.assert_awaited_once_with("ada", 5)
+
+
+@pytest.mark.parametrize("options", [{"return_value": mock.Mock(spec=str)}, {"return_value.status_code": 200}])
+def test_a_prepared_mock_is_refused_as_a_result(options: dict[str, Any], lh_server: Server) -> None:
+    with mock.patch(f"{__name__}.refund", **options), pytest.raises(RunFailed, match="return a real value"):
+        cancel(lh_server)
+
+
+@tenacity.retry(wait=tenacity.wait_fixed(3600))
+async def insist(cents: int) -> str:
+    return await refund("ada", cents)
+
+
+@workflow
+async def complaint() -> str:
+    first = await insist(1)
+    return repr([first, *await asyncio.gather(insist(2), insist(3), return_exceptions=True)])
+
+
+def complain(server: Server) -> str:
+    with server.workers(complaint), Client() as client:
+        return client.start(complaint).result(timeout=30)
+
+
+@pytest.mark.parametrize("options", [{}, {"autospec": True}])
+def test_a_workflow_awaits_the_mock_of_a_helper(options: dict[str, Any], lh_server: Server) -> None:
+    with mock.patch(f"{__name__}.insist", side_effect=["a", KeyError, "c"], **options) as replaced:
+        assert complain(lh_server) == "['a', KeyError(), 'c']"
+    assert replaced.await_count == 3
+
+
+def test_the_mock_of_a_helper_cannot_wait(lh_server: Server) -> None:
+    async def wait(cents: int) -> None:
+        await asyncio.sleep(0)
+
+    with mock.patch(f"{__name__}.insist", side_effect=wait), pytest.raises(RunFailed, match="side effect"):
+        complain(lh_server)
+
+
+def test_a_mock_replaces_the_sleep_of_tenacity(lh_server: Server) -> None:
+    with (
+        mock.patch(f"{__name__}.insist.retry.sleep", mock.AsyncMock()) as sleep,
+        mock.patch(f"{__name__}.refund", side_effect=[Declined, "a", "b", "b"]),
+    ):
+        assert complain(lh_server) == "['a', 'b', 'b']"
+    sleep.assert_awaited_once_with(3600)

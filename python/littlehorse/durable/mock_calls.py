@@ -107,6 +107,13 @@ def _inner_mock(replacement: Any) -> Any:
     return vars(replacement)["mock"] if type(replacement) is FunctionType else replacement
 
 
+def is_prepared(result: object) -> bool:
+    """Returns whether a test has given a mock a spec or attributes, so that it stands for a particular value."""
+    inner = _inner_mock(result)
+    names = {*vars(inner), *inner._mock_children} - {"method_calls"}
+    return inner._mock_methods is not None or any(not name.startswith("_") for name in names)
+
+
 def _match(original: Callable[[Any], Any], signatures: dict[str, list[Signature]], call: Any) -> Any:
     """Stands for the method through which the assertions of a mock pass both expected and recorded calls."""
     name = call[0] if isinstance(call, mock._Call) and len(call) == 3 else ""

@@ -7,7 +7,7 @@ import asyncio
 import inspect
 import linecache
 import sys
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial, update_wrapper
 from importlib.util import resolve_name
@@ -108,7 +108,7 @@ class _Switch:
     def __call__(self, replacement: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         with _call_of(self.task, replacement, args, kwargs) as call:
             result = call()
-            return _unless_mock(asyncio.run(_awaited(result)) if inspect.isawaitable(result) else result)
+            return _unless_mock(self.task, asyncio.run(_awaited(result)) if inspect.isawaitable(result) else result)
 
 
 class _AsyncSwitch(_Switch):
@@ -117,8 +117,8 @@ class _AsyncSwitch(_Switch):
     @_UnlessReplaced
     async def __call__(self, replacement: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         with _call_of(self.task, replacement, args, kwargs) as call:
-            result = call()
-            return _unless_mock(await result if inspect.isawaitable(result) else result)
+            result = await _awaited(call())
+            return _unless_mock(self.task, result)
 
 
 @contextmanager
@@ -140,10 +140,21 @@ def _call_of(task: AnyTask, replacement: Any, args: tuple[Any, ...], kwargs: dic
         mock_calls.accept_any_spelling(replacement, task.signature)
 
 
-def _unless_mock(result: object) -> object:
-    """Returns None for the result of a mock that has no `return_value`, which is another mock."""
-    return None if is_mock(result) else result
+def _unless_mock(task: AnyTask, result: object) -> object:
+    """Returns None for the result of a mock without a `return_value`. Raises TypeError for a prepared mock."""
+    from littlehorse.durable import mock_calls  # only tests need `unittest.mock`
+
+    if not is_mock(result):
+        return result
+    if mock_calls.is_prepared(result) and task.signature.return_annotation not in (None, type(None)):
+        raise TypeError(
+            f"The mock of {task.name} has returned {result!r}, which a run cannot store: return a real value"
+        )
+    return None
 
 
-async def _awaited(awaitable: Awaitable[Any]) -> Any:
-    return await awaitable
+async def _awaited(result: object) -> object:
+    """Returns the final result. An `AsyncMock` that spies on a task returns the call of that task."""
+    while inspect.isawaitable(result):
+        result = await result
+    return result

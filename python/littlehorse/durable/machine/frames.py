@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import inspect
 import sys
+from collections import abc
 from types import CellType, CoroutineType, FunctionType, GeneratorType
 from typing import Any, NoReturn, Self
 
@@ -287,9 +288,28 @@ def throw(error: BaseException) -> NoReturn:
         error.__context__ = context or error.__context__
 
 
+def _is_call_of_mock(coroutine: CoroutineType[Any, Any, Any]) -> bool:
+    """Returns whether an `AsyncMock` has made a coroutine, or the function that `autospec` puts around one."""
+    variables = getattr(coroutine.cr_frame, "f_globals", {})
+    return variables.get("__name__") == "unittest.mock" or "_checksig_" in variables
+
+
+def _await_mock(coroutine: CoroutineType[Any, Any, Any]) -> abc.Generator[None, None, object]:
+    """Executes the call of a mock without suspending, so that the run never has to store it (09/E-2503)."""
+    yield from ()
+    try:
+        coroutine.send(None)
+    except StopIteration as stop:
+        return stop.value
+    coroutine.close()
+    raise Fault("The side effect of a helper's mock cannot wait: replace the helper with an `async` function instead")
+
+
 def awaitable(value: Any) -> Any:
     """Returns the iterator that `await value` drives."""
     if isinstance(value, CoroutineType):
+        if _is_call_of_mock(value):
+            return _await_mock(value)
         value.close()
         raise Fault(f"A workflow cannot await {value.__qualname__}(), which is not deployed with it: make it a task")
     if isinstance(value, Coroutine):

@@ -8,7 +8,7 @@ from collections import abc
 from types import CoroutineType, GenericAlias
 from typing import Any
 
-from littlehorse.durable.machine.frames import Coroutine, Resumable, awaitable, throw
+from littlehorse.durable.machine.frames import Awaiting, Coroutine, Resumable, throw
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.starts import note_start
 from littlehorse.durable.machine.tracking import Tracked, touch
@@ -137,7 +137,7 @@ class Task(Future):
 
     def __init__(self, coro: Any, *, loop: Any = None, name: Any = None, context: Any = None) -> None:
         if isinstance(coro, CoroutineType):
-            awaitable(coro)  # raises a Fault that says what to do
+            coro = Awaiting(coro)  # unless a mock has made it, this raises a Fault that says what to do
         if not isinstance(coro, _OWN_COROUTINES) and not isinstance(coro, abc.Coroutine):
             raise TypeError(f"a coroutine was expected, got {coro!r}")
         super().__init__()

@@ -22,6 +22,7 @@ from littlehorse.durable.compiler.freezing.constants import ConstantTable
 from littlehorse.durable.compiler.freezing.sources import LIBRARY, attribute
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
+from littlehorse.durable.discovery import is_mock
 from littlehorse.durable.policies import RETRY_FACTORIES, LibraryFunction, package_of
 from littlehorse.durable.policy_settings import Place, apply_with_settings
 from littlehorse.durable.state.shapes import Shape
@@ -65,6 +66,8 @@ class PolicyTable(ConstantTable):
 
     def own_name(self, value: object) -> str | None:
         """Stores a strategy by value even if a global has it, so that open runs do not need that global."""
+        if is_mock(value):  # the test reads its calls, so a copy would not do
+            return self._units.live(None, value).entry
         is_strategy = package_of(value) == "tenacity" and type(value) is not FunctionType
         return None if is_strategy else super().own_name(value)
 
