@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import timedelta
 from typing import Any, NamedTuple, Protocol
@@ -12,8 +13,14 @@ SECRET_HEADERS = ("auth", "cookie", "key", "location", "secret", "session", "sig
 """Parts of the names of the headers that stay in the task."""
 
 _SECRET_PARAMETERS = (*SECRET_HEADERS, "appid", "credential", "pass", "sig")
-_PUBLIC_NAMES = ("continuation", "next", "page", "ratelimit")
-"""Parts of the names of cursors and quotas, whose tokens and keys are no credentials."""
+_PUBLIC_NAMES = (
+    "-authenticate", "cache-key", "continuation", "idempotency", "keyword", "next", "page", "partition", "ratelimit",
+    "surrogate-key",
+)  # fmt: skip
+"""Parts of the names of challenges, cursors, quotas and identifiers, whose tokens and keys are no credentials."""
+
+_GRANT_PARAMETERS = ("code", "hmac", "jwt", "otp", "samlart", "samlresponse", "ticket")
+"""Whole names of further parameters with which a redirection grants access."""
 
 _CREDENTIAL_LENGTH_MIN = 8
 """Length from which a credential is searched in the headers of a response. A shorter text may occur by chance."""
@@ -51,11 +58,21 @@ def _credentials(request: Request) -> Iterator[str]:
             yield (text.decode("latin-1") if isinstance(text, bytes) else text).rpartition(" ")[2]
 
 
+def _is_public_location(url: str) -> bool:
+    """Returns whether a URL has no user, fragment or secret parameter, not even in a URL within its query."""
+    address, _, query = url.partition("?")
+    authority = address.partition("//")[2].partition("/")[0]
+    if "@" in authority or "#" in url:
+        return False
+    names = (parameter.partition("=")[0] for parameter in re.split("[?&;#]", unquote(query).lower()))
+    return not any(name in _GRANT_PARAMETERS or _is_secret(name, _SECRET_PARAMETERS) for name in names)
+
+
 def _public_headers(headers: Iterable[tuple[str, str]], request: Request | None) -> Iterator[list[str]]:
     """Yields the headers that may leave the task. A server may repeat a credential in any of them, as in a link."""
     credentials = [] if request is None else list(_credentials(request))
     for name, text in headers:
-        is_plain_location = name.lower().endswith("location") and set(text).isdisjoint("?#@")
+        is_plain_location = name.lower().endswith("location") and _is_public_location(text)
         if is_plain_location or not _is_secret(name, SECRET_HEADERS):
             for credential in credentials:
                 if len(credential) >= _CREDENTIAL_LENGTH_MIN:

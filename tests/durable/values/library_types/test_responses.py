@@ -102,3 +102,26 @@ def name_in(response: http.Response) -> str: return response.json()["name"]
     expected = ["Zoë", 404, "GET", "/items/7", "http://127"]
     assert await result_of(main, f"http://{address}/missing") == expected
     assert await asyncio.to_thread(simulate, main, f"http://{address}/missing", mode=Mode.RELOADED) == expected
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "arrives"),
+    [
+        ("Location", "/jobs/7?x=1", True),
+        ("Operation-Location", "https://shop.test/@ada?api-version=2&pageToken=3", True),
+        ("Idempotency-Key", "order-12345", True),
+        ("WWW-Authenticate", 'Bearer error="expired"', True),
+        ("X-Cache-Key", "items", True),
+        ("Location", "https://ada:secret@shop.test/", False),
+        ("Location", "/file?x=1&X-Amz-Signature=abc", False),
+        ("Location", "/callback?code=abc", False),
+        ("Location", "/callback#access_token=abc", False),
+        ("Location", "/login?next=%2Ffile%3Ftoken%3Dabc", False),
+        ("X-Api-Key", "abc", False),
+    ],
+)
+def test_only_ordinary_headers_arrive(library: ModuleType, name: str, text: str, arrives: bool, address: str) -> None:
+    sent = library.get(f"http://{address}/", headers={"Idempotency-Key": "order-12345"})
+    sent.headers[name] = text
+    for arrived in arrivals(library.Response, sent):
+        assert arrived.headers.get(name) == (text if arrives else None)
