@@ -201,7 +201,8 @@ async def run(failures):
     "the handlers of backoff, and an own generator": """
 def waits():
     yield
-    yield from (3, 1, 4)
+    for seconds in (3, 1, 4):
+        yield seconds
 async def alerting(details): await alert(str(details["tries"]))
 @backoff.on_exception(
     waits, Busy, jitter=None, on_backoff=[alerting, show_details], on_giveup=show_details, on_success=show_details

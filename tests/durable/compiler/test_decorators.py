@@ -115,6 +115,7 @@ def test_a_run_has_the_results_waits_and_effects_of_cpython(case: str, load: Loa
     module = load(CASES[case])
     result = result_under_cpython(module)
     effects = observe(module)
+    assert set(re.findall(r"\w+Error\b", repr((result, effects)))) <= {"RetryError", "ValidationError"}
     for mode in Mode:
         assert simulate(module.main, mode=mode) == result, mode
         assert observe(module) == effects, mode
@@ -136,6 +137,25 @@ async def branches() -> str:
 def test_the_workflow_itself_can_be_retried(load: Load) -> None:
     module = load("@workflow\n@retry\nasync def whole(failures: int) -> int: return await flaky(failures)")
     assert simulate(module.whole, 2, mode=Mode.RELOADED) == 3
+
+
+@pytest.mark.parametrize("mode", list(Mode))
+def test_the_retry_error_of_a_task_has_its_last_attempt(mode: Mode, load: Load) -> None:
+    source = """
+@task
+@retry(stop=stop_after_attempt(2))
+async def inner() -> None: raise Busy("slow")
+@task
+async def record(error: Exception) -> None: ...
+@workflow
+async def outer() -> str:
+    try:
+        await inner()
+    except RetryError as error:
+        await record(error)
+        return repr((error.last_attempt.attempt_number, error.last_attempt.exception()))
+"""
+    assert simulate(load(source).outer, mode=mode) == "(2, Busy('slow'))"
 
 
 def test_the_test_mode_of_stamina_applies(load: Load) -> None:

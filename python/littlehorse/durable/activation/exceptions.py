@@ -68,6 +68,14 @@ def _copy(part: object, what: str, /, **attributes: object) -> Copy:
 _SELF = _copy(MISSING, "the exception inside itself")
 
 
+def _restore_last_attempt(attributes: dict[str, object]) -> None:
+    """Rebuilds the failed attempt in tenacity's `RetryError`, whose exception has arrived as the cause."""
+    number = getattr(attributes.get("last_attempt"), "__dict__", {}).get("attempt_number")
+    cause = attributes.get("__cause__")
+    if number is not None and isinstance(cause, BaseException) and "tenacity" in sys.modules:
+        attributes["last_attempt"] = sys.modules["tenacity"].Future.construct(number, cause, True)
+
+
 def _split(name: str) -> tuple[list[str], list[str]]:
     """Returns the parts of the module and of the qualified name in the name of a class."""
     parts = name.split(".")
@@ -198,6 +206,8 @@ class ExceptionReader:
         if isinstance(attributes.get("exceptions"), Copy) and "exceptions" in fields:
             del attributes["exceptions"]
         attributes = {"args": (text,) if text else (), **fields, **attributes}
+        if "tenacity.RetryError" in received:
+            _restore_last_attempt(attributes)
         if names[0] == _VALIDATION_ERROR and self._needs_validation_error(attributes):
             return self._validation_error(attributes.get("__errors__"), title, text)
         known = [self._classes[name] for name in names if name in self._classes and name != _VALIDATION_ERROR]
