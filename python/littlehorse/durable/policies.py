@@ -14,14 +14,20 @@ import functools
 import importlib
 import inspect
 import operator
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Generator, Mapping
 from dataclasses import dataclass
 from types import FunctionType, SimpleNamespace
-from typing import Any, TypeGuard
+from typing import TYPE_CHECKING, Any, NotRequired, TypedDict, TypeGuard
 
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE
 
-Policy = dict[str, Any]
+if TYPE_CHECKING:
+    from loguru import Logger
+    from opentelemetry.trace import Tracer
+    from pydantic import ConfigDict
+
+Policy = Mapping[str, object]
+"""That of any library. The keys of tenacity's are the attributes of `AsyncRetrying` in `library/decorators`."""
 
 RETRY_FACTORIES = {"tenacity": ("retry",), "stamina": ("retry",), "backoff": ("on_exception", "on_predicate")}
 """The functions that return decorators, by their packages."""
@@ -38,6 +44,46 @@ _BACKOFF_FUNCTIONS = ("constant", "expo", "fibo", "runtime", "full_jitter", "ran
 _BACKOFF_LOGS = ("_log_backoff", "_log_giveup")
 _STAMINA_WAITS = ("wait_initial", "wait_max", "wait_jitter", "wait_exp_base")
 _LOGURU_OPTIONS = ("exception", "level", "reraise", "onerror", "exclude", "message")
+
+
+class BackoffPolicy(TypedDict):
+    """The arguments of `on_exception` or `on_predicate`."""
+
+    wait_gen: Callable[..., Generator[Any, object, None]]
+    wait_gen_kwargs: Mapping[str, object]
+    max_tries: int | Callable[[], int] | None
+    max_time: float | Callable[[], float] | None
+    jitter: Callable[[float], float] | None
+    on_success: list[Callable[..., object]]
+    on_backoff: list[Callable[..., object]]
+    on_giveup: list[Callable[..., object]]
+    exception: NotRequired[type[Exception] | tuple[type[Exception], ...]]
+    giveup: NotRequired[Callable[[Exception], object] | None]
+    raise_on_giveup: NotRequired[bool]
+    predicate: NotRequired[Callable[[object], object] | None]
+
+
+class CatchPolicy(TypedDict):
+    """The logger and the arguments of loguru's `catch`."""
+
+    logger: Logger
+    options: Mapping[str, Any]
+    default: object
+
+
+class SpanPolicy(TypedDict):
+    """The tracer and the arguments of `start_as_current_span`."""
+
+    tracer: Tracer
+    args: tuple[Any, ...]
+    kwargs: Mapping[str, Any]
+
+
+class ValidationPolicy(TypedDict):
+    """The arguments of `validate_call`."""
+
+    config: ConfigDict
+    validate_return: bool
 
 
 @dataclass
@@ -129,7 +175,7 @@ def _source_name(function: Any) -> str:
     return f"{module}.{name}" if module else name
 
 
-def tenacity_options(options: Mapping[str, object]) -> Policy:
+def tenacity_options(options: Mapping[str, object]) -> dict[str, object]:
     """Returns keyword arguments of tenacity as a part of a policy."""
     return {name: _tenacity_option(value) for name, value in options.items()}
 
@@ -264,14 +310,14 @@ def _call_backoff(function: LibraryFunction, /, *args: object, **kwargs: object)
     return _library(module, function.name)(*args, **function.options, **kwargs)
 
 
-def _opentelemetry(closure: Mapping[str, Any]) -> Policy | None:
+def _opentelemetry(closure: Mapping[str, Any]) -> SpanPolicy | None:
     manager: Any = closure.get("self")
     if getattr(getattr(manager, "func", None), "__name__", "") != "start_as_current_span":
         return None
     return {"tracer": manager.args[0], "args": manager.args[1:], "kwargs": manager.kwds}
 
 
-def _loguru(closure: Mapping[str, Any]) -> Policy | None:
+def _loguru(closure: Mapping[str, Any]) -> CatchPolicy | None:
     if "catcher" not in closure:
         return None
     given = _closure(type(closure["catcher"]).__exit__)
@@ -279,11 +325,11 @@ def _loguru(closure: Mapping[str, Any]) -> Policy | None:
     return {"logger": given["logger"], "options": options, "default": closure["default"]}
 
 
-def _pydantic(closure: Mapping[str, Any]) -> Policy | None:
+def _pydantic(closure: Mapping[str, Any]) -> ValidationPolicy | None:
     validator: Any = getattr(closure.get("wrapper"), "__self__", None)
     if not hasattr(validator, "validate_return"):
         return None
-    return {"config": dict(validator.config_wrapper.config_dict), "validate_return": validator.validate_return}
+    return {"config": validator.config_wrapper.config_dict.copy(), "validate_return": validator.validate_return}
 
 
 _READERS: dict[str, Callable[[Mapping[str, Any]], Policy | None]] = {

@@ -28,8 +28,12 @@ RUNTIME: Final = {
 IMPORTED: Final = {
     "littlehorse.durable.direct": ("CANCELLED_HANDLER", "RunIdentity"),
     "littlehorse.durable.policies": (
+        "BackoffPolicy",
+        "CatchPolicy",
         "LibraryFunction",
         "Policy",
+        "SpanPolicy",
+        "ValidationPolicy",
         "policy_of_decorator",
         "policy_of_loop",
         "tenacity_options",

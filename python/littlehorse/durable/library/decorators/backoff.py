@@ -7,13 +7,13 @@ import functools
 import itertools
 import time
 from collections.abc import Generator
-from typing import Any
+from typing import Any, Literal
 
 from littlehorse.durable.library.decorators.calls import Function, call
-from littlehorse.durable.policies import LibraryFunction, Policy
+from littlehorse.durable.policies import BackoffPolicy, LibraryFunction
 
 
-def decorate(policy: Policy, function: Function) -> Function:
+def decorate(policy: BackoffPolicy, function: Function) -> Function:
     @functools.wraps(function)
     async def wrapper(*args: object, **kwargs: object) -> object:
         tries = _Tries(policy, {"target": function, "args": args, "kwargs": kwargs})
@@ -46,7 +46,7 @@ def _current(option: object) -> Any:
         return option
 
 
-def _library_waits(function: LibraryFunction, /, **options: object) -> Generator[float | None, object, None]:
+def _library_waits(function: LibraryFunction, /, **options: object) -> Generator[Any, object, None]:
     """Yields what a generator of backoff does. A run cannot store that, so a new one is advanced for each wait."""
     outcome = yield None
     for count in itertools.count(1):
@@ -66,7 +66,7 @@ def _last_wait(waits: Generator[float, object, None], count: int, outcome: objec
 class _Tries:
     """The progress of one call. `fail` and `judge` return the seconds until the next try, or None after the last."""
 
-    def __init__(self, policy: Policy, details: dict[str, object]) -> None:
+    def __init__(self, policy: BackoffPolicy, details: dict[str, object]) -> None:
         self.has_no_more_waits = False
         self._policy = policy
         self._details = details
@@ -112,7 +112,9 @@ class _Tries:
         await self._notify("on_backoff", {key: outcome, "wait": seconds})
         return seconds
 
-    async def _notify(self, event: str, further: dict[str, object]) -> None:
+    async def _notify(
+        self, event: Literal["on_success", "on_backoff", "on_giveup"], further: dict[str, object]
+    ) -> None:
         details = {**self._details, "tries": self._count, "elapsed": self._elapsed, **further}
         for handler in self._policy[event]:
             await call(handler, details)

@@ -5,10 +5,10 @@ from __future__ import annotations
 import functools
 
 from littlehorse.durable.library.decorators.calls import Function
-from littlehorse.durable.policies import Policy
+from littlehorse.durable.policies import CatchPolicy
 
 
-def decorate(policy: Policy, function: Function) -> Function:
+def decorate(policy: CatchPolicy, function: Function) -> Function:
     @functools.wraps(function)
     async def wrapper(*args: object, **kwargs: object) -> object:
         try:

@@ -5,10 +5,10 @@ from __future__ import annotations
 import functools
 
 from littlehorse.durable.library.decorators.calls import Function
-from littlehorse.durable.policies import Policy
+from littlehorse.durable.policies import SpanPolicy
 
 
-def decorate(policy: Policy, function: Function) -> Function:
+def decorate(policy: SpanPolicy, function: Function) -> Function:
     @functools.wraps(function)
     async def wrapper(*args: object, **kwargs: object) -> object:
         with policy["tracer"].start_as_current_span(*policy["args"], **policy["kwargs"]):

@@ -8,10 +8,10 @@ import inspect
 import pydantic
 
 from littlehorse.durable.library.decorators.calls import Function
-from littlehorse.durable.policies import Policy
+from littlehorse.durable.policies import ValidationPolicy
 
 
-def decorate(policy: Policy, function: Function) -> Function:
+def decorate(policy: ValidationPolicy, function: Function) -> Function:
     @functools.wraps(function)
     async def wrapper(*args: object, **kwargs: object) -> object:
         result = await pydantic.validate_call(config=policy["config"])(function)(*args, **kwargs)
@@ -20,7 +20,7 @@ def decorate(policy: Policy, function: Function) -> Function:
     return wrapper
 
 
-def _validated(policy: Policy, function: Function, result: object) -> object:
+def _validated(policy: ValidationPolicy, function: Function, result: object) -> object:
     def returning() -> object:
         return result
 

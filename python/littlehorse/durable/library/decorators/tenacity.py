@@ -20,7 +20,7 @@ def decorate(policy: Policy, function: Function) -> Function:
         return await AsyncRetrying(policy)(function, *args, **kwargs)
 
     def retry_with(**options: object) -> Function:
-        return decorate(policy | tenacity_options(options), function)
+        return decorate(dict(policy) | tenacity_options(options), function)
 
     vars(wrapper)["retry_with"] = retry_with
     return wrapper
