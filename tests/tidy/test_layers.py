@@ -49,7 +49,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "discovery",
         "definitions primitives",
         "declarations task_defaults",
-        "options direct",
+        "options direct policy_settings",
         "limit values format awaited_calls signatures debugging policies",
     ),
     "durable.compiler.": (

@@ -73,7 +73,8 @@ async def attempts(deployed: str, served: str, folder: Path) -> Any:
             patch.setitem(sys.modules, "flows", module)
             return module.main
 
-        patch.setenv("LHC_CODE_KEY", "k" * 44)
+        if served != deployed:
+            patch.setenv("LHC_CODE_KEY", "k" * 44)
         deploy(load(deployed, "2"))
         async with AsyncClient() as client:
             run = await client.start("main")

@@ -74,6 +74,10 @@ async def pay(order, card):
             return await charge_N(card)
 """,
 }
+PROGRAMS |= {
+    f"{name} with a setting": "import os" + PROGRAMS[name].replace("3600", "int(os.getenv('PAY_WAIT', 3600))")
+    for name in ("decorator", "global")
+}
 
 
 @pytest.fixture(params=PROGRAMS)
