@@ -129,7 +129,9 @@ class AttemptWatch:
     def needs_confirmation(self, attempt: RunningAttempt) -> bool:
         """Returns whether an attempt must not begin without `confirm`: it is late, or its lease has no estimate."""
         is_late = time.monotonic() - attempt.claimed_after > settings.LATE_START_SECONDS
-        return self._is_supported and (is_late or not self._timeouts)
+        # The first timeout, or a shorter one, may have become known only after the attempt has arrived.
+        has_estimate = self._timeouts and attempt.lease_end <= attempt.claimed_after + self.shortest_timeout
+        return self._is_supported and (is_late or not has_estimate)
 
     async def confirm(self, attempt: RunningAttempt) -> None:
         """See `RunningAttempt.confirm`."""

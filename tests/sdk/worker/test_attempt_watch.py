@@ -159,6 +159,23 @@ def test_a_response_from_before_a_pause_confirms_nothing(bench: Bench) -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.parametrize("earlier", [[], [60]])
+def test_an_attempt_does_not_begin_with_an_outdated_estimate(bench: Bench, earlier: list[int]) -> None:
+    """04/TW-54b: between its arrival and its turn, another attempt reveals a shorter timeout."""
+
+    async def scenario() -> None:
+        for timeout in earlier:
+            await bench.learn(timeout)
+        waiting = RunningAttempt(ScheduledTask(), watch=bench.watch)
+        bench.watch.on_received(waiting, bench.now)
+        await bench.learn(3)
+        assert bench.watch.needs_confirmation(waiting)
+        async with bench.attempt() as later:
+            assert not bench.watch.needs_confirmation(later)
+
+    asyncio.run(scenario())
+
+
 def test_an_overtaken_attempt_is_late(bench: Bench) -> None:
     """04/TW-54b: after a pause of the server, a new task can arrive before the one that an old poll has claimed."""
 
