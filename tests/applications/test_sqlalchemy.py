@@ -336,3 +336,9 @@ def test_mistakes_are_raised_before_the_commit(write: Any, kind: type[Exception]
         with pytest.raises(kind, match=text):
             write(Outbox(sa.MetaData()).of(session))
         assert not session.new
+
+
+def test_the_warning_about_an_outage_names_the_relay(database: Database, caplog: pytest.LogCaptureFixture) -> None:
+    with Session(database.engine) as session, session.begin():
+        database.without_server().of(session).start(onboard, ORDER, key="late")
+    assert "until `outbox.relay` can send them" in caplog.text

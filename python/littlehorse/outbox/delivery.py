@@ -82,9 +82,13 @@ def _call_here(function: Callable[[], Outcomes]) -> Outcomes:
 
 
 class Delivery:
-    """Sends the rows of tables to one server. It is thread-safe, and connects on first use."""
+    """Sends the rows of tables to one server. It is thread-safe, and connects on first use.
 
-    def __init__(self, config: LHConfig | None = None) -> None:
+    `relay_name` is what the log calls the part of the application that sends the rows left by a commit.
+    """
+
+    def __init__(self, config: LHConfig | None = None, relay_name: str = "a worker") -> None:
+        self._delay_notice = f"Starts and events stay in the outbox until {relay_name} can send them"
         self._after_commit = Sender(config, AFTER_COMMIT_SECONDS)
         self._in_worker = Sender(config, WORKER_CALL_SECONDS)
         self._paused_until: dict[tuple[str, ...], float] = {}
@@ -102,12 +106,12 @@ class Delivery:
                 rows = table.read(streams[position : position + BATCH_ROWS], (), BATCH_ROWS)
                 if outage := _send_rows(self._after_commit, table, rows, offload):
                     self._paused_until[servers] = time.monotonic() + PAUSE_SECONDS
-                    _log.warning("Starts and events stay in the outbox until a worker can send them: %s", outage)
+                    _log.warning("%s: %s", self._delay_notice, outage)
                     return
                 if len(rows) < BATCH_ROWS:
                     position += BATCH_ROWS
         except Exception:
-            _log.exception("Starts and events stay in the outbox until a worker can send them")
+            _log.exception(self._delay_notice)
 
     def send_due(self, table: Table, offload: Offload = _call_here, due_ms: int | None = None) -> bool:
         """Sends a batch of the rows that are due now, or at `due_ms`; returns whether there were any.

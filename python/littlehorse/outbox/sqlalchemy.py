@@ -62,7 +62,7 @@ class Outbox:
         self._row_class = type("OutboxRow", (), {})
         self._registry = orm.registry(metadata=metadata)
         self._registry.map_imperatively(self._row_class, self.table)
-        self._delivery = Delivery(config)
+        self._delivery = Delivery(config, relay_name="`outbox.relay`")
 
     def of(self, session: orm.Session | AsyncSession | orm.scoped_session[Any]) -> OutboxWriter:
         """Returns the methods that start runs and send events in a session's transaction. They need no `await`."""

@@ -75,7 +75,9 @@ def _threads(found: list[Position]) -> str:
     parts = []
     for state, numbers in by_state.items():
         if is_current():
-            parts.append(state if len(numbers) == 1 else f"{state} in {len(numbers):,} branches")
+            # The positions of an ended run are the path of one failure, through the threads that have passed it on.
+            is_single = len(numbers) == 1 or state not in ("running", "stopped")
+            parts.append(state if is_single else f"{state} in {len(numbers):,} branches")
             continue
         named = f"thread{'s' if len(numbers) > 1 else ''} {', '.join(map(str, numbers))}"
         parts.append(f"{state} in {named if len(numbers) <= _NAMED_THREADS_MAX else f'{len(numbers)} threads'}")
