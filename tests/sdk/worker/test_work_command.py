@@ -165,3 +165,21 @@ def test_commands_start_a_task_before_its_first_job(tmp_path: Path) -> None:
     with lh_work(tmp_path, "jobs.py"):
         for words in (["schedule", "task-a", "0 9 * * *"], ["run", "task-b", "--wait"]):
             subprocess.run([LH, *words, "--var=text=hello"], check=True, timeout=SECONDS)
+
+
+def test_failures_are_logged_after_a_default_dict_config(tmp_path: Path) -> None:
+    jobs = """
+        import logging.config
+        import littlehorse.worker
+        from littlehorse.durable import task
+
+        logging.config.dictConfig({"version": 1})
+
+        @task
+        def fail() -> None:
+            raise ValueError("out of tea")
+    """
+    write(tmp_path, {"jobs.py": jobs})
+    with lh_work(tmp_path, "jobs.py", "--deploy") as work, Client() as client:
+        client.run_task("fail")
+        work.wait_for("out of tea")

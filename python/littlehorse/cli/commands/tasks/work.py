@@ -213,6 +213,7 @@ def _import_and_deploy(connection: Connection, arguments: argparse.Namespace) ->
 
     _reset_logging()
     module = import_program(arguments.source)
+    _enable_sdk_loggers()
     if arguments.deploy:
         try:
             is_dev = DEV_ADDRESSES in os.environ
@@ -275,6 +276,15 @@ def _titles(task_defs: Collection[str]) -> str:
 def _reset_logging() -> None:
     """Removes the configuration of `lh`, which would disable a `logging.basicConfig` in the user's code."""
     logging.basicConfig(level=logging.WARNING, handlers=[], force=True)
+
+
+def _enable_sdk_loggers() -> None:
+    """Enables the loggers that `dictConfig` or `fileConfig` has disabled only because `lh` had already created them."""
+    if not ROOT.disabled:
+        return
+    for name, logger in list(ROOT.manager.loggerDict.items()):
+        if isinstance(logger, logging.Logger) and name.partition(".")[0] == ROOT.name:
+            logger.disabled = False
 
 
 def _complete_logging() -> None:
