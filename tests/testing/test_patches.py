@@ -253,3 +253,23 @@ def test_a_mock_replaces_the_sleep_of_tenacity(lh_server: Server) -> None:
     ):
         assert complain(lh_server) == "['a', 'b', 'b']"
     sleep.assert_awaited_once_with(3600)
+
+
+class FakeBank:
+    async def debit(self, cents: int) -> str:
+        return f"fake {cents}"
+
+
+@pytest.mark.parametrize("fake", [lambda cents: f"fake {cents}", FakeBank().debit])
+def test_a_fake_from_before_the_deployment(fake: object, lh_server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    sent = []
+
+    async def record(text: str) -> None:
+        sent.append(text)
+
+    monkeypatch.setattr(importer, "take_money", fake)
+    monkeypatch.setitem(globals(), "notify", record)
+    with lh_server.workers(importer.checkout, order), Client() as client:
+        assert client.start(importer.checkout).result(timeout=30) == "fake 5"
+        assert result(lh_server) == "real"
+    assert sent == ["real"]

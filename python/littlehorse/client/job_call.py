@@ -16,7 +16,7 @@ from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.durable.deploying.job_workflow import TIMEOUT_SECONDS_DEFAULT, Job
 from littlehorse.durable.discovery import is_mock, task_below
 from littlehorse.durable.options import TaskOptions, whole_seconds
-from littlehorse.durable.replacements import task_behind
+from littlehorse.durable.replacements import task_behind, task_behind_fake
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TaskDef, VariableDef, VariableType, VariableValue
 from littlehorse.values.converter.type_hints import has_type, value_writer
@@ -74,7 +74,7 @@ def _parameters_of(function: Callable[..., Any], task_def_name: str) -> list[Par
 
 def _declared_task(task: Task) -> Task:
     """Returns the task behind a mock, or below other decorators unless their result is listed as a plain function."""
-    if is_mock(task):  # its test server's workers execute the mock
+    if is_mock(task) or task_behind_fake(task):  # its test server's workers execute the replacement
         return task_behind(task) or task
     if isinstance(task, str | TaskDefinition) or (below := task_below(task)) is None:
         return task

@@ -7,17 +7,18 @@ import asyncio
 import inspect
 import linecache
 import sys
-from collections.abc import Callable, Iterator
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from functools import partial, update_wrapper
+from functools import lru_cache, partial, update_wrapper
 from importlib.util import resolve_name
-from types import ModuleType
+from types import BuiltinMethodType, FunctionType, MethodType, ModuleType
 from typing import Any
 from weakref import WeakKeyDictionary
 
 from littlehorse.durable.declarations import declared
 from littlehorse.durable.definitions import TaskDefinition
-from littlehorse.durable.discovery import is_mock
+from littlehorse.durable.discovery import is_mock, task_below
 from littlehorse.worker.calling.task_function import is_coroutine_function
 
 AnyTask = TaskDefinition[..., Any]
@@ -25,11 +26,71 @@ AnyTask = TaskDefinition[..., Any]
 _mocks_of_tasks: WeakKeyDictionary[AnyTask, tuple[dict[str, Any], str]] = WeakKeyDictionary()
 """For each task in whose place a mock was found, the variables of that module and the name."""
 
+_fakes: dict[int, list[tuple[dict[str, Any], str, AnyTask]]] = {}
+"""By the id of each fake that a test server has found: the variables of a module, the name, and the replaced task."""
+_FAKE_CLASSES = (FunctionType, MethodType, BuiltinMethodType, partial)
+
+
+def record_fakes(modules: Iterable[dict[str, Any]]) -> None:
+    """Finds the functions that have replaced tasks among the variables of some modules. Only test servers call it."""
+    _fakes.clear()
+    task_names = {getattr(definition, "__name__", "") for definition in declared()}
+    for variables in modules:
+        for name, value in list(variables.items()):
+            if type(value) not in _FAKE_CLASSES or is_mock(value):
+                continue
+            is_candidate = name in task_names or getattr(value, "__name__", "") != name
+            if is_candidate and (task := _task_named(variables, name)) is not None:
+                _fakes.setdefault(id(value), []).append((variables, name, task))
+
+
+def task_behind_fake(value: object) -> AnyTask | None:
+    """Returns the task that a recorded fake still replaces; None for any other value, or if it replaces several."""
+    if id(value) not in _fakes:
+        return None
+    tasks = {task for variables, name, task in _fakes.get(id(value), ()) if variables.get(name) is value}
+    return tasks.pop() if len(tasks) == 1 else None
+
+
+def _may_be_fake(variables: dict[str, Any], name: str) -> bool:
+    """Returns whether a name stands for a function that the module itself cannot have put in the place of a task."""
+    value = variables.get(name)
+    if type(value) not in _FAKE_CLASSES or task_below(value) is not None:
+        return False
+    return name in _unwrapped_names(_source_of(variables))
+
+
+@lru_cache(maxsize=256)
+def _unwrapped_names(source: str) -> set[str]:
+    """Returns the names that a module binds only once, by an import or with `@task` as the first decorator."""
+    counts = Counter[str]()
+    names = set()
+    pending: list[ast.AST] = [ast.parse(source)]
+    for node in pending:
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
+            counts[node.name] += 1
+            decorator = ast.unparse(node.decorator_list[0]).partition("(")[0] if node.decorator_list else ""
+            if decorator.rpartition(".")[2] == "task":
+                names.add(node.name)
+        elif isinstance(node, ast.alias):
+            counts[node.asname or node.name] += 1
+            names.add(node.asname or node.name)
+        elif isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
+            counts[node.id] += 1
+        else:
+            pending += ast.iter_child_nodes(node)
+    return {name for name in names if counts[name] == 1}
+
+
+def _source_of(variables: dict[str, Any]) -> str:
+    file = variables.get("__file__") or ""
+    return "".join(linecache.getlines(file))
+
 
 def task_behind(value: object) -> AnyTask | None:
-    """Returns the task in whose place a module has this mock; None for any other value."""
+    """Returns the task in whose place a module has this mock or fake; None for any other value."""
     if not is_mock(value):
-        return None
+        return task_behind_fake(value)
     for module in list(sys.modules.values()):
         variables = vars(module) if type(module) is ModuleType else {}
         for name in [name for name, bound in list(variables.items()) if bound is value]:
@@ -39,29 +100,31 @@ def task_behind(value: object) -> AnyTask | None:
     return None
 
 
-def _task_named(variables: dict[str, Any], name: str) -> AnyTask | None:
+def _task_named(variables: dict[str, Any], name: str, importers: tuple[int, ...] = ()) -> AnyTask | None:
     """Returns the task that a module has defined or imported under a name, whatever that stands for now."""
     value = variables.get(name)
-    if not is_mock(value):
+    if not (is_mock(value) or _may_be_fake(variables, name)):
         return value if isinstance(value, TaskDefinition) else None
     for definition in reversed(declared()):
         is_same = (definition.__module__, getattr(definition, "__qualname__", "")) == (variables["__name__"], name)
         if is_same and isinstance(definition, TaskDefinition):
             return definition
+    importers = (*importers, id(variables))
     for module, original in _origins_of(variables, name):
         imported = getattr(sys.modules.get(module), "__dict__", variables)
-        if imported is not variables and (task := _task_named(imported, original)) is not None:
+        if id(imported) not in importers and (task := _task_named(imported, original, importers)) is not None:
             return task
     return None
 
 
 def _origins_of(variables: dict[str, Any], name: str) -> Iterator[tuple[str, str]]:
     """Yields the module and the original name of each import in a module's source that may have bound a name."""
-    source = "".join(linecache.getlines(variables.get("__file__") or ""))
-    for statement in ast.walk(ast.parse(source)):
+    for statement in ast.walk(ast.parse(_source_of(variables))):
         if isinstance(statement, ast.ImportFrom):
             for alias in statement.names:
                 if (alias.asname or alias.name) in (name, "*"):
+                    if statement.level and not variables.get("__package__"):  # this import has failed
+                        continue
                     module = resolve_name("." * statement.level + (statement.module or ""), variables["__package__"])
                     yield module, name if alias.name == "*" else alias.name
 

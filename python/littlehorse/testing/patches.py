@@ -12,7 +12,7 @@ from typing import Any
 
 from littlehorse.durable import TaskDefinition
 from littlehorse.durable.declarations import declared
-from littlehorse.durable.discovery import is_mock, location, task_below
+from littlehorse.durable.discovery import location, task_below
 from littlehorse.durable.replacements import task_behind, with_replacement
 
 _Name = tuple[dict[str, Any], str, object]
@@ -36,7 +36,7 @@ class PatchedHelpers:
         self._deploy = deploy
         self._deployed: list[_Name] = [
             (variables, name, value)
-            for variables in _variables_of_program()
+            for variables in variables_of_program()
             for name, value in list(variables.items())
             if name.isupper() or (type(value) is FunctionType and task_below(value) is None)
         ]
@@ -55,9 +55,9 @@ def _identity(task: TaskDefinition[..., Any]) -> tuple[str, str]:
 def _names_of_tasks() -> dict[tuple[str, str], list[_Name]]:
     """Finds each task where it is defined, and where the program has imported it by name."""
     names = defaultdict[tuple[str, str], list[_Name]](list)
-    for variables in _variables_of_program():
+    for variables in variables_of_program():
         for name, value in list(variables.items()):
-            if is_mock(value) and (replaced := task_behind(value)) is not None:
+            if (replaced := task_behind(value)) is not None:
                 names[_identity(replaced)].append((variables, name, replaced))
             task = task_below(value) if type(value) is FunctionType else value
             if type(task) is TaskDefinition:
@@ -65,7 +65,7 @@ def _names_of_tasks() -> dict[tuple[str, str], list[_Name]]:
     return names
 
 
-def _variables_of_program() -> Iterator[dict[str, Any]]:
+def variables_of_program() -> Iterator[dict[str, Any]]:
     """Yields the variables of each module that belongs to the program or defines a task."""
     libraries = sysconfig.get_path("stdlib"), sysconfig.get_path("purelib")
     modules_of_tasks = {task.__module__ for task in declared()}

@@ -173,8 +173,10 @@ class Server:
         from littlehorse.durable.debugging import is_debugged, is_measured, without_shortcuts_if
         from littlehorse.durable.deploying.deployment import Deployment
         from littlehorse.durable.discovery import with_decorators
-        from littlehorse.durable.replacements import task_behind
+        from littlehorse.durable.replacements import record_fakes, task_behind
+        from littlehorse.testing.patches import variables_of_program
 
+        record_fakes(variables_of_program())
         listed = [
             task_behind(value) or with_decorators(value) for value in definitions if not isinstance(value, Mapping)
         ]

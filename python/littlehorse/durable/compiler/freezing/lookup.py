@@ -33,7 +33,7 @@ from littlehorse.durable.definitions import DEFINITION_CLASSES, TaskMethod
 from littlehorse.durable.discovery import with_decorators
 from littlehorse.durable.format.units import Entry
 from littlehorse.durable.library.substitutes import substitute
-from littlehorse.durable.replacements import task_behind
+from littlehorse.durable.replacements import task_behind, task_behind_fake
 
 Import = ast.Import | ast.ImportFrom
 
@@ -115,9 +115,9 @@ class Lookup(ScopedTransformer):
         return self._task_or_value(value)
 
     def _task_or_value(self, value: object) -> object:
-        """Returns the task that a mock replaces, or that a decorator from a package wraps; else the value itself."""
+        """Returns the task that a test replaces, or that a decorator from a package wraps; else the value itself."""
         if self._table.project.has_function(value):
-            return value
+            return task_behind_fake(value) or value
         return task_behind(value) or with_decorators(value)
 
     def _lookup(self, name: str) -> Binding | None:
