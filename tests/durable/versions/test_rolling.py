@@ -373,3 +373,37 @@ async def test_runs_that_may_hold_an_old_event_stay(
     path = bank.write({"    cents: int\n": "    cents: bool\n", "e(500)": "e(True)"}, BANK)
     assert await asyncio.to_thread(main, ["deploy", f"{path}:sale_{bank.number}", "--force", "--migrate"]) == 1
     assert "may hold an event of the old form" in " ".join(capsys.readouterr().out.split())
+
+
+FEES = """
+from functools import lru_cache
+from pydantic_settings import BaseSettings
+from littlehorse.durable import receive, workflow
+
+class Settings(BaseSettings):
+    fee: int = 3
+    unused: int = 1
+
+@lru_cache
+def get_settings():
+    return Settings()
+
+@workflow
+async def fees_N() -> int:
+    return 100 + get_settings().fee
+"""
+
+
+async def test_a_run_needs_only_the_settings_that_it_names(bank: Bank, client: AsyncClient, config: LHConfig) -> None:
+    """03/E-1397, E-1541"""
+    old = bank.release({}, FEES)["fees"]
+    deploy(old)
+    run = await client.start(old)
+    extended = bank.release({"unused: int = 1": "unused: int = 1\n    token: str"}, FEES)["fees"]
+    assert refusal(config, extended) == ""
+    broken = bank.release({"fee: int = 3": "", "().fee": "().unused"}, FEES)["fees"]
+    assert re.search(r"setting \S+Settings.fee: the run", refusal(config, broken))
+    reduced = bank.release({"unused: int = 1": "", "100": "200"}, FEES)["fees"]
+    assert refusal(config, reduced) == ""
+    async with Workers([reduced]):
+        assert await results(run) == [103]

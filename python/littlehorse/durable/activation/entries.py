@@ -30,7 +30,7 @@ from types import CodeType, FunctionType, MappingProxyType, ModuleType
 from typing import Any, cast
 
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE
-from littlehorse.durable.activation.live import PLACE, LiveVariables, module_named
+from littlehorse.durable.activation.live import PLACE, LiveVariables, clear_with_original, module_named
 from littlehorse.durable.activation.new_members import add_new_members
 from littlehorse.durable.debugging import is_debugged
 from littlehorse.durable.format.bundle import Bundle
@@ -95,6 +95,8 @@ class Entries(Table):
         units = self.facts["units"]
         self._live = LiveVariables(units, own.variables if is_own else _live_places(units, own))
         self._entries: dict[str, Any] = dict(own.classes) if is_own and shares_classes else {}
+        if is_own and shares_classes and own.caches and bundle.data_digest == own.bundle.data_digest:
+            self._entries |= own.caches
         self._codes: dict[int, tuple[CodeType, Namespace]] = {}
         self.await_places: dict[tuple[int, int | None], int] = {}
         """The places of the awaits in the user's code, by the id of the code object and the block that follows."""
@@ -300,7 +302,10 @@ class Entries(Table):
             decorator = decorator(function)(*args, **kwargs)
         if unit["options"]:
             decorator = decorator(**unit["options"])
-        return decorator(self.entry(unit["function"]))
+        decorated = decorator(self.entry(unit["function"]))
+        if unit["options"]:
+            clear_with_original(decorated)
+        return decorated
 
     def _callable(self, entry: Entry) -> Any:
         """Returns a function whose globals are all defined."""

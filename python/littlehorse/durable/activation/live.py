@@ -24,12 +24,14 @@ import itertools
 import json
 import logging
 import sys
+import weakref
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping
 from types import MappingProxyType, MethodType, ModuleType, SimpleNamespace
 from typing import Any, NamedTuple
 
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE, stable_module_name
+from littlehorse.durable.format.bundle import LIBRARY_FILE, LIVE_PARAMETERS, Bundle
 from littlehorse.durable.format.units import StoredUnit, unit_entry
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.state.instances import described, is_plain_instance
@@ -75,10 +77,14 @@ class MissingVariable(Fault):
 
 def module_named(name: str) -> ModuleType:
     """Returns a module by its stable name, which it may not have in this process."""
+    return importlib.import_module(local_module_name(name))
+
+
+def local_module_name(name: str) -> str:
+    """Returns the name that a module has in this process, given its stable name."""
     stem = name.rpartition(".")[2]
     similar = (key for key in list(sys.modules) if key.rpartition(".")[2] in (stem, "__main__", "__mp_main__"))
-    found = name if name in sys.modules else next((key for key in similar if stable_module_name(key) == name), name)
-    return importlib.import_module(found)
+    return name if name in sys.modules else next((key for key in similar if stable_module_name(key) == name), name)
 
 
 def signature_of(value: Any) -> inspect.Signature | None:
@@ -96,20 +102,38 @@ def parameters_of(signature: inspect.Signature) -> list[list[str]]:
     return [positional, [name for name, kind in kinds.items() if kind is inspect.Parameter.KEYWORD_ONLY]]
 
 
-def missing_parameters(recorded: Mapping[str, list[list[str]]]) -> Iterator[str]:
+def is_settings_class(value: object) -> bool:
+    """Returns whether a value is a class of pydantic-settings, whose arguments come from the environment."""
+    return isinstance(value, type) and any(base.__name__ == "BaseSettings" for base in value.__mro__)
+
+
+def needed_settings(cls: object, removed: Iterable[str], bundle: Bundle) -> set[str]:
+    """Returns the former parameters of a settings class that a version names, unless they are properties now."""
+    library = {entry for entry, lines in bundle.lines["units"].items() if lines["file"] == LIBRARY_FILE}
+    units = [unit for index, unit in enumerate(bundle.code["units"]) if unit_entry(index) not in library]
+    code = json.dumps(units).lower()  # a parameter may be the alias `FEE` of the field `fee`
+    return {name for name in removed if json.dumps(name).lower() in code and not hasattr(cls, name)}
+
+
+def missing_parameters(bundle: Bundle) -> Iterator[str]:
     """Yields a reason for each live function that has fewer parameters than a deployment recorded (03/E-1541)."""
-    for path, (positional, named) in recorded.items():
+    for path, (positional, named) in bundle.lines.get(LIVE_PARAMETERS, {}).items():
         module, _, name = path.rpartition(".")
         try:
-            signature = signature_of(vars(module_named(module)).get(name))
+            value = vars(module_named(module)).get(name)
         except (ImportError, ValueError):  # a run that uses it reports that
             continue
+        signature = signature_of(value)
         if signature is None or any(
             it.kind in (it.VAR_POSITIONAL, it.VAR_KEYWORD) for it in signature.parameters.values()
         ):
             continue
         if signature.parameters.keys() < (expected := {*positional, *named}):
-            yield f"its {path} has no parameter {min(expected - signature.parameters.keys())}"
+            missing = expected - signature.parameters.keys()
+            if is_settings_class(value):
+                missing = needed_settings(value, missing, bundle)
+            if missing:
+                yield f"its {path} has no parameter {min(missing)}"
 
 
 def _first(items: Iterable[Any]) -> list[Any]:
@@ -123,6 +147,31 @@ def _cached_results(function: object) -> Iterator[object]:
             yield from _first(part.values())
         else:
             yield part
+
+
+class _CacheClear:
+    """The `cache_clear` of a function that versions have copied. It clears the caches of the copies too."""
+
+    def __init__(self, original: functools._lru_cache_wrapper[object]) -> None:
+        self.functions = weakref.WeakValueDictionary({id(original): original})
+
+    def __call__(self) -> None:
+        for reference in self.functions.valuerefs():  # a list, because another thread may load a version
+            if (function := reference()) is not None:
+                type(function).cache_clear(function)
+
+
+def clear_with_original(copy: functools._lru_cache_wrapper[object]) -> None:
+    """Gives a frozen function under `lru_cache` and the worker's function of that name a common `cache_clear`."""
+    module = getattr(sys.modules.get(copy.__module__), FROZEN_MODULE, copy.__module__)
+    variables = getattr(sys.modules.get(local_module_name(module)), "__dict__", {})
+    original = variables.get(vars(copy).get("__qualname__"))
+    if type(original) is not _CACHE:
+        return
+    clear = vars(original).setdefault("cache_clear", _CacheClear(original))
+    if isinstance(clear, _CacheClear):
+        clear.functions[id(copy)] = copy
+        vars(copy)["cache_clear"] = clear
 
 
 def _digest(value: Any) -> str:
@@ -210,8 +259,7 @@ class LiveVariables:
             return False
         marks = ("_fields", "__dataclass_fields__", "__attrs_attrs__", "__pydantic_fields__")
         is_record = cls.__eq__ is not object.__eq__ and any(hasattr(cls, mark) for mark in marks)  # type: ignore[comparison-overlap]
-        is_settings = is_record and any(base.__name__ == "BaseSettings" for base in cls.__mro__)
-        if is_record and not is_settings and self._is_own(cls):
+        if is_record and not is_settings_class(cls) and self._is_own(cls):
             self._data.add(cls)
         return cls in self._data
 

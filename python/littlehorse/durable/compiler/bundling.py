@@ -200,6 +200,23 @@ def uses_context(table: UnitTable) -> bool:
     return has_variable or any(value is decimal.getcontext or value is decimal.setcontext for value in values)
 
 
+def shared_caches(table: UnitTable) -> dict[Entry, object]:
+    """Returns the functions under `lru_cache` that a worker of this very version can use as they are.
+
+    They use no other frozen function, because a run could not store its original. Call it before lowering.
+    """
+    caches = {unit: unit.stored for unit in table.units if unit.stored["kind"] == "decorated"}
+    if not caches:
+        return {}
+    unchanged = {unit.entry: unit for unit in table.units if not _is_changed(unit)}
+    usable = {entry for entry, unit in unchanged.items() if unit.kind in ("import", "live", "value") and not unit.uses}
+    usable |= {"rt:NoneType", *shared_classes(table)}
+    plain = {entry for entry, unit in unchanged.items() if unit.kind == "function" and unit.uses <= usable}
+    return {
+        unit.entry: unit.value for unit, stored in caches.items() if stored["options"] and stored["function"] in plain
+    }
+
+
 def shared_classes(table: UnitTable) -> dict[Entry, type]:
     """Returns the classes that a worker of this very version can use as they are, because freezing changes nothing.
 

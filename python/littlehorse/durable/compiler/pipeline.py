@@ -27,7 +27,7 @@ from decimal import Decimal
 from littlehorse.connection.admin.admin_pb2 import WfSpecSource
 from littlehorse.definitions.spec_extensions import class_name, other_class_names
 from littlehorse.definitions.spec_schemas import set_schemas
-from littlehorse.durable.compiler.bundling import shared_classes, store_code, stored_nodes, uses_context
+from littlehorse.durable.compiler.bundling import shared_caches, shared_classes, store_code, stored_nodes, uses_context
 from littlehorse.durable.compiler.freezing.settings import Setting, stored_settings
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.frozen_workflow import (
@@ -133,6 +133,7 @@ class _Analysis:
     flow: set[tuple[Stop, Stop]]
     survey: Survey
     derivation: Derivation
+    shared_caches: dict[Entry, object]
     shared_classes: dict[Entry, type]
 
 
@@ -175,7 +176,7 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
         steps={},
         children=[callee for callee in callees if isinstance(callee, WorkflowDefinition)],
         definitions=interfaces.requests,
-        code=OwnCode(bundle, analysis.shared_classes, live, originals),
+        code=OwnCode(bundle, analysis.shared_classes, live, originals, caches=analysis.shared_caches),
         exceptions=_exception_classes(workflow),
         stored_settings=stored_settings(freezer),
         is_standalone=expansion is not None,
@@ -216,6 +217,7 @@ def _analyse(workflow: FrozenWorkflow, expansion: Expansion | None) -> _Analysis
         flow=find_flow(places, tree),
         survey=survey(freezer, tree, parameters, places, is_standalone=expansion is not None),
         derivation=derive(freezer, places.of_calls, definition.function, tree, list(variables.values())),
+        shared_caches=shared_caches(freezer),
         shared_classes=shared_classes(freezer),
     )
 

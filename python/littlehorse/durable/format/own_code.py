@@ -22,6 +22,8 @@ class OwnCode:
     decimal_context: decimal.Context = field(default_factory=lambda: decimal.getcontext().copy())
     earlier: "OwnCode | None" = None
     """What earlier releases have compiled from the same source, if that differs (03/E-2481)."""
+    caches: Mapping[Entry, object] = field(default_factory=dict)
+    """The functions under `lru_cache` that need no frozen copy."""
 
     @property
     def forms(self) -> list["OwnCode"]:

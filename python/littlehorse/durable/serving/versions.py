@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from littlehorse.connection.admin.workflow_code_pb2 import WfSpecCode
 from littlehorse.durable.activation.live import missing_parameters
 from littlehorse.durable.activation.program import Program
-from littlehorse.durable.format.bundle import LIVE_PARAMETERS, Bundle, digests_in
+from littlehorse.durable.format.bundle import Bundle, digests_in
 from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.serving.stored_values import warn_of_other_values
 from littlehorse.durable.serving.trust import Trust
@@ -109,6 +109,6 @@ class Versions:
         bundle = replace(own, data=stored.data) if has_own_code else stored
         if (bundle.code_digest, bundle.data_digest) != digests:
             raise CannotExecute("its stored code does not match the digest in its WfSpec")
-        if reason := next(missing_parameters(bundle.lines.get(LIVE_PARAMETERS, {})), None):
+        if reason := next(missing_parameters(bundle), None):
             raise CannotExecute(reason)
         return bundle

@@ -15,7 +15,7 @@ from itertools import chain
 from typing import cast
 
 from littlehorse.definitions.spec_extensions import class_name, class_names, other_class_names, stable_module_name
-from littlehorse.durable.activation.live import parameters_of, signature_of
+from littlehorse.durable.activation.live import is_settings_class, needed_settings, parameters_of, signature_of
 from littlehorse.durable.compiler.freezing.live import Reach
 from littlehorse.durable.compiler.freezing.origins import Origins
 from littlehorse.durable.compiler.freezing.sources import Project
@@ -236,7 +236,14 @@ class ProgramNames:
             module, _, name = path.rpartition(".")
             for namespace in _namespaces(module):
                 signature = signature_of(namespace.get(name))
-                if signature is not None and not _takes(signature, *parameters):
+                if signature is None:
+                    continue
+                if is_settings_class(namespace[name]):
+                    removed = set(chain(*parameters)) - signature.parameters.keys()
+                    for setting in sorted(needed_settings(namespace[name], removed, bundle)):
+                        text = "the run may read it from its worker, and the new code does not have it"
+                        yield Problem(f"setting {path}.{setting}", text, "Keep it in that class")
+                elif not _takes(signature, *parameters):
                     text = f"the run calls its worker's one, with the old parameters ({', '.join(chain(*parameters))})"
                     yield Problem(f"function {path}", text, "Keep these, and add new ones at the end with defaults")
         for unit in _live_units(bundle):
