@@ -16,6 +16,8 @@ if "direct" in sys.argv:
         print([asyncio.run(workflow(50)) for workflow in WORKFLOWS])
 else:
     with Server() as server, server.redirect_clients(), server.workers(*WORKFLOWS), Client() as client:
-        runs = [client.start(workflow, 50) for workflow in WORKFLOWS]
-        server.skip(hours=1)
+        runs = []
+        for workflow in WORKFLOWS:  # one at a time, because a debugger that continues one thread continues all
+            runs.append(client.start(workflow, 50))
+            server.skip(hours=1)
         print([run.result(timeout=0) for run in runs])
