@@ -1,7 +1,7 @@
 # All tasks of this repository; `make` alone lists them. Stamp files in .venv/ make repeated calls fast.
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
-.PHONY: help build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python downloads test-rust test-python test-wire test-durable test-sdk test-cli test-web test-server test-rust-slow test-python-slow test-wire-slow test-wheel test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds repair-seeds edit-seeds kill-walk kill-soak limit-soak worker-soak ledger-soak cluster-soak cluster-flood growth-soak nemesis-soak backups docs status clean
+.PHONY: help build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python downloads test-rust test-python test-wire test-durable test-sdk test-cli test-web test-server test-rust-slow test-python-slow test-wheel test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds repair-seeds edit-seeds kill-walk kill-soak limit-soak worker-soak ledger-soak cluster-soak cluster-flood growth-soak nemesis-soak backups docs status clean
 
 # Python stores its compiled code even if the environment disables that. Otherwise each test server compiles all of it.
 unexport PYTHONDONTWRITEBYTECODE
@@ -92,7 +92,7 @@ test: ## test every part (machine, server, SDK, the published clients), and show
 test-all: verify test test-rest ## all checks and tests
 
 test-rest: ## what `make test` leaves out: soaks, the kill walk, long browser tests, upgrades, packages, other versions
-	@MAKE="$(MAKE)" tools/parts.sh ready 'test-python-slow&' test-rust-slow test-wire-slow check-peers docs test-packaging test-versions
+	@MAKE="$(MAKE)" tools/parts.sh ready 'test-python-slow&' test-rust-slow check-peers docs test-packaging test-versions
 
 verify: build ## check style, types, lints and layout; never writes
 	$(VENV)/bin/ruff check .
@@ -140,7 +140,7 @@ test-rust: build ## the machine, the engine and the simulator
 
 test-wire: build $(WIRE)/stamp ## the published Python client against this server
 	@echo "== The published client against this server"
-	$(WIRE)/bin/python -m pytest tests/wire -m "not once and not slow" $(TOGETHER)
+	$(WIRE)/bin/python -m pytest tests/wire -m "not once" $(TOGETHER)
 
 ##@ Measure
 # `make build` builds another revision in a worktree of its own.
@@ -264,10 +264,6 @@ test-python-slow: TOGETHER = -n $(shell expr $$(getconf _NPROCESSORS_ONLN) + 1) 
 test-python-slow: ready
 	@echo "== Slow Python tests"
 	$(PY) -m pytest $(PYTHON_TESTS) -m slow $(TOGETHER)
-
-test-wire-slow: build $(WIRE)/stamp
-	@echo "== Slow tests of the published client"
-	$(WIRE)/bin/python -m pytest tests/wire -m "slow and not once"
 
 test-wheel: build
 	@echo "== The README's first commands with an installed wheel"
