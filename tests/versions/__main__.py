@@ -25,6 +25,9 @@ TEST_PACKAGES = (
     "psycopg[binary]",
     "coverage",
     "debugpy",
+    "pydantic-settings",
+    "sqlmodel",
+    "tenacity",
 )
 
 

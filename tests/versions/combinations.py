@@ -56,11 +56,9 @@ WORKFLOW_PACKAGES = (
     "pendulum",
     "python-dateutil",
     "pytz",
-    "sqlmodel",
     "stamina",
     "stripe",
     "structlog",
-    "tenacity",
 )
 # The parts of the server that use a dependency.
 SERVER_TESTS = (
