@@ -26,6 +26,7 @@ from littlehorse.durable.compiler.freezing.sources import changed_path
 from littlehorse.durable.compiler.syntax.names import NamedFunction, own_nodes
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN
 from littlehorse.durable.compiler.syntax.trees import Replacement, path_of, without_call
+from littlehorse.durable.discovery import is_mock
 from littlehorse.durable.library.substitutes import substitute
 from littlehorse.durable.machine.statements import affects_process
 
@@ -116,7 +117,7 @@ class Checks(Lookup):
         if is_context and not str(getattr(value, "__module__", "")).startswith("littlehorse"):
             self._methods.named.update(CONTEXT_METHODS)
             self._methods.awaited.update(CONTEXT_METHODS)
-        if not (self._coroutine and is_async_function(function)) or needs_event_loop(value):
+        if not (self._coroutine and is_async_function(function)) or needs_event_loop(value) or is_mock(value):
             return
         owner = self._owner(callee)
         entry = self._entry_of(owner.value, owner.variable, is_needed=True, line=operand.lineno)
