@@ -13,11 +13,11 @@ SECRET_HEADERS = ("auth", "cookie", "key", "location", "secret", "session", "sig
 """Parts of the names of the headers that stay in the task."""
 
 _SECRET_PARAMETERS = (*SECRET_HEADERS, "appid", "credential", "pass", "sig")
-_PUBLIC_NAMES = (
-    "-authenticate", "cache-key", "continuation", "idempotency", "keyword", "next", "page", "partition", "ratelimit",
-    "surrogate-key",
-)  # fmt: skip
-"""Parts of the names of challenges, cursors, quotas and identifiers, whose tokens and keys are no credentials."""
+_PUBLIC_PHRASES = re.compile(
+    r"(continuation|next|page)[-_]?(token|key)|(cache|idempotency|partition|row|surrogate)[-_]?key"
+    r"|-authenticate|keyword|(limit|remaining|reset|input|output)-tokens"
+)
+"""The phrases for cursors, identifiers, challenges and quotas. The rest of a name may still suggest a secret."""
 
 _GRANT_PARAMETERS = ("code", "hmac", "jwt", "otp", "samlart", "samlresponse", "ticket")
 """Whole names of further parameters with which a redirection grants access."""
@@ -42,8 +42,8 @@ def shown_url(url: object, public_text: str = "") -> str:
 
 
 def _is_secret(name: str, secret_parts: tuple[str, ...]) -> bool:
-    name = name.lower()
-    return any(part in name for part in secret_parts) and not any(part in name for part in _PUBLIC_NAMES)
+    rest = _PUBLIC_PHRASES.sub(" ", name.lower())
+    return any(part in rest for part in secret_parts)
 
 
 def _credentials(request: Request) -> Iterator[str]:

@@ -112,12 +112,18 @@ def name_in(response: http.Response) -> str: return response.json()["name"]
         ("Idempotency-Key", "order-12345", True),
         ("WWW-Authenticate", 'Bearer error="expired"', True),
         ("X-Cache-Key", "items", True),
+        ("X-Next-Page-Token", "3", True),
+        ("X-RateLimit-Remaining-Tokens", "900", True),
         ("Location", "https://ada:secret@shop.test/", False),
         ("Location", "/file?x=1&X-Amz-Signature=abc", False),
         ("Location", "/callback?code=abc", False),
         ("Location", "/callback#access_token=abc", False),
         ("Location", "/login?next=%2Ffile%3Ftoken%3Dabc", False),
         ("X-Api-Key", "abc", False),
+        ("X-Page-Access-Token", "abc", False),
+        ("X-NextAuth-Session", "abc", False),
+        ("X-PagerDuty-Signature", "abc", False),
+        ("X-RateLimit-Api-Key", "abc", False),
     ],
 )
 def test_only_ordinary_headers_arrive(library: ModuleType, name: str, text: str, arrives: bool, address: str) -> None:
