@@ -2,6 +2,7 @@
 
 import threading
 from collections.abc import Callable
+from functools import partial
 
 import pytest
 
@@ -13,16 +14,22 @@ SECONDS = 30
 
 
 class Call:
-    """Notes the thread that has run it, or the error with which it was given up."""
+    """Calls a function in each of two stages. Notes the thread that has ended it, or why it was given up."""
 
     def __init__(self, function: Callable[[], object] = int) -> None:
         self._function = function
+        self._stages = 2
         self.thread: int | None = None
         self.error: BaseException | None = None
 
-    def run(self) -> None:
-        self._function()
+    def advance(self, pauses: bool) -> bool:
+        while self._stages:
+            self._function()
+            self._stages -= 1
+            if pauses:
+                return True
         self.thread = threading.get_ident()
+        return False
 
     def fail(self, error: BaseException) -> None:
         self.error = error
@@ -34,6 +41,14 @@ def test_the_calls_of_a_batch_take_one_thread(monkeypatch: pytest.MonkeyPatch) -
     ActivationThreads().execute(calls)
     (thread,) = {call.thread for call in calls}
     assert thread not in (None, threading.get_ident())
+
+
+@pytest.mark.parametrize(("names", "expected"), [("ab", "aabb"), ("abcd", "abcdabcd")])
+def test_the_calls_of_a_large_batch_take_turns(names: str, expected: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(activation_threads, "_WAIT_SECONDS", SECONDS)
+    stages: list[str] = []
+    ActivationThreads().execute([Call(partial(stages.append, name)) for name in names])
+    assert "".join(stages) == expected
 
 
 def test_a_call_that_blocks_holds_up_no_other() -> None:

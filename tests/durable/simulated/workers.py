@@ -18,6 +18,7 @@ from littlehorse.durable.machine.scope import scope
 from littlehorse.durable.state import heap
 from littlehorse.durable.state.parts import describe_row, is_same
 from littlehorse.durable.state.shapes import NotStorable
+from littlehorse.worker.calling.activations import run_to_end
 
 
 class Mode(enum.Enum):
@@ -70,7 +71,7 @@ class Fleet:
         request.state = state.id
         is_older = self._mode is Mode.ALTERNATING and self._count % 3 == 0  # earlier releases store garbage
         with mock.patch.object(heap, "SHORT_LIVED", ()) if is_older else nullcontext():
-            result = execution.activate(state, request)
+            result = run_to_end(execution.activate_in_stages(state, request, pauses=self._count % 2 == 0))
         if result.HasField("change"):
             self.changes = self.changes if result.change.base else []
             self.changes.append(result.change)

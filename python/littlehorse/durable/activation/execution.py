@@ -6,6 +6,9 @@
 
 The usual activation delivers the result of one task, and starts the next task. Whatever else can happen (a failure, a
 mask, a repair, an event) branches off that path behind a cheap test.
+
+The path is divided into *stages*, between which an activation can pause while others of its batch catch up.
+`worker/calling/activation_threads.py` explains why that is faster.
 """
 
 from __future__ import annotations
@@ -15,11 +18,11 @@ import decimal
 import json
 import logging
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from inspect import Parameter
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult
+from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, OperationOutcome
 from littlehorse.definitions.spec_extensions import RAISE, RETURN_NODE
 from littlehorse.durable.activation import failures
 from littlehorse.durable.activation.borders import raise_conversion_fault, validate_inputs
@@ -39,7 +42,7 @@ from littlehorse.durable.machine.failures import is_rescuable
 from littlehorse.durable.machine.futures import PENDING, Task
 from littlehorse.durable.machine.operations import Operation
 from littlehorse.durable.machine.recorder import mark_changed, set_recording
-from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.durable.machine.scope import Fault, empty_members, scope
 from littlehorse.durable.machine.statements import leave_contexts
 from littlehorse.durable.state import tracebacks
 from littlehorse.durable.values.assignments import argument
@@ -47,7 +50,7 @@ from littlehorse.logs import fields_of, log_failure
 from littlehorse.model import VariableValue
 from littlehorse.model.wf_spec_pb2 import Node
 from littlehorse.values.passing.contents import message_of
-from littlehorse.worker.calling.activations import CannotExecute
+from littlehorse.worker.calling.activations import CannotExecute, Stages, run_to_end
 from littlehorse.worker.calling.task_log import thread_log
 
 COMPARED_ROWS_MAX = 200
@@ -59,33 +62,55 @@ _INSPECTED_MAX = 64
 _log = logging.getLogger("littlehorse.workflow")
 
 
-def activate(
+class ProgramChanged(Exception):
+    """Another run has changed a constant during a pause. The activation must be repeated with a new program."""
+
+
+def activate(state: RunState, request: ActivationRequest) -> ActivationResult:
+    """Executes an activation without pauses, validators or a log."""
+    return run_to_end(activate_in_stages(state, request, pauses=False))
+
+
+def activate_in_stages(
     state: RunState,
     request: ActivationRequest,
+    pauses: bool,
     validated: Sequence[Parameter] = (),
     logger: WorkflowLogger | None = None,
     holds: Holds = NO_HOLDS,
-) -> ActivationResult:
-    """Executes an activation in the current thread. Unless the result has a change, the state must be discarded.
+) -> Stages[ActivationResult]:
+    """Executes an activation. Unless the result has a change, the state must be discarded.
 
-    `validated` has the parameters whose validators the inputs must pass first. Without a `logger`, the result has
-    no log. Raises MustHold.
+    If it `pauses`, any thread may continue it. `validated` has the parameters whose validators the inputs must pass
+    first. Without a `logger`, the result has no log. Raises MustHold and ProgramChanged.
     """
-    scope.reset()
-    set_recording(len(state.heap) > COMPARED_ROWS_MAX)
-    activation = _Activation(state, request, holds)
-    thread_log.taker = logger
-    try:
-        result = contextvars.copy_context().run(activation.run, validated)
-    finally:
-        thread_log.taker = None
-        set_recording(False)
+    is_large = len(state.heap) > COMPARED_ROWS_MAX
+    pauses = pauses and not is_large  # the recording belongs to its thread
+    context = contextvars.copy_context()
+    members = empty_members()
+    activation = None
+    while activation is None or activation.stages:
+        if pauses:
+            yield
+            if state.program.is_changed:
+                raise ProgramChanged
+        idle_members = scope.exchange(members)
+        thread_log.taker = logger
+        set_recording(is_large)
+        try:
+            activation = activation or _Activation(state, request, validated, holds)
+            context.run(activation.advance, pauses)
+        finally:
+            set_recording(False)
+            thread_log.taker = None
+            members = scope.exchange(idle_members)
+    if any(idle_members.values()):  # the loading of a version or a run has used them
         scope.reset()
     if (log := activation.host.log) is not None:
-        result.log = log.text(settings.LOG_MAX_BYTES)
+        activation.result.log = log.text(settings.LOG_MAX_BYTES)
     if activation.own_error is not None:
         log_failure(activation.own_error, fields_of(None) | {"wf_run_id": request.run_id.rpartition("_")[2]}, {})
-    return result
+    return activation.result
 
 
 def catch_up(state: RunState, request: ActivationRequest) -> None:
@@ -95,9 +120,12 @@ def catch_up(state: RunState, request: ActivationRequest) -> None:
 
 
 class _Activation:
-    def __init__(self, state: RunState, request: ActivationRequest, holds: Holds = NO_HOLDS) -> None:
+    def __init__(
+        self, state: RunState, request: ActivationRequest, validated: Sequence[Parameter] = (), holds: Holds = NO_HOLDS
+    ) -> None:
         self._state = state
         self._request = request
+        self._validated = validated
         self._program = state.program
         self._loop = state.loop
         self._masks = Masks(state.program, state.notes)
@@ -105,6 +133,13 @@ class _Activation:
         self._variables = Variables(state, self._masks)
         self._shortcuts = Shortcuts(state, request, self._variables, self._masks)
         self._delivery = Delivery(state, request, self._masks, holds)
+        self._outcomes: Sequence[OperationOutcome] = ()
+        self._entered: Sequence[Operation] = ()
+        self._is_over = False
+        """Whether all branches have ended."""
+        self.stages: tuple[Callable[[_Activation], None], ...] = _STAGES
+        """The stages that remain."""
+        self.result = ActivationResult()
         self.own_error: BaseException | None = None
         """The exception of the workflow's own code that ends the run in ERROR."""
 
@@ -123,40 +158,80 @@ class _Activation:
         if self._delivery.repairs is not None:
             self._delivery.repairs.still_postponed()
 
-    def run(self, validated: Sequence[Parameter]) -> ActivationResult:
-        self._enter()
+    def advance(self, pauses: bool) -> None:
+        """Executes stages until it can pause, or else all of them."""
         try:
-            return self._attempt(validated)
+            while self.stages:
+                stage = self.stages[0]
+                self.stages = self.stages[1:]
+                stage(self)
+                if pauses and not scope.entered:  # an open `with` statement may hold a lock of this thread
+                    return
         except MissingVariable as missing:
             raise CannotExecute(str(missing)) from None
         except Fault as fault:
-            return self._failed(fault)
+            self._fail(fault)
         finally:
             if scope.entered:
                 leave_contexts()
 
-    def _attempt(self, validated: Sequence[Parameter]) -> ActivationResult:
-        """Raises Fault."""
+    # ---- the stages, each of which may raise Fault
+
+    def read_request(self) -> None:
+        """Gives the run what the server has written, and moves it to where shortcuts have led."""
+        self._enter()
         delivery = self._delivery
         if self._state.heap.has_absent:
             require_present(self._state)
-        if validated:
-            validate_inputs(self._request.variables, validated)
+        if self._validated:
+            validate_inputs(self._request.variables, self._validated)
         if self._request.variables:
             self._bind_variables()
         if delivery.repairs is not None:
             delivery.repairs.restart_timeouts()
-        delivery.deliver_all(self._shortcuts.outcomes(delivery.outcomes, delivery.start))
+        self._outcomes = self._shortcuts.outcomes(delivery.outcomes, delivery.start)
+
+    def run_workflow(self) -> None:
+        """Executes the workflow's code until every branch waits."""
+        self._delivery.deliver_all(self._outcomes)
         if self._program.has_constants and (name := self._program.changed_constant()):
-            self._state.is_program_changed = True
+            self._program.is_changed = True
             raise Fault(f"The workflow has changed an object of {name}, which all runs share: change a copy")
-        if delivery.halting_error is not None:
-            return self._failed(delivery.halting_error)
+        if self._delivery.halting_error is not None:
+            self._fail(self._delivery.halting_error)
+
+    def write_steps_and_rows(self) -> None:
+        """Adds where the branches wait, and has the heap write what has changed."""
+        loop = self._loop
+        main = loop.main
+        result = self.result
+        delivery = self._delivery
+        self._is_over = main is not None and main.state != PENDING and not loop.tasks
+        if self._is_over or self._program.plan.has_events or loop.unread:
+            delivery.report_events(result)
+        if main is not None:
+            steps = Steps(result, self._program, self._masks, self._is_over)
+            steps.add(delivery.idle)
+            self._entered = steps.entered
+            if self._is_over:
+                self._add_last_step(result, main)
+            elif not (loop.operations or loop.conditions):
+                self._report_deadlock(main)
+        if delivery.repairs is not None and not self._is_over:
+            result.postponed.extend(delivery.repairs.still_postponed())
+        self._state.write()
+
+    def complete_result(self) -> None:
+        """Adds the Variables, the next state, and what repairs will need."""
         main = self._loop.main
-        if main is not None and main.state != PENDING and not self._loop.tasks:
-            result = self._ended(main)
+        result = self.result
+        delivery = self._delivery
+        if not self._is_over:
+            self._suspend(result)
+        elif self._request.is_rescued:
+            self._variables.add_all(result)
         else:
-            result = self._suspended(main)
+            self._variables.add_changed(result, is_last=True)
         result.call_trace = call_trace(self._program) if scope.starts or scope.begun else b""
         if result.ByteSize() > RESULT_BYTES_MAX:
             raise Fault(
@@ -172,7 +247,8 @@ class _Activation:
         # A rescue needs a savepoint after a timeout, and after an event that the workflow could not read.
         if self.host.has_unreadable_event or (delivery.repairs is not None and delivery.repairs.has_timed_out):
             result.has_timed_out = True
-        return result
+
+    # ---- their parts
 
     def _bind_variables(self) -> None:
         """Gives the workflow its inputs, and the values that shortcuts and corrections have written."""
@@ -192,26 +268,14 @@ class _Activation:
             if written.is_corrected and variable.name in assignments:
                 scope.pinned[variable.name, assignments[variable.name]] = value
 
-    def _suspended(self, main: Task | None) -> ActivationResult:
-        """Returns the result of a run that continues."""
-        loop = self._loop
+    def _suspend(self, result: ActivationResult) -> None:
+        """Completes the result of a run that continues."""
         state = self._state
-        result = ActivationResult()
-        steps = Steps(result, self._program, self._masks)
-        if self._program.plan.has_events or loop.unread:
-            self._delivery.report_events(result)
-        if main is not None:
-            steps.add(self._delivery.idle)
-            if not (loop.operations or loop.conditions):
-                self._report_deadlock(main)
-        if self._delivery.repairs is not None:
-            result.postponed.extend(self._delivery.repairs.still_postponed())
-        state.write()
         if scope.entered:
             require_no_shared_effect(state)
         if state.heap.lost:
             require_storable(state)
-        if loop.conditions:
+        if self._loop.conditions:
             result.has_conditions = True
         if self._needs_cleanup():
             result.needs_cleanup = True
@@ -219,22 +283,8 @@ class _Activation:
             self._variables.add_all(result)
         else:
             self._variables.add_changed(result, is_last=False)
-        self._shortcuts.allow(result, steps.entered)
+        self._shortcuts.allow(result, self._entered)
         state.add_change(result)
-        return result
-
-    def _ended(self, main: Task) -> ActivationResult:
-        """Returns the result of a run whose branches have all ended."""
-        result = ActivationResult()
-        self._delivery.report_events(result)
-        Steps(result, self._program, self._masks, is_over=True).add(self._delivery.idle)
-        self._add_last_step(result, main)
-        self._state.write()
-        if self._request.is_rescued:
-            self._variables.add_all(result)
-        else:
-            self._variables.add_changed(result, is_last=True)
-        return result
 
     def _report_deadlock(self, main: Task) -> None:
         """Explains that only a cancellation can wake the run. That may be meant, unless its function has ended."""
@@ -305,9 +355,10 @@ class _Activation:
         content = argument(VariableValue(json_obj=json.dumps(failure)), self._masks.hides_error(error))
         return Node(exit={"failure_def": {"failure_name": RAISE, "content": content}}).SerializeToString(), operations
 
-    def _failed(self, error: BaseException) -> ActivationResult:
-        """Returns a failure that can be rescued. The variables show the moment of the failure."""
-        result = ActivationResult()
+    def _fail(self, error: BaseException) -> None:
+        """Ends with a failure that can be rescued. The variables show the moment of the failure."""
+        self.stages = ()
+        result = self.result = ActivationResult()
         result.failure.arguments, operations = self._raising(error)
         result.failure.operations.extend(operations)
         result.failure.call_path.extend(call_path(scope.task, self._program))
@@ -319,4 +370,11 @@ class _Activation:
             self._variables.add_changed(result, is_last=True)
         result.assignments.update(scope.assignments)
         self._delivery.needed_repairs().describe_failure(result.failure, error)
-        return result
+
+
+_STAGES: tuple[Callable[[_Activation], None], ...] = (
+    _Activation.read_request,
+    _Activation.run_workflow,
+    _Activation.write_steps_and_rows,
+    _Activation.complete_result,
+)

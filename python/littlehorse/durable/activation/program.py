@@ -33,6 +33,9 @@ def _strings(data: object) -> Iterator[str]:
 class Program(Entries):
     """A version, executed. Raises CannotExecute."""
 
+    is_changed = False
+    """Whether a run has changed a constant, so that the version must be loaded again."""
+
     @functools.cached_property
     def plan(self) -> VersionPlan:
         """What its activations have in common."""

@@ -116,8 +116,6 @@ class RunState:
         self.chain_bytes = 0
         """Size of the changes since then."""
         self.must_write_whole = False
-        self.is_program_changed = False
-        """Whether the run has changed a constant, so that the program must be loaded again."""
         self.shown_variables: tuple[tuple[VariablePlan, ...], tuple[CellType, ...]] | None = None
         """The result of `find_shown_variables`, once the workflow function has been called."""
 

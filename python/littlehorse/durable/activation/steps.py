@@ -45,9 +45,6 @@ WAITS_MAX = 30_000
 _ARGUMENTS_BYTES_MAX = 16 << 20
 """Size of the arguments of one activation from which further tasks and child runs begin later."""
 
-_UNLIMITED_OPERATIONS_MAX = 2
-"""Number of open operations up to which none of these limits is checked. The size of the result still is."""
-
 _NEW_THREADS_MAX = 20
 """Number of branches of one activation that get a thread only to show their exceptions."""
 
@@ -130,13 +127,16 @@ class Steps:
                 moved[branch] = loop.main if branch == MAIN_BRANCH else loop.tasks.get(branch)
         moved.update(scope.moved)
         new = []
+        size = 0
         for branch, owner in moved.items():
             awaited = owner.waiter if isinstance(owner, Task) else owner
             if not isinstance(awaited, Operation) or awaited.branch != branch or awaited.state != PENDING:
                 self._leave(branch, owner, branch in idle)
             elif awaited.arguments is not None:
                 new.append(awaited)
-        if loop.queued or (new and len(loop.operations) > _UNLIMITED_OPERATIONS_MAX):
+                size += len(awaited.arguments)
+        may_exceed_limits = len(loop.operations) > OPEN_TASKS_MAX or size > _ARGUMENTS_BYTES_MAX  # the lowest ones
+        if loop.queued or (new and may_exceed_limits):
             self._begin_within_limits(new, idle)
         else:
             for operation in new:

@@ -83,7 +83,7 @@ class Frame(Tracked):
         stack = [self._entered()]
         while isinstance(inner := stack[-1].inner, _Delegate) and not is_closing:
             stack.append(inner._entered())
-        if inner is None or is_closing:
+        if (inner is None or is_closing) and (self.blocks or len(stack) > 1):
             _count_open_handlers(stack, 1)
         if self.inner is None:
             scope.begun.add(id(self))
@@ -95,7 +95,7 @@ class Frame(Tracked):
             stacks.pop()
             for frame in stack:
                 frame.is_running = False
-        if stack[-1].inner is None:
+        if stack[-1].inner is None and (self.blocks or len(stack) > 1):
             _count_open_handlers(stack, -1)
         return suspension
 
@@ -168,7 +168,7 @@ class Frame(Tracked):
 
 def _count_handlers(change: int) -> None:
     """Records that the current task enters or leaves a handler."""
-    if (task := scope.task) is not None:
+    if (task := scope.task) is not None and (task.deferral is not None or scope.new_handlers is not None):
         task.count_handlers(change)
 
 
@@ -196,12 +196,13 @@ def _send(inner: Any, value: Any, error: BaseException | None) -> Any:
 
 
 def _handled(stack: list[Frame]) -> BaseException | None:
-    for frame in reversed(stack):
-        for kind, action in reversed(frame.blocks):
+    """Returns the exception of the innermost running handler."""
+    handled: BaseException | None = None
+    for frame in stack:
+        for kind, action in frame.blocks:
             if kind == "interrupted" and action[0] == "raise":
-                handled: BaseException = action[1]
-                return handled
-    return None
+                handled = action[1]
+    return handled
 
 
 def _advance_in_handler(frame: Frame, handled: BaseException, value: Any, error: BaseException | None) -> Action:

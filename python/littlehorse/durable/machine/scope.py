@@ -146,27 +146,35 @@ class Scope(threading.local):
 
     def reset(self) -> None:
         """Forgets the previous activation."""
-        own = vars(self)  # each access to an attribute would look the thread up again
-        previous = own.copy()  # its objects may have finalizers, which need a complete scope
-        # It is complete first, because an allocation may start the garbage collector, and so a finalizer.
-        fresh: dict[str, object] = {
-            "ready": deque(),
-            "moved": {},
-            "cancelled": [],
-            "handlers": {},
-            "assignments": {},
-            "pinned": {},
-            "stacks": [],
-            "begun": set(),
-            "starts": [],
-            "edited": {},
-            "generators": set(),
-            "entered": {},
-            "paths": {},
-        }
+        self.exchange(empty_members())
+
+    def exchange(self, members: dict[str, object]) -> dict[str, object]:
+        """Replaces all members, and returns the previous ones. So several activations can take turns in a thread."""
+        own = self.__dict__  # each access to an attribute would look the thread up again
+        previous = own.copy()
+        # Neither of these calls can start a finalizer, which would need a complete scope.
         own.clear()
-        own.update(fresh)
-        del previous
+        own.update(members)
+        return previous
+
+
+def empty_members() -> dict[str, object]:
+    """Returns the members of an unused scope. They are all empty."""
+    return {
+        "ready": deque(),
+        "moved": {},
+        "cancelled": [],
+        "handlers": {},
+        "assignments": {},
+        "pinned": {},
+        "stacks": [],
+        "begun": set(),
+        "starts": [],
+        "edited": {},
+        "generators": set(),
+        "entered": {},
+        "paths": {},
+    }
 
 
 scope = Scope()

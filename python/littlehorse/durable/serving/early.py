@@ -18,13 +18,14 @@ from typing import TYPE_CHECKING
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask, EncodedEarlyActivation
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult
+from littlehorse.durable.activation.execution import ProgramChanged
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.serving.cache import RUNS
 from littlehorse.durable.serving.states import state_for
 from littlehorse.durable.serving.versions import Version
 from littlehorse.values.passing.contents import content_of
 from littlehorse.worker.attempt import RunningAttempt
-from littlehorse.worker.calling.activations import ActivationHost, ActivationPreview, CannotExecute
+from littlehorse.worker.calling.activations import ActivationHost, ActivationPreview, CannotExecute, Stages
 
 if TYPE_CHECKING:
     from littlehorse.durable.serving.worker import Activations
@@ -120,14 +121,15 @@ class EarlyActivation(ActivationPreview):
         if self._has_begun_code:
             self._keep_for_its_task()
 
-    def execute(self) -> bytes:
+    def execute(self, pauses: bool) -> Stages[bytes]:
         """See `ActivationPreview`."""
         with self._of_run.lock:
             try:
                 output = self._attempt.output
                 if output is None or not (now_ms := self._now_ms(output)) or (found := self._take_state()) is None:
                     return b""
-                return self._activate(*found, output, now_ms)
+                pauses = pauses and len(self._of_run) == 1  # another preview in its batch would wait for the lock
+                return (yield from self._activate(*found, output, now_ms, pauses))
             finally:
                 self.discard()
 
@@ -166,7 +168,7 @@ class EarlyActivation(ActivationPreview):
             return None
         return version, state
 
-    def _activate(self, version: Version, state: RunState, output: bytes, now_ms: int) -> bytes:
+    def _activate(self, version: Version, state: RunState, output: bytes, now_ms: int, pauses: bool) -> Stages[bytes]:
         request = self.request
         request.now_ms = now_ms
         request.ClearField("changes")
@@ -178,7 +180,9 @@ class EarlyActivation(ActivationPreview):
             state.notes["clock"] = now_ms  # the next activation's time must not be earlier
         self._has_begun_code = True
         try:
-            result = self._outcome = self._activations.activate(self, version, state, request)
+            result = self._outcome = yield from self._activations.activate(self, version, state, request, pauses)
+        except (ProgramChanged, GeneratorExit):  # the activation's own task repeats it
+            return b""
         except BaseException as error:  # the activation's own task reports it
             self._outcome = error
             self._keep_for_its_task()

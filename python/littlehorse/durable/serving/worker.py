@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult
 from littlehorse.durable import compat
-from littlehorse.durable.activation.execution import activate
+from littlehorse.durable.activation.execution import ProgramChanged, activate_in_stages
 from littlehorse.durable.activation.failed_handlers import NO_HOLDS, Holds, MustHold
 from littlehorse.durable.activation.log import WorkflowLogger
 from littlehorse.durable.activation.run_state import RunState
@@ -24,7 +24,7 @@ from littlehorse.durable.serving.trust_report import report_trust
 from littlehorse.durable.serving.versions import Version, Versions
 from littlehorse.values.passing.conditions import has_own_code
 from littlehorse.worker.attempt import RunningAttempt
-from littlehorse.worker.calling.activations import ActivationCall, ActivationHost, CannotExecute
+from littlehorse.worker.calling.activations import ActivationCall, ActivationHost, CannotExecute, Stages, run_to_end
 from littlehorse.worker.calling.traits import TaskTraits, set_traits
 
 if TYPE_CHECKING:
@@ -45,28 +45,28 @@ class Activations:
         self._logger_for = functools.cache(functools.partial(WorkflowLogger, package))
         self._previews = Previews()
 
-    def execute(self, call: ActivationCall) -> bytes:
+    def execute(self, call: ActivationCall, pauses: bool) -> Stages[bytes]:
         """See `ActivationFunction`."""
         inputs = call.delivered.variables
         request = ActivationRequest.FromString(inputs[-1].value.bytes)
         if self._previews.late and (result := self._previews.late_result(request)) is not None:
             return report_of(call, result)
-        version = self.versions.get(call, call.delivered.source.wf_spec_id, inputs[0].value.str)
-        state = state_for(call, version, request)
-        assert state is not None
-        if request.HasField("migration"):
-            return report_of(call, self._migrate(call, state, request))
+        pauses = pauses and request.run_id not in self._previews.runs  # previews continue from the state that it leaves
         holds = NO_HOLDS
         while True:
-            try:
-                result = self.activate(call, version, state, request, holds)
-                break
-            except MustHold as must:
-                holds = must.holds
-            # The activation is repeated from its earlier state, without the failures that would end handlers.
-            request = ActivationRequest.FromString(inputs[-1].value.bytes)
+            version = self.versions.get(call, call.delivered.source.wf_spec_id, inputs[0].value.str)
             state = state_for(call, version, request)
             assert state is not None
+            if request.HasField("migration"):
+                return report_of(call, self._migrate(call, state, request))
+            try:
+                result = yield from self.activate(call, version, state, request, pauses, holds)
+                break
+            except MustHold as must:  # it is repeated without the failures that would end handlers
+                holds = must.holds
+            except ProgramChanged:
+                pauses = False  # so that it cannot happen again
+            request = ActivationRequest.FromString(inputs[-1].value.bytes)
         self._previews.on_activated(request, state.id)
         return report_of(call, result)
 
@@ -93,16 +93,22 @@ class Activations:
         version: Version,
         state: RunState,
         request: ActivationRequest,
+        pauses: bool,
         holds: Holds = NO_HOLDS,
-    ) -> ActivationResult:
-        """Executes an activation, and keeps the state that it leaves. Raises MustHold."""
+    ) -> Stages[ActivationResult]:
+        """Executes an activation, and keeps the state that it leaves. Raises MustHold and ProgramChanged."""
         validated = self._validated if version.has_own_code and not state.id else ()
         level = call.host.log_level
         logger = None if level is None else self._logger_for(level)
-        result = call.in_hooks(activate, state, request, validated, logger, holds)
-        if state.is_program_changed:
+        if call.host.hooks or call.delivered.traceparent:  # a hook must surround only its own activation
+            result = call.in_hooks(run_to_end, activate_in_stages(state, request, False, validated, logger, holds))
+        else:
+            result = yield from activate_in_stages(state, request, pauses, validated, logger, holds)
+        if state.program.is_changed:
             self.versions.forget(version)
-        elif result.HasField("change"):
+        if pauses:
+            yield
+        if result.HasField("change"):
             keep(version, state, request.run_id, result)
         return result
 

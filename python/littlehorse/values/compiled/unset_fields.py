@@ -48,11 +48,11 @@ def record_note(source: Source, name: str, optional_fields: list[str], parts: di
 
 def items_note(source: Source, notes: str) -> str:
     """Does the same for a list, from the variable with the notes of its items."""
-    distinct = source.assign(f"dict(zip(dict.fromkeys({notes}), {source.constant(itertools.count)}()))")
+    distinct = source.assign(f"dict(zip(dict.fromkeys({notes}), map(str, {source.constant(itertools.count)}())))")
     note = source.assign("''")
     with source.block(f"if len({distinct}) > 1"):
         each = f"','.join(map({source.constant({'': 'null'})}.get, {distinct}, {distinct}))"
-        positions = f"','.join(map(str, map({distinct}.get, {notes})))"
+        positions = f"','.join(map({distinct}.get, {notes}))"
         source.add(f'{note} = \'{{"each":[%s],"at":[%s]}}\' % ({each}, {positions})')
     with source.block(f"elif any({distinct})"):
         source.add(f"{note} = '{{\"each\":[%s]}}' % {notes}[0]")

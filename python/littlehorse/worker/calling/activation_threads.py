@@ -3,6 +3,11 @@
 Waking a thread costs as much as a short activation, so one thread gets a whole batch. The event loop waits for it: it
 could do little meanwhile, without the interpreter's lock. If an activation is slow, it keeps that thread, those behind
 it get a thread each, and the loop continues.
+
+The code of one activation does not fit into the processor's caches for instructions and branches, but the code of one
+of its stages does. So the calls of a batch take turns, one stage at a time:
+
+    read A, read B, read C ──► run A, run B, run C ──► write A, write B, write C ──► ...
 """
 
 from __future__ import annotations
@@ -11,53 +16,68 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Protocol
 
 from littlehorse.worker.calling.threads import start_in_thread
 
 _WAIT_SECONDS = 0.01
-"""Time for which the event loop waits for one call."""
+"""Time for which the event loop waits for one stage."""
 
 _PAUSE_SECONDS = 0.1
 """Time for which it waits for none after one has taken longer, so that slow calls cannot block it."""
+
+_PAUSING_CALLS_MIN = 4
+"""Size of a batch from which taking turns gains more than it costs."""
 
 
 class ThreadCall(Protocol):
     """Work for a thread, which keeps its own outcome."""
 
-    def run(self) -> None:
-        """Does the work, and raises nothing."""
+    def advance(self, pauses: bool) -> bool:
+        """Does the work, or only its next stage if it `pauses`. Returns whether work remains, and raises nothing."""
 
     def fail(self, error: BaseException) -> None:
-        """Ends the call without running it."""
+        """Ends the call without doing the remaining work."""
+
+
+def _finish(call: ThreadCall) -> Callable[[], None]:
+    """Executes the rest of a call that has a thread of its own. The call announces its end by itself."""
+    while call.advance(False):
+        pass
+    return lambda: None
 
 
 class _Batch:
-    """Calls that one thread executes in their order, for as long as the event loop waits for them."""
+    """Calls that take turns in one thread.
 
-    def __init__(self, calls: deque[ThreadCall], is_awaited: bool) -> None:
+    When the event loop stops waiting, it empties the queue. A call belongs to whichever of them has removed it.
+    """
+
+    def __init__(self, calls: deque[ThreadCall]) -> None:
         self._calls = calls
-        self._is_awaited = is_awaited
         self._finished = 0
         self._running = threading.Lock()
         self._running.acquire()
 
     def execute(self) -> Callable[[], None]:
-        while self._calls and (self._is_awaited or not self._finished):
+        calls = self._calls
+        pauses = len(calls) >= _PAUSING_CALLS_MIN
+        while calls:
             try:
-                call = self._calls.popleft()
+                call = calls.popleft()
             except IndexError:  # the event loop has just taken it
                 break
-            call.run()
+            if call.advance(pauses):
+                calls.append(call)
             self._finished += 1
         return self._running.release
 
     def wait(self) -> bool:
-        """Blocks for as long as calls keep ending. Returns False if one takes too long."""
+        """Blocks for as long as stages keep ending. Returns False if one takes too long."""
         finished = 0
         while not self._running.acquire(timeout=_WAIT_SECONDS):
             if finished == self._finished:
-                self._is_awaited = False
                 return False
             finished = self._finished
         return True
@@ -74,7 +94,7 @@ class ActivationThreads:
         queue = deque(calls)
         try:
             if time.monotonic() >= self._waits_from:
-                batch = _Batch(queue, is_awaited=True)
+                batch = _Batch(queue)
                 start_in_thread(batch.execute)
                 if batch.wait():
                     return
@@ -87,6 +107,6 @@ class ActivationThreads:
             except IndexError:
                 return
             try:
-                start_in_thread(_Batch(deque([call]), is_awaited=False).execute)
+                start_in_thread(partial(_finish, call))
             except RuntimeError as error:
                 call.fail(error)

@@ -13,7 +13,7 @@ import functools
 import math
 import threading
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Generator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
@@ -35,6 +35,9 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
+Stages = Generator[None, None, T]
+"""Work that yields wherever other activations may take a turn, and returns its result."""
+
 _log = Log("worker", former="LHTaskWorker")
 
 
@@ -51,6 +54,16 @@ class CannotExecute(Exception):
 
 class CallFailed(CannotExecute):
     """A call to the server has failed, so the next attempt of this worker may succeed."""
+
+
+def run_to_end(stages: Stages[T]) -> T:
+    """Executes all stages at once."""
+    try:
+        while True:
+            next(stages)
+    except StopIteration as end:
+        result: T = end.value
+        return result
 
 
 async def call_admin(
@@ -101,6 +114,7 @@ class ActivationCall:
     is_done = False
     _waiter: asyncio.Future[None] | None = None
     _thread = 0
+    _resume: Callable[[], None] | None = None
     _own_attempt: RunningAttempt | None = None
     _slow_since = _limit = math.inf
     _is_interrupted = False
@@ -114,24 +128,34 @@ class ActivationCall:
         """The task as the contract has it, which few activations need."""
         return ScheduledTask.FromString(self.delivered.SerializeToString())
 
-    def execute(self) -> bytes:
+    def execute(self, pauses: bool) -> Stages[bytes]:
         """Returns the output."""
-        return self.host.function.execute(self)
+        return self.host.function.execute(self, pauses)
 
-    def run(self) -> None:
-        """Executes the activation in the current thread. If its attempt is cancelled, it continues for a while."""
+    def advance(self, pauses: bool) -> bool:
+        """See `ThreadCall`. If its attempt is cancelled, it continues for a while."""
         self._thread = threading.get_ident()
         try:
-            self.output = self.host.variables.copy().run(self.execute)
+            if self._resume is None:
+                variables = self.host.variables.copy()
+                variables.run(current_task.set, self)
+                self._resume = partial(variables.run, next, self.execute(pauses))
+            self._resume()
+            return True
+        except StopIteration as end:
+            self.output = end.value
         except BaseException as error:  # the event loop reports it
             self.error = error
+        self._resume = None  # it refers to this call
         self.is_done = True
         if self._waiter is not None:
             with contextlib.suppress(RuntimeError):  # the loop was closed
                 self.host.loop.call_soon_threadsafe(self._wake_waiter)
+        return False
 
     def fail(self, error: BaseException) -> None:
-        """Ends the call without running it. Must be called in the event loop."""
+        """See `ThreadCall`. Must be called in the event loop."""
+        self._resume = None  # this closes its stages
         self.error = error
         self.is_done = True
 
@@ -191,9 +215,6 @@ class ActivationCall:
 
     def in_hooks(self, function: Callable[..., T], *arguments: Any) -> T:
         """Calls a function inside the hooks of the application, and in the trace of the run."""
-        current_task.set(self)
-        if not (self.host.hooks or self.delivered.traceparent):
-            return function(*arguments)
         with continue_trace(task_headers(self.task)):
             result: T = call_with_hooks(self.host.hooks, task_info(self.task, {}), partial(function, *arguments))
             return result
@@ -216,7 +237,7 @@ class ActivationPreview(ActivationCall):
 class ActivationFunction(Protocol):
     """Executes the activations of a workflow."""
 
-    def execute(self, call: ActivationCall) -> bytes:
+    def execute(self, call: ActivationCall, pauses: bool) -> Stages[bytes]:
         """Returns the output of the report. Raises CannotExecute, after which the task waits for another worker."""
 
     def preview(
