@@ -47,7 +47,7 @@ class Application:
                 command = [*program, "work", f"--server={self.worker_server}"]
                 log = setting.out / f"{self.program}-worker-{number}.log"
                 worker = stack.enter_context(running(command, log, self.environment))
-                await_line(worker, log, "^ready$")
+                await_line(worker, log, "^ready$|^Working on ")
                 processes["worker"] = (*processes.get("worker", ()), worker.pid)
             output = run([*program, load, *options, f"--processes={json.dumps(processes)}"], self.environment)
         for process_id in self.server_process_ids:

@@ -45,8 +45,14 @@ LOADS = {
 }
 
 
+def show_log_lines() -> None:
+    """Lets the workflows' log lines through, in the same format for every system."""
+    logging.basicConfig()
+    logging.getLogger("shop").setLevel(logging.INFO)
+
+
 def parse_arguments(*roles: str) -> argparse.Namespace:
-    """Parses the command line of a program, and lets the workflows' log lines through."""
+    """Parses the command line of a program, and sets up its logging."""
     parser = argparse.ArgumentParser()
     parser.add_argument("role", choices=roles)
     parser.add_argument("--server", required=True, metavar="HOST:PORT")
@@ -54,8 +60,7 @@ def parse_arguments(*roles: str) -> argparse.Namespace:
     parser.add_argument("--seconds", type=float, default=5.0)
     parser.add_argument("--single-runs", action="store_true", help="then measure single runs for as long")
     parser.add_argument("--processes", type=json.loads, default={}, help='whose time to report: {"worker": [PID]}')
-    logging.basicConfig()
-    logging.getLogger("shop").setLevel(logging.INFO)
+    show_log_lines()
     return parser.parse_args()
 
 

@@ -3,15 +3,15 @@
 import argparse
 import asyncio
 import os
-import signal
-from typing import Any
+import sys
+from pathlib import Path
+from typing import Any, NoReturn
 
 from bench.peers.programs.load import LENGTH, RESULT_SECONDS_MAX, measure_jobs, measure_runs, parse_arguments
 from bench.peers.programs.own_workflows import agent, batch, checkout
 from bench.peers.programs.variant import HAS_WAITING_TASKS, WAITING_CONCURRENCY
 from littlehorse.client import AsyncClient, Client
 from littlehorse.durable import deploy, task, workflow
-from littlehorse.worker import Workers
 
 
 @task
@@ -31,15 +31,11 @@ async def chain(number: int) -> int:
 WORKFLOWS: dict[str, Any] = {"steps": chain, "order": checkout, "agent": agent, "batch": batch}
 
 
-async def work() -> None:
-    """Executes tasks until SIGTERM. It then exits normally, which lets a build with counters write them."""
-    stop = asyncio.Event()
-    concurrency = WAITING_CONCURRENCY if HAS_WAITING_TASKS else None
-    async with Workers(list(WORKFLOWS.values()), concurrency=concurrency) as workers:
-        await workers.ready()
-        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
-        print("ready", flush=True)
-        await stop.wait()
+def work() -> NoReturn:
+    """Becomes `lh work` for `own_worker.py`, which is how the README starts a worker."""
+    lh = Path(sys.executable).with_name("lh")
+    options = [f"--concurrency={WAITING_CONCURRENCY}"] if HAS_WAITING_TASKS else []
+    os.execv(lh, [lh, "work", *options, "bench.peers.programs.own_worker"])
 
 
 async def start_runs(arguments: argparse.Namespace) -> None:
@@ -59,7 +55,7 @@ def main() -> None:
     os.environ["LHC_API_HOST"], _, os.environ["LHC_API_PORT"] = arguments.server.rpartition(":")
     if arguments.role == "work":
         deploy(*WORKFLOWS.values())
-        asyncio.run(work())
+        work()
     elif arguments.role in WORKFLOWS:
         asyncio.run(start_runs(arguments))
     else:
