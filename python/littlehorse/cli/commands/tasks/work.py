@@ -162,6 +162,13 @@ def _is_own_program() -> bool:
     return Path(sys.argv[0]).name == "lh"
 
 
+def _relieve_garbage_collector() -> None:
+    """Spares it the modules, and most objects of a batch, which reference counting frees a moment later."""
+    gc.freeze()
+    if gc.get_threshold()[0] == 700:  # the default until Python 3.12, so the application has not chosen its own
+        gc.set_threshold(2_000)  # the default of 3.13
+
+
 def _work_once(
     connection: Connection, arguments: argparse.Namespace, reloader: Reloader | None, status: OwnStatus
 ) -> bool:
@@ -184,7 +191,7 @@ def _work_once(
             if DEV_ADDRESSES in os.environ:
                 greeting = " ".join([f"Working on {arguments.source} until you press Ctrl-C.", *_dev_addresses()])
             if _is_own_program() or status.is_in_group:
-                gc.freeze()  # otherwise each full collection visits all the modules
+                _relieve_garbage_collector()
             must_restart = asyncio.run(_work_and_exit(workers, greeting, reloader, status))
     except CliError as error:
         if reloader is None or not _exists(arguments.source):
