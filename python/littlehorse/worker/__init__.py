@@ -163,6 +163,9 @@ PREVIEW_SECONDS: float = 1
 EARLY_WAIT_SECONDS: float = 0.25
 """How long its report waits for the activation."""
 
+USE_AFFINITY: bool = True
+"""Whether a worker on Linux wakes the thread of its activations on the processor of its event loop."""
+
 USE_EXTENSION: bool = True
 """Whether workers and clients use the extension, if it is installed: for their calls, and to encode rows."""
 

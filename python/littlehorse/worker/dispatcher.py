@@ -24,7 +24,7 @@ from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.worker.attempt import Cancellation, RunningAttempt
 from littlehorse.worker.attempt_watch import AttemptWatch
-from littlehorse.worker.batch import ReportBatch
+from littlehorse.worker.batching.batch import ReportBatch
 from littlehorse.worker.calling.activations import (
     ActivationCall,
     ActivationHost,

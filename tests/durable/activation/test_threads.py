@@ -6,8 +6,8 @@ from functools import partial
 
 import pytest
 
-from littlehorse.worker.calling import activation_threads
-from littlehorse.worker.calling.activation_threads import ActivationThreads
+from littlehorse.worker.batching import activation_threads
+from littlehorse.worker.batching.activation_threads import ActivationThreads
 from tests.support.driver import eventually
 
 SECONDS = 30
@@ -63,7 +63,7 @@ def test_a_call_that_blocks_holds_up_no_other() -> None:
 
 
 def test_calls_fail_if_the_process_gets_no_thread(monkeypatch: pytest.MonkeyPatch) -> None:
-    def refuse(_: object) -> None:
+    def refuse(*_: object) -> None:
         raise RuntimeError("can't start new thread")
 
     monkeypatch.setattr(activation_threads, "start_in_thread", refuse)

@@ -8,7 +8,7 @@ The usual activation delivers the result of one task, and starts the next task. 
 mask, a repair, an event) branches off that path behind a cheap test.
 
 The path is divided into *stages*, between which an activation can pause while others of its batch catch up.
-`worker/calling/activation_threads.py` explains why that is faster.
+`worker/batching/activation_threads.py` explains why that is faster.
 """
 
 from __future__ import annotations

@@ -18,7 +18,7 @@ from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.format.nodes import StoredNode
 from littlehorse.durable.machine import operations as kinds
 from littlehorse.durable.machine.failures import UNREADABLE, is_rescuable
-from littlehorse.durable.machine.futures import FINISHED, PENDING, Task
+from littlehorse.durable.machine.futures import CANCELLED, FINISHED, PENDING, Task
 from littlehorse.durable.machine.operations import Operation, Renewing
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import touch
@@ -75,9 +75,9 @@ class Delivery:
     def error(self) -> BaseException | None:
         """The exception with which the workflow function has ended."""
         main = self._loop.main
-        if main is None or not main.done() or isinstance(main.error, Renewing):
+        if main is None or main.state == PENDING or isinstance(main.error, Renewing):
             return None
-        return main.cancelled_error() if main.cancelled() else main.error
+        return main.cancelled_error() if main.state == CANCELLED else main.error
 
     def deliver_all(self, outcomes: Sequence[OperationOutcome]) -> None:
         """Delivers outcomes in their order. Raises Fault."""

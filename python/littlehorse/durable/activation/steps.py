@@ -21,7 +21,7 @@ from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.machine.async_generators import Advance
 from littlehorse.durable.machine.frames import Awaiting, Frame
-from littlehorse.durable.machine.futures import PENDING, Future, Task
+from littlehorse.durable.machine.futures import CANCELLED, PENDING, Future, Task
 from littlehorse.durable.machine.operations import ASK, CHILD, DEADLINE, TASK, Operation
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import mark_changed, touch
@@ -152,7 +152,7 @@ class Steps:
                 self._park(owner, is_idle)
         elif owner.node and owner.state == PENDING:
             self._park(owner, is_idle)
-        elif owner.error or owner.cancelled():
+        elif owner.error or owner.state == CANCELLED:
             self._end_with_exception(branch, owner)
         elif owner.node:
             self._steps.add(branch=branch, node_name=END_NODE)

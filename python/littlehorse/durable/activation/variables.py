@@ -94,7 +94,7 @@ class Variables:
         if self._received or self._withheld:
             # The server has another value, even if the activation has restored the stored one.
             outdated = self._received.keys() | (self._withheld or ())
-            changed = sorted({*changed, *(at for at, variable in enumerate(variables) if variable.name in outdated)})
+            changed = [at for at, variable in enumerate(variables) if variable.name in outdated or at in changed]
         skips_empty = not state.id and not self._masks.is_active  # a new run's Variables are null
         for position in changed:
             variable = variables[position]

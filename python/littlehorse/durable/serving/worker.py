@@ -100,6 +100,7 @@ class Activations:
         validated = self._validated if version.has_own_code and not state.id else ()
         level = call.host.log_level
         logger = None if level is None else self._logger_for(level)
+        result: ActivationResult
         if call.host.hooks or call.delivered.traceparent:  # a hook must surround only its own activation
             result = call.in_hooks(run_to_end, activate_in_stages(state, request, False, validated, logger, holds))
         else:

@@ -1,8 +1,7 @@
 """Calls the functions of tasks.
 
 * `task_function.py` selects the event loop, a thread or a process.
-* `activations.py` gives the activations of Python workflows their calls and previews, and `activation_threads.py` their
-  threads.
+* `activations.py` gives the activations of Python workflows their calls and previews.
 * `threads.py` is the pool of threads, and `task_threads.py` the executor for blocking functions on top of it.
 * `traits.py` has what the decorators of `littlehorse.durable` say about a function.
 * `event_loop.py` protects the loop from the libraries of tasks.

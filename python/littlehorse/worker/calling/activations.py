@@ -139,7 +139,7 @@ class ActivationCall:
             if self._resume is None:
                 variables = self.host.variables.copy()
                 variables.run(current_task.set, self)
-                self._resume = partial(variables.run, next, self.execute(pauses))
+                self._resume = partial(variables.run, self.execute(pauses).__next__)
             self._resume()
             return True
         except StopIteration as end:

@@ -42,13 +42,12 @@ class TaskFunction:
         wraps_coroutine = processes is None and is_coroutine_function(inspect.unwrap(function))
         self._loop_hooks = hooks if self.is_coroutine_function or wraps_coroutine else ()
         self._plain_hooks = () if self._loop_hooks else hooks
+        self.call = self._call_in_hooks if self._loop_hooks else self._call
+        """Calls the function, unless its attempt is cancelled before: that raises AttemptCancelled."""
 
-    def call(
+    def _call_in_hooks(
         self, arguments: list[Any], threads: Callable[[], Executor] | None, attempt: RunningAttempt
     ) -> Coroutine[Any, Any, Any]:
-        """Calls the function, unless its attempt is cancelled before: that raises AttemptCancelled."""
-        if not self._loop_hooks:
-            return self._call(arguments, threads, attempt)
         current_attempt.set(attempt)
         current_function.set(self._declared)
         call = partial(self._call, arguments, threads, attempt)

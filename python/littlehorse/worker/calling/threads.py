@@ -18,21 +18,34 @@ IDLE_SECONDS = 60
 Call = Callable[[], Callable[[], object]]
 """Does some work, and returns the function that announces its end. The thread is free again before that is called."""
 
-_idle: list[SimpleQueue[Call]] = []
+
+class _Inbox(SimpleQueue[Call]):
+    thread = 0
+    """The native id of the thread that reads it."""
+
+
+_idle: list[_Inbox] = []
 _numbers = itertools.count(1)
 
 
-def start_in_thread(call: Call) -> None:
-    """Has a daemon thread make a call, which must not raise. Raises RuntimeError if no thread can be started."""
+def start_in_thread(call: Call, before_waking: Callable[[int], None] | None = None) -> None:
+    """Has a daemon thread make a call, which must not raise. Raises RuntimeError if no thread can be started.
+
+    `before_waking` gets the native id of that thread.
+    """
     try:
         inbox = _idle.pop()
     except IndexError:
-        inbox = SimpleQueue()
-        threading.Thread(target=_serve, args=(inbox,), name=f"lh-task_{next(_numbers)}", daemon=True).start()
+        inbox = _Inbox()
+        thread = threading.Thread(target=_serve, args=(inbox,), name=f"lh-task_{next(_numbers)}", daemon=True)
+        thread.start()
+        inbox.thread = thread.native_id or 0
+    if before_waking is not None:
+        before_waking(inbox.thread)
     inbox.put(call)
 
 
-def _serve(inbox: SimpleQueue[Call]) -> None:
+def _serve(inbox: _Inbox) -> None:
     while True:
         try:
             announce = inbox.get(timeout=IDLE_SECONDS)()
@@ -45,7 +58,7 @@ def _serve(inbox: SimpleQueue[Call]) -> None:
         del announce  # it leads to arguments, results and the states of runs, which may be erased
 
 
-def _retire(inbox: SimpleQueue[Call]) -> bool:
+def _retire(inbox: _Inbox) -> bool:
     """Takes a thread out of the pool. Returns False if a caller has just taken it."""
     try:
         _idle.remove(inbox)

@@ -19,6 +19,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Protocol
 
+from littlehorse.worker.batching.affinity import Affinity
 from littlehorse.worker.calling.threads import start_in_thread
 
 _WAIT_SECONDS = 0.01
@@ -54,13 +55,15 @@ class _Batch:
     When the event loop stops waiting, it empties the queue. A call belongs to whichever of them has removed it.
     """
 
-    def __init__(self, calls: deque[ThreadCall]) -> None:
+    def __init__(self, calls: deque[ThreadCall], affinity: Affinity) -> None:
+        self._affinity = affinity
         self._calls = calls
         self._finished = 0
         self._running = threading.Lock()
         self._running.acquire()
 
-    def execute(self) -> Callable[[], None]:
+    def _work(self) -> Callable[[], None]:
+        self._affinity.release()
         calls = self._calls
         pauses = len(calls) >= _PAUSING_CALLS_MIN
         while calls:
@@ -73,14 +76,18 @@ class _Batch:
             self._finished += 1
         return self._running.release
 
-    def wait(self) -> bool:
-        """Blocks for as long as stages keep ending. Returns False if one takes too long."""
-        finished = 0
-        while not self._running.acquire(timeout=_WAIT_SECONDS):
-            if finished == self._finished:
-                return False
-            finished = self._finished
-        return True
+    def execute(self) -> bool:
+        """Blocks for as long as stages keep ending. Returns False if a stage takes too long. Raises RuntimeError."""
+        try:
+            start_in_thread(self._work, self._affinity.bind)
+            finished = 0
+            while not self._running.acquire(timeout=_WAIT_SECONDS):
+                if finished == self._finished:
+                    return False
+                finished = self._finished
+            return True
+        finally:
+            self._affinity.release()
 
 
 class ActivationThreads:
@@ -88,15 +95,14 @@ class ActivationThreads:
 
     def __init__(self) -> None:
         self._waits_from = 0.0
+        self._affinity = Affinity()
 
     def execute(self, calls: Sequence[ThreadCall]) -> None:
         """Returns when each call has ended, or has a thread of its own."""
         queue = deque(calls)
         try:
             if time.monotonic() >= self._waits_from:
-                batch = _Batch(queue)
-                start_in_thread(batch.execute)
-                if batch.wait():
+                if _Batch(queue, self._affinity).execute():
                     return
                 self._waits_from = time.monotonic() + _PAUSE_SECONDS
         except RuntimeError:  # the process cannot have a further thread; each call learns that below

@@ -16,7 +16,7 @@ from typing import Protocol
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.worker.attempt import RunningAttempt
-from littlehorse.worker.calling.activation_threads import ActivationThreads
+from littlehorse.worker.batching.activation_threads import ActivationThreads
 from littlehorse.worker.slots import Slots
 
 BATCH_ATTEMPTS_MAX = 32
@@ -47,7 +47,8 @@ class ReportBatch:
     @classmethod
     def of_running_loop(cls) -> ReportBatch:
         """Returns the batch that all workers of the running event loop share."""
-        return _batches.setdefault(asyncio.get_running_loop(), cls())
+        loop = asyncio.get_running_loop()
+        return _batches.get(loop) or _batches.setdefault(loop, cls())
 
     def add(self, reporter: Reporter, attempt: RunningAttempt) -> None:
         """Has an attempt reported and its slot released, after executing its activation if it has one."""

@@ -1,0 +1,69 @@
+"""The thread of a batch wakes on the processor of its event loop, and no code stays bound to it (decision 062)."""
+
+import os
+import sys
+import threading
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+import pytest
+
+from littlehorse.worker.batching import activation_threads
+from littlehorse.worker.batching.activation_threads import ActivationThreads
+from tests.durable.activation.test_threads import SECONDS, Call
+
+pytestmark = pytest.mark.skipif(
+    sys.platform != "linux" or len(os.sched_getaffinity(0)) < 2, reason="needs Linux and two processors"
+)
+
+
+@pytest.fixture(autouse=True)
+def allowed(monkeypatch: pytest.MonkeyPatch) -> Iterator[set[int]]:
+    monkeypatch.delenv("INVOCATION_ID", raising=False)
+    monkeypatch.setattr(activation_threads, "_WAIT_SECONDS", SECONDS)
+    monkeypatch.setattr("littlehorse.worker.calling.threads._idle", [])  # other tests must not get these threads
+    processors = os.sched_getaffinity(0)
+    yield processors
+    os.sched_setaffinity(0, processors)
+
+
+def affinities_during_a_call(threads: ActivationThreads) -> tuple[set[int], set[int]]:
+    """Returns the processors of the waiting thread, and those of the working thread."""
+    waiting = threading.get_native_id()
+    seen: list[tuple[set[int], set[int]]] = []
+    threads.execute([Call(lambda: seen.append((os.sched_getaffinity(waiting), os.sched_getaffinity(0))))])
+    return seen[0]
+
+
+def test_only_a_sleeping_thread_is_bound(allowed: set[int]) -> None:
+    of_waiting, of_working = affinities_during_a_call(ActivationThreads())
+    assert len(of_waiting) == 1
+    assert of_working == os.sched_getaffinity(0) == allowed
+
+
+def test_a_limit_that_an_operator_sets_later_stays(allowed: set[int]) -> None:
+    threads = ActivationThreads()
+    affinities_during_a_call(threads)
+    limit = {min(allowed)}
+    os.sched_setaffinity(0, limit)
+    assert affinities_during_a_call(threads) == (limit, limit)
+    assert os.sched_getaffinity(0) == limit
+
+
+def test_calls_run_where_binding_is_refused(allowed: set[int], monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(thread: int, processors: Iterable[int]) -> None:
+        raise PermissionError
+
+    with monkeypatch.context() as patches:
+        patches.setattr(os, "sched_setaffinity", refuse)
+        assert affinities_during_a_call(ActivationThreads()) == (allowed, allowed)
+
+
+def test_nothing_is_bound_under_a_filter_of_systemd(
+    allowed: set[int], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    status = tmp_path / "status"
+    status.write_text("NoNewPrivs:\t1\nSeccomp:\t2\nSeccomp_filters:\t1\n")
+    monkeypatch.setattr("littlehorse.worker.batching.affinity._STATUS", status)
+    monkeypatch.setenv("INVOCATION_ID", "1")
+    assert affinities_during_a_call(ActivationThreads()) == (allowed, allowed)
