@@ -4,12 +4,14 @@ import os
 import sys
 import threading
 from collections.abc import Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
 from littlehorse.worker.batching import activation_threads
 from littlehorse.worker.batching.activation_threads import ActivationThreads
+from littlehorse.worker.batching.affinity import Affinity
 from tests.durable.activation.test_threads import SECONDS, Call
 
 pytestmark = pytest.mark.skipif(
@@ -35,10 +37,18 @@ def affinities_during_a_call(threads: ActivationThreads) -> tuple[set[int], set[
     return seen[0]
 
 
-def test_only_a_sleeping_thread_is_bound(allowed: set[int]) -> None:
-    of_waiting, of_working = affinities_during_a_call(ActivationThreads())
-    assert len(of_waiting) == 1
-    assert of_working == os.sched_getaffinity(0) == allowed
+def processors_after_binding() -> set[int]:
+    with ThreadPoolExecutor(1) as pool:
+        Affinity().bind(pool.submit(threading.get_native_id).result())
+        return pool.submit(os.sched_getaffinity, 0).result()
+
+
+def test_a_thread_wakes_on_one_processor() -> None:
+    assert len(processors_after_binding()) == 1
+
+
+def test_no_thread_is_bound_during_a_call(allowed: set[int]) -> None:
+    assert affinities_during_a_call(ActivationThreads()) == (allowed, allowed)
 
 
 def test_a_limit_that_an_operator_sets_later_stays(allowed: set[int]) -> None:
@@ -66,4 +76,4 @@ def test_nothing_is_bound_under_a_filter_of_systemd(
     status.write_text("NoNewPrivs:\t1\nSeccomp:\t2\nSeccomp_filters:\t1\n")
     monkeypatch.setattr("littlehorse.worker.batching.affinity._STATUS", status)
     monkeypatch.setenv("INVOCATION_ID", "1")
-    assert affinities_during_a_call(ActivationThreads()) == (allowed, allowed)
+    assert processors_after_binding() == allowed

@@ -78,16 +78,13 @@ class _Batch:
 
     def execute(self) -> bool:
         """Blocks for as long as stages keep ending. Returns False if a stage takes too long. Raises RuntimeError."""
-        try:
-            start_in_thread(self._work, self._affinity.bind)
-            finished = 0
-            while not self._running.acquire(timeout=_WAIT_SECONDS):
-                if finished == self._finished:
-                    return False
-                finished = self._finished
-            return True
-        finally:
-            self._affinity.release()
+        start_in_thread(self._work, self._affinity.bind)
+        finished = 0
+        while not self._running.acquire(timeout=_WAIT_SECONDS):
+            if finished == self._finished:
+                return False
+            finished = self._finished
+        return True
 
 
 class ActivationThreads:

@@ -1,9 +1,9 @@
-"""Keeps the event loop and the thread that it waits for on one processor (decision 062).
+"""Wakes the thread for which the event loop waits on the loop's processor (decision 062).
 
 The two never run at once, and they use the same objects. But Linux wakes a thread on another processor, because its
 waker is still running at that moment. The thread then starts with cold caches and displaces whatever ran there, while
-the waker's processor is idle. So each of the two is bound to the loop's processor while it sleeps. Neither is bound
-while it works, so threads and processes that users start inherit nothing.
+the waker's processor is idle. So the thread is bound to the loop's processor until it has woken. No code of the
+user runs while it is bound, and the loop's own thread is never bound.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import ctypes
 import logging
 import os
 import sys
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from pathlib import Path
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
@@ -34,7 +34,6 @@ class Affinity:
     def __init__(self) -> None:
         self._current_processor: Callable[[], int] | None = None
         self._allowed: set[int] = set()
-        self._unbound: Collection[int] = ()
         try:
             if sys.platform == "linux" and settings.USE_AFFINITY and not _may_be_killed_for_it():
                 self._current_processor = ctypes.PyDLL(None).sched_getcpu  # CDLL would release the interpreter's lock
@@ -42,35 +41,21 @@ class Affinity:
             self._give_up(error)
 
     def bind(self, thread: int) -> None:
-        """Binds the calling thread and a sleeping thread, given by its native id. Each must then call `release`."""
-        if self._current_processor is None:
-            return
-        try:
-            if (allowed := os.sched_getaffinity(_CALLING_THREAD)) != self._allowed:
-                self._adopt(allowed)
-            here = (self._current_processor(),)
-            os.sched_setaffinity(_CALLING_THREAD, here)
-            os.sched_setaffinity(thread, here)
-        except (OSError, ValueError) as error:
-            self._give_up(error)
-
-    def release(self) -> None:
-        """Lets the calling thread use all processors of the event loop again."""
-        if self._unbound:
+        """Binds a sleeping thread, given by its native id, to the caller's processor. It must then call `release`."""
+        if self._current_processor is not None:
             try:
-                os.sched_setaffinity(_CALLING_THREAD, self._unbound)
-            except OSError as error:
-                self._unbound = ()
+                self._allowed = os.sched_getaffinity(_CALLING_THREAD)
+                os.sched_setaffinity(thread, (self._current_processor(),))
+            except (OSError, ValueError) as error:
                 self._give_up(error)
 
-    def _adopt(self, allowed: set[int]) -> None:
-        """Finds out what to restore. A limit of `taskset` must stay, but a container may get more processors later."""
-        self._allowed = self._unbound = allowed
-        everywhere = range(os.sysconf("SC_NPROCESSORS_CONF"))
-        os.sched_setaffinity(_CALLING_THREAD, everywhere)
-        if os.sched_getaffinity(_CALLING_THREAD) == allowed:
-            self._unbound = everywhere
-        self.release()
+    def release(self) -> None:
+        """Lets the calling thread use all processors of the event loop."""
+        if self._current_processor is not None:
+            try:
+                os.sched_setaffinity(_CALLING_THREAD, self._allowed)
+            except OSError as error:
+                self._give_up(error)
 
     def _give_up(self, error: Exception) -> None:
         self._current_processor = None
