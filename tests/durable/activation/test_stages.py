@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from decimal import Decimal
 
 import pytest
+from pydantic import BaseModel, field_serializer
 
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
@@ -17,6 +18,7 @@ from littlehorse.connection.admin.workflow_activation_pb2 import ActivationReque
 from littlehorse.durable import receive, workflow
 from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.durable.serving.worker import Activations
+from littlehorse.model import Node
 from littlehorse.worker import TaskInfo
 from littlehorse.worker.calling.activations import ActivationCall, ActivationHost
 from littlehorse.worker.calling.hooks import Hook
@@ -28,6 +30,8 @@ pytestmark = pytest.mark.anyio
 NUMBERS = (1, 2, 3, 4)
 PRICES = [7]
 lock = threading.RLock()
+of_thread = threading.local()
+scratch: list[int] = []
 log = logging.getLogger("shop")
 
 
@@ -54,6 +58,36 @@ async def locking(number: int) -> int:
     with [lock].pop():  # the compiler would refuse the plain name
         await receive("go")
     return number
+
+
+def in_scratch(number: int) -> list[int]:
+    scratch[:] = [number]
+    return scratch
+
+
+@workflow
+async def returning(number: int) -> list[int]:
+    return in_scratch(number)
+
+
+class Invoice(BaseModel):
+    name: str
+
+    @field_serializer("name")
+    def with_tenant(self, name: str) -> str:
+        return f"{of_thread.tenant}/{name}"
+
+
+def set_tenant(number: int) -> None:
+    of_thread.tenant = number
+
+
+@workflow
+async def invoicing(number: int) -> Invoice:
+    set_tenant(number)
+    shown = Invoice(name="first")
+    await receive("go")
+    return shown
 
 
 def first_activations(
@@ -97,6 +131,16 @@ async def test_a_run_that_changes_a_constant_fails_alone() -> None:
     for result in (before, *after):
         assert not result.HasField("failure")
         assert result.variables[0].value.json_arr == "[7]"
+
+
+async def test_a_result_is_written_before_another_run_can_change_it() -> None:
+    nodes = [Node.FromString(result.steps[0].arguments) for result in results_in_turns(first_activations(returning))]
+    assert [node.exit.return_content.literal_value.json_arr for node in nodes] == ["[1]", "[2]", "[3]", "[4]"]
+
+
+async def test_a_serializer_sees_what_its_own_run_has_left_in_the_thread() -> None:
+    shown = [result.variables[0].value.json_obj for result in results_in_turns(first_activations(invoicing))]
+    assert shown == [f'{{"name":"{number}/first"}}' for number in NUMBERS]
 
 
 async def test_a_lock_is_released_by_the_thread_that_has_taken_it() -> None:

@@ -85,7 +85,7 @@ def activate_in_stages(
     first. Without a `logger`, the result has no log. Raises MustHold and ProgramChanged.
     """
     is_large = len(state.heap) > COMPARED_ROWS_MAX
-    pauses = pauses and not is_large  # the recording belongs to its thread
+    pauses = pauses and not (is_large or state.program.has_thread_locals)  # a recording belongs to its thread, too
     context = contextvars.copy_context()
     members = empty_members()
     activation = None
@@ -165,7 +165,7 @@ class _Activation:
                 stage = self.stages[0]
                 self.stages = self.stages[1:]
                 stage(self)
-                if pauses and not scope.entered:  # an open `with` statement may hold a lock of this thread
+                if pauses and self._is_waiting():
                     return
         except MissingVariable as missing:
             raise CannotExecute(str(missing)) from None
@@ -174,6 +174,12 @@ class _Activation:
         finally:
             if scope.entered:
                 leave_contexts()
+
+    def _is_waiting(self) -> bool:
+        """Returns whether the workflow is at an `await`, where asyncio would let other code run, too."""
+        main = self._loop.main
+        # An open `with` statement may hold a lock of this thread.
+        return main is not None and main.state == PENDING and not scope.entered
 
     # ---- the stages, each of which may raise Fault
 

@@ -209,10 +209,10 @@ class LiveVariables:
             raise MissingVariable(f"The worker's code has no {self._label(entry)}. {advice}")
         return binding
 
-    def has_classes(self) -> bool:
-        """Returns whether one of the variables holds a class."""
+    def holds(self, cls: type) -> bool:
+        """Returns whether one of the variables holds an instance of a class."""
         bindings = filter(None, map(self._find, self._units))
-        return any(isinstance(namespace.get(name), type) for namespace, name in bindings)
+        return any(name in namespace and issubclass(type(namespace[name]), cls) for namespace, name in bindings)
 
     def _label(self, entry: str) -> str:
         return "{module}.{name}".format_map(self._units[entry])

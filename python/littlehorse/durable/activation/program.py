@@ -6,6 +6,7 @@ import functools
 import gc
 import json
 import operator
+import threading
 from collections.abc import Iterator
 from types import CodeType, FunctionType, MethodType
 
@@ -50,6 +51,11 @@ class Program(Entries):
             keep_with_runs()
         return bool(self.facts["uses_context"]) or not context_packages().isdisjoint(self.packages)
 
+    @functools.cached_property
+    def has_thread_locals(self) -> bool:
+        """Whether its code names a `threading.local`, which a serializer of its Variables may read."""
+        return self._live.holds(threading.local)
+
     def own_name(self, value: object) -> str | None:
         """Returns the name of an entry of the version's table."""
         name = self.names.get(id(value))
@@ -69,7 +75,7 @@ class Program(Entries):
 
     def has_live_classes(self) -> bool:
         """Returns whether the code takes classes from the worker's program."""
-        return self._live.has_classes()
+        return self._live.holds(type)
 
     def mentions(self, name: str) -> bool:
         """Returns whether the code contains a name or a text."""

@@ -114,7 +114,8 @@ class ActivationCall:
     is_done = False
     _waiter: asyncio.Future[None] | None = None
     _thread = 0
-    _resume: Callable[[], None] | None = None
+    _stages: Stages[bytes] | None = None
+    _variables: contextvars.Context
     _own_attempt: RunningAttempt | None = None
     _slow_since = _limit = math.inf
     _is_interrupted = False
@@ -135,18 +136,18 @@ class ActivationCall:
     def advance(self, pauses: bool) -> bool:
         """See `ThreadCall`. If its attempt is cancelled, it continues for a while."""
         self._thread = threading.get_ident()
+        if self._stages is None:
+            self._stages = self.execute(pauses)
+            self._variables = self.host.variables.copy()
+            self._variables.run(current_task.set, self)
         try:
-            if self._resume is None:
-                variables = self.host.variables.copy()
-                variables.run(current_task.set, self)
-                self._resume = partial(variables.run, self.execute(pauses).__next__)
-            self._resume()
+            self._variables.run(next, self._stages)
             return True
         except StopIteration as end:
             self.output = end.value
         except BaseException as error:  # the event loop reports it
             self.error = error
-        self._resume = None  # it refers to this call
+        del self._variables  # they refer to this call, so both would wait for the garbage collector
         self.is_done = True
         if self._waiter is not None:
             with contextlib.suppress(RuntimeError):  # the loop was closed
@@ -155,7 +156,8 @@ class ActivationCall:
 
     def fail(self, error: BaseException) -> None:
         """See `ThreadCall`. Must be called in the event loop."""
-        self._resume = None  # this closes its stages
+        if self._stages is not None:
+            self._stages.close()
         self.error = error
         self.is_done = True
 
