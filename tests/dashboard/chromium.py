@@ -7,7 +7,7 @@ import atexit
 import os
 import shutil
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from typing import Any
 
 import pytest
@@ -15,7 +15,14 @@ import pytest
 # The headless shell is the same engine without the browser's own window, and needs a third of the processor time.
 PATH = next(filter(None, map(shutil.which, ("chromium-headless-shell", "chromium", "chromium-browser"))), "")
 # No host name is resolved, so that only the server under test is reachable.
-ARGUMENTS = ["--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
+_RESOLVER_RULES = "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
+
+
+def _launch(browser_type: Any, resolver_rules: str) -> Any:
+    arguments = [f"--host-resolver-rules={resolver_rules}"]
+    if os.geteuid() == 0:  # Chromium's own sandbox does not start for root, as in most containers
+        arguments.append("--no-sandbox")
+    return browser_type.launch(executable_path=PATH, args=arguments)
 
 
 class _SharedBrowser:
@@ -25,9 +32,7 @@ class _SharedBrowser:
         self._playwright = driver.sync_playwright().start()
         self.loop = asyncio.get_running_loop()
         try:
-            # Chromium's own sandbox does not start for root, as in most containers.
-            arguments = [*ARGUMENTS, "--no-sandbox"] if os.geteuid() == 0 else ARGUMENTS
-            self.browser = self._playwright.chromium.launch(executable_path=PATH, args=arguments)
+            self.browser = _launch(self._playwright.chromium, _RESOLVER_RULES)
         except BaseException:
             self._playwright.stop()
             raise
@@ -71,3 +76,11 @@ def chromium() -> Iterator[Any]:
             if window not in outer_windows and shared.is_usable:
                 window.close()
         asyncio._set_running_loop(outer_loop)
+
+
+@contextmanager
+def chromium_with_host(host: str, port: int) -> Iterator[Any]:
+    """A separate browser, in which a host name leads to a local port. Chromium reads such rules only at its start."""
+    rules = f"MAP {host} 127.0.0.1:{port}, {_RESOLVER_RULES}"
+    with chromium() as shared, closing(_launch(shared.browser_type, rules)) as browser:
+        yield browser

@@ -27,7 +27,7 @@ from littlehorse.model import (
 )
 from littlehorse.utils import to_variable_value
 from littlehorse.workflow import Workflow, WorkflowThread
-from tests.dashboard import chromium
+from tests.dashboard.chromium import chromium_with_host
 from tests.security.callers import Callers, acls
 from tests.security.certificates import Authority
 from tests.support.driver import DEADLINE_SECONDS
@@ -113,14 +113,10 @@ def open_from_a_message(page: Any, link: str) -> None:
     page.get_by_role("link").tap()
 
 
-def test_a_new_colleague_completes_the_task_of_their_group_only(
-    company: Company, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_new_colleague_completes_the_task_of_their_group_only(company: Company) -> None:
     """The link outlasts the login. After the logout, the provider asks for the account again."""
     own, foreign = company.offer("delivery", "warehouse", "Pallets"), company.offer("bonus", "payroll", "Salaries")
-    rules = f"MAP intranet.example 127.0.0.1:{company.port}, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
-    monkeypatch.setattr(chromium, "ARGUMENTS", [f"--host-resolver-rules={rules}"])
-    with chromium.chromium() as browser:
+    with chromium_with_host("intranet.example", company.port) as browser:
         # Chromium cannot be given the authority of the test.
         page = browser.new_context(ignore_https_errors=True, **PHONE).new_page()
         open_from_a_message(page, own)
