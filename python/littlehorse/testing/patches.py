@@ -7,7 +7,7 @@ import sysconfig
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
-from types import FunctionType
+from types import FunctionType, ModuleType, NoneType
 from typing import Any
 
 from littlehorse.durable import TaskDefinition
@@ -17,6 +17,9 @@ from littlehorse.durable.replacements import task_behind, with_replacement
 
 _Name = tuple[dict[str, Any], str, object]
 """The variables of a module, a name in them, and its value when the workers were created."""
+
+_PLAIN_CLASS_IDS = frozenset(map(id, (type, ModuleType, NoneType, str, int, float, dict, list, tuple)))
+"""The classes of most variables, none of which is a task or its replacement. Other classes may not be hashable."""
 
 
 def following_patches(tasks: Mapping[str, TaskDefinition[..., Any]]) -> dict[str, Callable[..., Any]]:
@@ -57,9 +60,11 @@ def _names_of_tasks() -> dict[tuple[str, str], list[_Name]]:
     names = defaultdict[tuple[str, str], list[_Name]](list)
     for variables in variables_of_program():
         for name, value in list(variables.items()):
+            if id(type(value)) in _PLAIN_CLASS_IDS:
+                continue
             if (replaced := task_behind(value)) is not None:
                 names[_identity(replaced)].append((variables, name, replaced))
-            task = task_below(value) if type(value) is FunctionType else value
+            task = task_below(value) if type(value) is FunctionType and hasattr(value, "__wrapped__") else value
             if type(task) is TaskDefinition:
                 names[_identity(task)].append((variables, name, value))
     return names
