@@ -20,9 +20,7 @@ from littlehorse.values.notes.format import notes_of
 from littlehorse.values.registry.result_rows import ResultRow
 from tests.durable.values.borders import arrivals, as_result
 
-anthropic = pytest.importorskip("anthropic")
 numpy = pytest.importorskip("numpy")
-openai = pytest.importorskip("openai")
 pandas = pytest.importorskip("pandas")
 pendulum = pytest.importorskip("pendulum")
 pytz = pytest.importorskip("pytz")
@@ -44,6 +42,7 @@ def assert_same_model(arrived: Any, sent: Any) -> None:
 
 @pytest.mark.parametrize("finish_reason", ["tool_calls", "a reason of another provider", None])
 def test_a_completion_of_openai(finish_reason: str | None) -> None:
+    openai = pytest.importorskip("openai")
     call = {"id": "1", "type": "function", "function": {"name": "search", "arguments": "{}"}}
     choice = {"index": 0, "finish_reason": finish_reason, "message": {"role": "assistant", "tool_calls": [call]}}
     answer = {"id": "c", "object": "chat.completion", "created": 1, "model": "m", "choices": [choice], "cost": 0.1}
@@ -60,6 +59,8 @@ def test_a_completion_of_openai(finish_reason: str | None) -> None:
 
 
 def test_a_response_of_openai_with_a_parsed_output() -> None:
+    openai = pytest.importorskip("openai")
+
     class Answer(BaseModel):
         total: Decimal
 
@@ -74,6 +75,7 @@ def test_a_response_of_openai_with_a_parsed_output() -> None:
 
 
 def test_a_message_of_anthropic() -> None:
+    anthropic = pytest.importorskip("anthropic")
     content = [{"type": "text", "text": "hi"}, {"type": "tool_use", "id": "1", "name": "search", "input": {"q": 1}}]
     usage = {"input_tokens": 1, "output_tokens": 2}
     answer = {"id": "m", "type": "message", "role": "assistant", "model": "m", "content": content, "usage": usage}
