@@ -134,9 +134,10 @@ test-web: ready ## the dashboard, also in Chromium, the HTTP API and logins
 test-server: ready ## the server, clusters, faults, security, and all other Python tests
 	$(PY) -m pytest $(SERVER_TESTS) -m "not slow" $(TOGETHER)
 
+# lh_proto is generated and has no tests. `make verify` checks the examples, and `make test-rest` the documentation.
 test-rust: build ## the machine, the engine and the simulator
 	@echo "== Rust tests"
-	cargo test --locked --workspace --quiet -- $(SLOW_RUST:%=--skip %)
+	cargo test --locked --workspace --exclude lh_proto --quiet --tests -- $(SLOW_RUST:%=--skip %)
 
 test-wire: build $(WIRE)/stamp ## the published Python client against this server
 	@echo "== The published client against this server"
@@ -253,6 +254,7 @@ check-python: ready
 test-rust-slow: build
 	@echo "== Slow Rust tests"
 	cargo test --locked --workspace --quiet --tests -- $(SLOW_RUST)
+	cargo test --locked --workspace --quiet --doc
 	ALL_SEEDS=1 cargo test --locked --workspace --quiet --test machine -- $(SLOW_RUST:%=--skip %)
 
 test-python: $(STAMPS)/collected
@@ -289,9 +291,10 @@ $(STAMPS)/prerequisites:
 	@test -x $(PY) || "$$(tools/prerequisites.sh "$(PYTHON)")" -m venv $(VENV)
 	@mkdir -p $(STAMPS) && touch $@
 
+# Python compiles the modules that are imported, which are a small part of those that pip installs.
 $(STAMPS)/requirements: requirements/dev.txt | $(STAMPS)/prerequisites
 	@echo "== [2/4] locked requirements"
-	@$(PY) -m pip install --disable-pip-version-check -r requirements/dev.txt
+	@$(PY) -m pip install --disable-pip-version-check --no-compile -r requirements/dev.txt
 	@touch $@
 
 $(STAMPS)/model: $(PROTOS) proto/generate.py $(STAMPS)/requirements
@@ -330,13 +333,13 @@ $(STAMPS)/checker: $(RUST) Cargo.lock $(STAMPS)/requirements
 $(WIRE)/stamp: requirements/wire.txt | $(STAMPS)/prerequisites
 	@echo "== the published client, in $(WIRE)"
 	@test -x $(WIRE)/bin/python || $(PY) -m venv $(WIRE)
-	@$(WIRE)/bin/python -m pip install --quiet --disable-pip-version-check -r requirements/wire.txt
+	@$(WIRE)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile -r requirements/wire.txt
 	@touch $@
 
 # Runs after `build`, because both install into the same environment.
 $(STAMPS)/browser: requirements/browser.txt $(STAMPS)/requirements | $(STAMPS)/$(EXTENSION)
 	@if { command -v chromium-headless-shell || command -v chromium || command -v chromium-browser; } >/dev/null; then \
-		$(PY) -m pip install --quiet --disable-pip-version-check -r requirements/browser.txt && touch $@; fi
+		$(PY) -m pip install --quiet --disable-pip-version-check --no-compile -r requirements/browser.txt && touch $@; fi
 
 # In a new clone, one process compiles the tests and their imports, instead of each test process at the same time.
 # The run of the tests reports a module that cannot be imported.
