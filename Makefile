@@ -46,8 +46,8 @@ SERVER_TESTS := tests $(addprefix --ignore ,$(DURABLE_TESTS) $(SDK_TESTS) $(CLI_
 PYTHON_TESTS := tests $(addprefix --ignore ,$(OTHER_TIERS))
 # Parts of the names of the Rust tests that only `make test-all` runs. Python tests have the mark `slow` instead.
 SLOW_RUST := planted_ no_seed_with_moving limits_hold_for_random changed_limits_count_random a_visible_run_stays
-# Number of concurrent Python tests: four more than processors, because tests wait most of the time.
-TOGETHER ?= -n $(shell expr $$(getconf _NPROCESSORS_ONLN) + 4) --dist worksteal
+# Number of concurrent Python tests: two more than processors, because tests often wait. Each process costs a collection.
+TOGETHER ?= -n $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2) --dist worksteal
 # Duration of `make load`, and other options of its driver.
 LOAD_ARGS ?= --seconds 30
 # Options of `make bench` and `make load-web`: see bench/README.md and loadtest/README.md.
