@@ -89,6 +89,7 @@ def test_axe_finds_nothing(open_page: Callable[..., Any], shop: Client, theme: s
     assert not findings, "\n".join(findings.values())
 
 
+@pytest.mark.slow
 def test_tables_keep_words_whole_on_a_phone(open_page: Callable[..., Any], shop: Client) -> None:
     """Also beside generated ids. The pages show only this test's data: other tests have texts that must be broken."""
     task = shop.work("reserve-stock", nothing)

@@ -57,6 +57,7 @@ def test_a_failed_run_is_shown_after_one_click_and_repaired_after_two(
     shop.stub.DeleteWfRun(DeleteWfRunRequest(id=run.id))
 
 
+@pytest.mark.slow
 def test_a_retry_reaches_the_failed_child_and_the_result_is_shown(open_page: Callable[..., Any], shop: Client) -> None:
     """A retry of the parent's own step would only read the child's failure again."""
     is_repaired = threading.Event()
@@ -118,6 +119,7 @@ def test_a_pasted_id_is_found_by_keyboard(open_page: Callable[..., Any]) -> None
     page.get_by_role("heading", name=re.compile("^Completed in")).wait_for()
 
 
+@pytest.mark.slow
 def test_rows_are_selected_by_keyboard(open_page: Callable[..., Any]) -> None:
     """`g r`, `j`, Enter."""
     page = open_page("now")
@@ -132,6 +134,7 @@ def test_rows_are_selected_by_keyboard(open_page: Callable[..., Any]) -> None:
     assert page.url == name
 
 
+@pytest.mark.slow
 def test_a_click_on_a_value_filters(open_page: Callable[..., Any]) -> None:
     """A second click removes the filter."""
     page = open_page("run?id=order-4713")
@@ -168,6 +171,7 @@ def test_a_tenant_is_chosen_and_stays(open_page: Callable[..., Any], shop: Clien
     page.get_by_role("heading", name="What failed").wait_for()
 
 
+@pytest.mark.slow
 def test_rare_runs_are_searched_in_steps(
     open_page: Callable[..., Any], shop: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -210,6 +214,7 @@ def test_a_run_is_started_by_its_form(open_page: Callable[..., Any], shop: Clien
     assert shop.variable(shop.stub.GetWfRun(WfRunId(id=id)), "amount").double == 4.5
 
 
+@pytest.mark.slow
 def test_another_run_is_started_with_the_same_input(open_page: Callable[..., Any], shop: Client) -> None:
     """The form has the input of the run, which can be changed; variables that steps have computed are omitted."""
     page = open_page("run?id=order-4712")
@@ -304,6 +309,7 @@ def test_a_user_task_is_claimed_and_completed(open_page: Callable[..., Any], sho
     shop.wait(task.wf_run_id)
 
 
+@pytest.mark.slow
 def test_the_next_task_follows_the_one_that_is_done(open_page: Callable[..., Any], shop: Client) -> None:
     """It opens by itself and has the keyboard focus."""
     tasks = [offered(shop, f"order-{number}") for number in (51, 52)]
@@ -321,6 +327,7 @@ def test_the_next_task_follows_the_one_that_is_done(open_page: Callable[..., Any
     shop.stub.DeleteWfRun(DeleteWfRunRequest(id=tasks[1].wf_run_id))
 
 
+@pytest.mark.slow
 def test_answers_wait_for_the_connection(open_page: Callable[..., Any], shop: Client) -> None:
     """On a train: the next task opens although there is no connection, and both answers arrive later."""
     tasks = [offered(shop, f"order-{number}") for number in (61, 62)]
@@ -351,6 +358,7 @@ def test_answers_wait_for_the_connection(open_page: Callable[..., Any], shop: Cl
     page.get_by_text("waits for the connection").first.wait_for(state="detached")
 
 
+@pytest.mark.slow
 def test_two_tabs_keep_each_others_answers(open_page: Callable[..., Any], shop: Client) -> None:
     """Both store their queue in the same browser. The answer of a tab that is closed arrives all the same."""
     tasks = [offered(shop, f"order-{number}") for number in (63, 64)]
@@ -372,6 +380,7 @@ def test_two_tabs_keep_each_others_answers(open_page: Callable[..., Any], shop: 
         shop.wait(task.wf_run_id)
 
 
+@pytest.mark.slow
 def test_a_second_claim_shows_the_first_user(open_page: Callable[..., Any], shop: Client) -> None:
     """Two users press the same button."""
     task = offered(shop, "order-6")

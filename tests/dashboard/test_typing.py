@@ -209,6 +209,7 @@ def test_every_form_has_a_draft(open_page: Callable[..., Any], address: str, lab
     assert field.input_value() == "Half a thought"
 
 
+@pytest.mark.slow
 def test_a_text_area_grows(open_page: Callable[..., Any]) -> None:
     """The user sees all of a long text, without scrolling in it."""
     page = open_page("workflow?name=newsletter")
@@ -235,6 +236,7 @@ def saved_task(shop: Client, user: str, **results: Any) -> UserTaskRunId:
     return listed[0].id
 
 
+@pytest.mark.slow
 def test_line_ends_of_an_edited_text_stay(open_page: Callable[..., Any], shop: Client) -> None:
     """Browsers convert those of Windows."""
     task = saved_task(shop, "gil", condition="dented\r\nwet", tins=1)
@@ -246,6 +248,7 @@ def test_line_ends_of_an_edited_text_stay(open_page: Callable[..., Any], shop: C
     assert shop.stub.GetUserTaskRun(task).results["condition"].str == "dented\r\nwet!"
 
 
+@pytest.mark.slow
 def test_an_answer_can_be_cleared(open_page: Callable[..., Any], shop: Client) -> None:
     """A yes or no as well; an empty text is another answer than none."""
     task = saved_task(shop, "hal", **{"condition": "", "tins": 1, "pay-back": True})
@@ -281,6 +284,7 @@ def test_a_time_is_shown_as_it_was_entered(open_page: Callable[..., Any], shop: 
     assert when.input_value() == "2026-12-24 19:30"
 
 
+@pytest.mark.slow
 def test_the_next_form_says_what_was_saved(open_page: Callable[..., Any], shop: Client) -> None:
     """Quick users never open a task that is finished, although the list on the page still has it."""
     tasks = [saved_task(shop, "kim", condition=f"case {number}", tins=number) for number in range(3)]

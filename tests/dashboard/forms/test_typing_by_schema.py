@@ -43,6 +43,7 @@ def test_a_clerk_corrects_a_form_with_the_keyboard(open_page: Callable[..., Any]
 
 
 @pytest.mark.parametrize(("locale", "day"), [("en-GB", "2026-02-01"), ("en-US", "2026-01-02")])
+@pytest.mark.slow
 def test_enter_submits_a_date_in_the_order_of_the_browser(
     open_page: Callable[..., Any], client: Client, locale: str, day: str
 ) -> None:
@@ -78,6 +79,7 @@ def test_json_and_fields_show_the_same_input(open_page: Callable[..., Any], clie
     assert run.result(timeout=DEADLINE_SECONDS) == repr([Line("tea", Decimal("9.90"))])
 
 
+@pytest.mark.slow
 def test_a_double_click_completes_one_task(open_page: Callable[..., Any], client: Client) -> None:
     """03/E-1277: its second half arrives when the next task is open."""
     tasks = [open_task(client.start(workflows.release, "hasty", number)) for number in range(2)]

@@ -33,6 +33,7 @@ def test_a_clerk_sees_only_the_inbox_and_finishes_a_task_without_a_claim(team: T
     assert "Salaries" not in page.locator("#app").text_content()
 
 
+@pytest.mark.slow
 def test_a_deadline_is_not_rounded_down_by_a_day(team: Team) -> None:
     team.add_task("Acme", "urgent")
     team.add_task("Bolt", "patient")
@@ -41,6 +42,7 @@ def test_a_deadline_is_not_rounded_down_by_a_day(team: Team) -> None:
     assert page.locator(".tasks .due time").all_inner_texts() == ["in 59 min", "in 2 d 23 h"]
 
 
+@pytest.mark.slow
 def test_the_most_urgent_task_is_on_top_of_all_pages(team: Team, monkeypatch: pytest.MonkeyPatch) -> None:
     """Each task is on one page, the search covers all of them, and the numbers are those of the whole list."""
     monkeypatch.setattr(inbox, "TASKS_MAX", 4)
@@ -66,6 +68,7 @@ def test_the_most_urgent_task_is_on_top_of_all_pages(team: Team, monkeypatch: py
     page.get_by_text("No task in this list matches supplier j.").wait_for()
 
 
+@pytest.mark.slow
 def test_the_input_stays_when_a_colleague_was_faster(team: Team) -> None:
     """The colleague keeps the task."""
     task = team.add_task("Acme")

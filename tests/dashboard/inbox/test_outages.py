@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from typing import Any
 
+import pytest
+
 from littlehorse.model import DONE, CancelUserTaskRunRequest, UserTaskRunId
 from tests.dashboard.inbox.office import Team, finish, link_to
 from tests.support.driver import eventually
@@ -25,6 +27,7 @@ def note_of(team: Team, task: UserTaskRunId) -> str:
     return str(team.office.call("GetUserTaskRun", task).results["note"].str)
 
 
+@pytest.mark.slow
 def test_a_response_of_a_proxy_is_an_outage(team: Team) -> None:
     """Neither a refusal nor a confirmation: the answer is sent again after each of them."""
     task = team.add_task("Acme")
@@ -84,6 +87,7 @@ def test_input_outlasts_its_tab_but_not_the_logout(team: Team) -> None:
     assert "thought" not in page.evaluate("JSON.stringify([localStorage, sessionStorage])")
 
 
+@pytest.mark.slow
 def test_an_answer_waits_for_the_next_login_of_its_user(team: Team) -> None:
     """The login of a colleague on this device neither shows nor sends it."""
     task = team.add_task("Acme")

@@ -18,6 +18,7 @@ from tests.dashboard.conftest import Browser
 from tests.support.driver import Client, ServerProcess, eventually
 
 
+@pytest.mark.slow
 def test_two_runs_part_where_a_condition_differs(browser: Browser, open_page: Callable[..., Any]) -> None:
     """Two rows are selected and compared; the page names the step, the condition and the result that caused it."""
     page = open_page("runs?workflow=order")

@@ -152,6 +152,7 @@ def test_the_start_page_shows_repairs_of_every_kind(
     assert len(set(done)) == len(kinds), done
 
 
+@pytest.mark.slow
 def test_a_migration_with_runs_left_is_not_done(open_page: Callable[..., Any], monkeypatch: pytest.MonkeyPatch) -> None:
     """A run that moves later does not count as migrated."""
     results = [RepairResult(run="late", result="good", text="it is stopped", is_pending=True)]

@@ -161,6 +161,7 @@ def test_suggestions_appear_while_typing(open_page: Callable[..., Any]) -> None:
     page.get_by_role("heading", name="Failed at").wait_for()
 
 
+@pytest.mark.slow
 def test_an_exact_match_does_not_hide_the_other_results(open_page: Callable[..., Any]) -> None:
     """`order-4714` is the id of one run, and a value of the run that returns its parcel."""
     page = open_page("found?text=order-4714")
@@ -174,6 +175,7 @@ def test_an_exact_match_does_not_hide_the_other_results(open_page: Callable[...,
     assert page.locator("main a[href$='id=order-4714']").count() == 1
 
 
+@pytest.mark.slow
 def test_several_results_are_listed(open_page: Callable[..., Any]) -> None:
     """A single one opens at once."""
     page = open_page("now", user="ada")

@@ -63,6 +63,7 @@ def test_a_search_of_recent_runs_says_so_and_leads_to_the_older_ones(
     assert page.get_by_role("note").count() == 0
 
 
+@pytest.mark.slow
 def test_counts_say_that_failures_are_not_examined_yet(
     browser: Browser, open_page: Callable[..., Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -101,6 +102,7 @@ def test_current_causes_come_before_larger_old_ones() -> None:
     assert [cause.step for cause in incidents.ranked(causes, now)] == ["outage", "rare", "yesterday"]
 
 
+@pytest.mark.slow
 def test_a_stop_has_no_time_of_another_event(open_page: Callable[..., Any]) -> None:
     """08/E-1443. A run does not record when it was stopped."""
     assert open_page("run?id=back-4717").locator("main h1").inner_text() == "Stopped until it is resumed"

@@ -165,6 +165,7 @@ def show(page: Any, served: Dashboard, address: str) -> None:
     wait_until_loaded(page)
 
 
+@pytest.mark.slow
 def test_the_steps_of_child_runs_are_compared(served: Dashboard) -> None:
     """The step that starts a child is the compiler's, and hidden."""
     parting = Browser(served.url).view("compare", one="quick", other="pounds")["parting"]
@@ -178,6 +179,7 @@ def test_results_in_child_runs_are_compared(served: Dashboard) -> None:
     assert (result["step"], result["one"]["text"], result["other"]["text"]) == ("rate", "EUR", "USD")
 
 
+@pytest.mark.slow
 def test_the_slower_run_is_named_on_either_side(page: Any, served: Dashboard) -> None:
     """With the retries that have delayed it."""
     headlines = set()

@@ -74,6 +74,7 @@ def test_runs_are_rescued_with_the_latest_version(open_page: OpenPage, program: 
         assert until_completed(second) == 10
 
 
+@pytest.mark.slow
 def test_a_wrapped_outage_is_rescued_after_a_confirmation(open_page: OpenPage, program: Program) -> None:
     WORLD.down.add("bank")
     with program.released(PAYMENT, WRAPPED):
@@ -102,6 +103,7 @@ def test_a_failed_run_cleans_up(open_page: OpenPage, program: Program) -> None:
         eventually(lambda: WORLD.subjects("give back") or None, "the machine is returned")
 
 
+@pytest.mark.slow
 def test_a_rerun_by_task_lists_what_it_would_repeat(open_page: OpenPage, program: Program) -> None:
     with program.released(PRICING):
         for currency in ("EUR", "USD"):

@@ -82,6 +82,7 @@ def test_filters_add_up(open_page: Callable[..., Any], shop: Client) -> None:
     assert kept.items() <= filters_of(page).items()
 
 
+@pytest.mark.slow
 def test_a_search_of_errors_says_how_far_it_got(
     open_page: Callable[..., Any], browser: Browser, shop: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
