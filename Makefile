@@ -45,7 +45,8 @@ OTHER_TIERS := tests/packaging tests/tidy
 SERVER_TESTS := tests $(addprefix --ignore ,$(DURABLE_TESTS) $(SDK_TESTS) $(CLI_TESTS) $(WEB_TESTS) $(OTHER_TIERS))
 PYTHON_TESTS := tests $(addprefix --ignore ,$(OTHER_TIERS))
 # Parts of the names of the Rust tests that only `make test-all` runs. Python tests have the mark `slow` instead.
-SLOW_RUST := planted_ no_seed_with_moving limits_hold_for_random changed_limits_count_random a_visible_run_stays
+SLOW_RUST := planted_ no_seed_with_moving limits_hold_for_random changed_limits_count_random a_visible_run_stays \
+	no_seed_finds_a_violation
 # Number of concurrent Python tests: two more than processors, because tests often wait. Each process costs a collection.
 TOGETHER ?= -n $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2) --dist worksteal
 # Duration of `make load`, and other options of its driver.

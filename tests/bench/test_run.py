@@ -17,6 +17,7 @@ DRIVEN = "transport,chain10,schedule_latency"
 pytestmark = pytest.mark.timeout(900)
 
 
+@pytest.mark.slow
 def test_the_whole_bench_detects_a_server_without_an_engine(
     driver: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

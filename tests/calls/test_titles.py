@@ -24,6 +24,7 @@ def title_of(row: dict[str, Any]) -> str:
     return " · ".join(part["value"]["text"] for part in row["about"])
 
 
+@pytest.mark.slow
 def test_a_title_finds_its_run_behind_many_newer_ones(client: Client, browser: Browser, lh: Lh) -> None:
     """The search box compares parts of titles only with the newest 100 runs."""
     oldest = ended(client.start(shapes.checkout, order("SO-1002")))

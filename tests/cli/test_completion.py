@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.cli.conftest import Result
+from tests.support.variants import variants
 
 Lh = Callable[[str], Result]
 
@@ -79,7 +80,7 @@ def test_the_tab_key_knows_commands_and_flags(shell: str, lh: Lh, tmp_path: Path
     assert [sorted(line.split()) for line in done.stdout.splitlines()] == list(CASES.values())
 
 
-@pytest.mark.parametrize("shell", SHELLS)
+@pytest.mark.parametrize("shell", variants(SHELLS, quick=["bash"]))
 def test_the_tab_key_asks_the_server_for_names(shell: str, real_lh: Lh, tmp_path: Path) -> None:
     """Also after a declared spelling, and for the inputs of a workflow (03/E-1278)."""
     if shutil.which(shell) is None:

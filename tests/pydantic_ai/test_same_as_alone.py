@@ -21,6 +21,7 @@ from littlehorse.pydantic_ai.approvals import call_text
 from littlehorse.worker import WorkerContext, Workers
 from tests.pydantic_ai import newer_features, run_features, tool_features  # noqa: F401  # they fill FEATURES
 from tests.pydantic_ai.features import FEATURES, Feature, World, comparable
+from tests.support.variants import variants
 
 pytestmark = pytest.mark.usefixtures("lh_server")
 ONCE = StepOptions(
@@ -126,7 +127,26 @@ async def approve_all(run: AsyncRun, answers: dict[str, bool]) -> None:
         await asyncio.sleep(0.01)
 
 
-@pytest.mark.parametrize("name", FEATURES)
+QUICK_FEATURES = (
+    "parallel_and_sequential_tools",
+    "results_of_all_kinds",
+    "too_many_retries",
+    "delegation_to_other_agents",
+    "approvals",
+    "composed_toolsets",
+    "tools_change_dependencies",
+    "capabilities_on_demand",
+    "graceful_end",
+    "output_validator",
+    "all_hooks",
+    "history_prompts_and_settings",
+    "stream_of_events",
+    "fallback_model",
+    "limit_of_tokens",
+)
+
+
+@pytest.mark.parametrize("name", variants(FEATURES, quick=QUICK_FEATURES))
 def test_messages_output_usage_and_effects_are_equal(name: str) -> None:
     """First without streaming and crashes, then with both."""
     feature = FEATURES[name]

@@ -13,6 +13,7 @@ from tests.released import copies
 from tests.released.operated import LARGE_TEXT, SECONDS, lh, measure, packed, pay, settings
 from tests.released.test_data import doctor
 from tests.support.driver import ServerProcess
+from tests.support.variants import variants
 
 
 async def continue_runs() -> None:
@@ -38,7 +39,7 @@ async def _has_status(run: AsyncRun, status: str) -> bool:
     return await run.status() == status
 
 
-@pytest.mark.parametrize("source", ["server", "backup", "archive"])
+@pytest.mark.parametrize("source", variants(["server", "backup", "archive"], quick=["server"]))
 def test_operated_runs_continue(source: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """04/L-7, L-10, TW-15a, 03/E-752, E-755."""
     data_dir = copies.unpack(packed("e77f76b9"), tmp_path) / source

@@ -42,6 +42,7 @@ from littlehorse.model import (
 )
 from tests.security.test_tenants import Tenant
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess
+from tests.support.variants import variants
 
 Action: TypeAlias = Callable[[Tenant], Any]
 ACTIONS = 60
@@ -131,7 +132,7 @@ def new_tenant(server: ServerProcess, name: str) -> Tenant:
     return tenant
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", variants(range(3), quick=[0]))
 def test_a_tenant_sees_the_same_as_without_others(servers: list[ServerProcess], seed: int) -> None:
     """08/T-7, T-8: responses, errors, and finally all readable data are equal."""
     shared, separate = servers

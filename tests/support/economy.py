@@ -50,7 +50,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     """Lets quick tests start processes cheaply. Slow tests start them as users do, and some measure their memory."""
     if sys.platform != "linux":
         return
-    is_quick = item.get_closest_marker("slow") is None
+    is_quick = item.get_closest_marker("slow") is None or item.get_closest_marker("variant") is not None
     fork_server.current = item.config.stash[_FORK_SERVER] if is_quick else None
     # Children inherit this. The extension's allocator asks for huge pages, which a short process only clears.
     ctypes.CDLL(None).prctl(_PR_SET_THP_DISABLE, *map(ctypes.c_ulong, (is_quick, 0, 0, 0)))

@@ -52,7 +52,7 @@ def passes(combination: Combination, wheels: Path, options: list[str]) -> bool:
     print(f"== {combination.name}, on {combination.python}", flush=True)
     programs = install(combination, wheels)
     environment = os.environ | {"LH_BINARY": str(programs / "lh")}
-    marks = "not slow and not locked"
+    marks = "(not slow or variant) and not locked"
     if not combination.has_server:
         environment |= {"LH_BINARY": str(ROOT / ".venv/bin/lh"), "LH_TESTING_PYTHON": sys.executable}
         marks += " and not extension"

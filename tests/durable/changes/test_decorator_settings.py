@@ -10,6 +10,7 @@ from littlehorse.client import AsyncClient
 from littlehorse.durable import deploy
 from littlehorse.worker import Workers
 from tests.durable.values.modules import SECONDS, module_of
+from tests.support.variants import variants
 
 pytestmark = [
     pytest.mark.anyio,
@@ -82,7 +83,7 @@ async def attempts(deployed: str, served: str, folder: Path) -> Any:
                 return await run.result(timeout=SECONDS)
 
 
-@pytest.mark.parametrize("program", PROGRAMS)
+@pytest.mark.parametrize("program", variants(PROGRAMS, quick=list(PROGRAMS)[::3]))
 async def test_an_option_from_a_setting_is_the_workers(program: str, tmp_path: Path) -> None:
     assert await attempts(PROGRAMS[program], PROGRAMS[program], tmp_path) == 3
 

@@ -8,6 +8,7 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
+from itertools import cycle
 from pathlib import Path
 from types import ModuleType, SimpleNamespace
 from typing import Any
@@ -27,6 +28,7 @@ from tests.durable.compiler.decorated import DECORATORS, HEADER, PLACES, PROGRAM
 from tests.durable.simulated.runs import simulate
 from tests.durable.simulated.workers import Mode
 from tests.durable.values.modules import module_of
+from tests.support.variants import variants
 
 # backoff calls this function, which is deprecated from Python 3.14 on.
 pytestmark = pytest.mark.filterwarnings("ignore:'asyncio.iscoroutinefunction' is deprecated:DeprecationWarning:backoff")
@@ -42,6 +44,8 @@ CASES = PROGRAMS | {
     for place, source in PLACES.items()
     for decorator in DECORATORS
 }
+# Each decorator in one of the places.
+QUICK_CASES = [*PROGRAMS, *(f"{place}: {decorator}" for place, decorator in zip(cycle(PLACES), DECORATORS))]
 
 
 @pytest.fixture
@@ -110,7 +114,7 @@ def result_under_cpython(module: ModuleType) -> object:
         return runner.run(module.main.function())
 
 
-@pytest.mark.parametrize("case", CASES)
+@pytest.mark.parametrize("case", variants(CASES, quick=QUICK_CASES))
 def test_a_run_has_the_results_waits_and_effects_of_cpython(case: str, load: Load, observe: Observe) -> None:
     module = load(CASES[case])
     result = result_under_cpython(module)

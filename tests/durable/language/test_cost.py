@@ -11,6 +11,7 @@ from littlehorse.durable import task, workflow
 from littlehorse.model import VariableValue
 from tests.durable.simulated.runs import SimulatedRun, simulate
 from tests.durable.simulated.workers import Mode
+from tests.support.variants import variants
 
 
 @dataclass
@@ -118,7 +119,7 @@ WORKFLOWS = (
 
 
 @pytest.mark.parametrize("uses_extension", [True, False], ids=["native", "python"])
-@pytest.mark.parametrize("definition", WORKFLOWS, ids=lambda it: it.name)
+@pytest.mark.parametrize("definition", variants(WORKFLOWS, quick=[in_a_list, in_a_model]), ids=lambda it: it.name)
 def test_the_work_for_an_item_does_not_grow_with_their_number(
     definition: Any, uses_extension: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -24,6 +24,7 @@ from tests.durable.simulated.workers import Mode
 from tests.durable.values.borders import arrivals, as_argument, as_result
 from tests.durable.values.modules import SECONDS, main_with, module_of, serving
 from tests.durable.values.tables import Club, Player, Skill
+from tests.support.variants import variants
 
 PLAYERS: Any = Club.players
 SKILLS: Any = Player.skills
@@ -135,14 +136,14 @@ def assert_as_in_python(body: str, engine: Engine, mode: Mode, folder: Path) -> 
     assert simulate(module_of(PROGRAM + main_with(body), folder).main, mode=mode) == expected
 
 
-@pytest.mark.parametrize("mode", list(Mode))
+@pytest.mark.parametrize("mode", variants(list(Mode), quick=[Mode.ALTERNATING]))
 @pytest.mark.parametrize("change", CHANGES)
 def test_changes_are_saved_as_in_python(engine: Engine, change: str, mode: Mode, tmp_path: Path) -> None:
     lines = ["clubs = await load()", "red, blue = clubs", "ada = red.players[0]", "await step()", change]
     assert_as_in_python("\n".join([*lines, "await step()", "return await save(clubs)"]), engine, mode, tmp_path)
 
 
-@pytest.mark.parametrize("mode", list(Mode))
+@pytest.mark.parametrize("mode", variants(list(Mode), quick=[Mode.ALTERNATING]))
 @pytest.mark.parametrize("change", [change for change in CHANGES if "club = None" not in change])
 def test_saving_again_repeats_no_change(engine: Engine, change: str, mode: Mode, tmp_path: Path) -> None:
     """03/E-2215. Plain Python cannot add an orphan again, because the first commit has deleted it."""
@@ -242,7 +243,7 @@ async def test_rows_pass_a_server_as_input_event_and_result(engine: Engine, tmp_
     assert [skill.name for skill in load(engine)[0].players[2].skills] == ["hop"]
 
 
-@pytest.mark.parametrize("mode", list(Mode))
+@pytest.mark.parametrize("mode", variants(list(Mode), quick=[Mode.ALTERNATING]))
 @pytest.mark.parametrize("change", [change for change in CHANGES if "clubs" not in change] + ["ada.club = blue"])
 def test_the_changes_of_a_task_are_held_as_saved(engine: Engine, change: str, mode: Mode, tmp_path: Path) -> None:
     """03/E-2215"""

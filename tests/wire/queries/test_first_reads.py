@@ -46,13 +46,14 @@ from littlehorse.model import (
 from littlehorse.utils import to_variable_value
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.support.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess
+from tests.support.variants import variants
 
 pytestmark = pytest.mark.once
 
 ROUNDS = 30
 
 
-@pytest.fixture(scope="module", params=["1", "3"], ids=["one shard", "three shards"])
+@pytest.fixture(scope="module", params=variants(["1", "3"], quick=["3"]), ids=["one shard", "three shards"])
 def sharded(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ServerProcess]:
     """A server with one shard, and one with three, where consecutive runs are on different shards."""
     process = ServerProcess(tmp_path_factory.mktemp("first-reads") / "data", "--shards", request.param)

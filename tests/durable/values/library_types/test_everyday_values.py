@@ -21,6 +21,7 @@ from tests.durable.values.borders import as_result
 from tests.durable.values.library_types.everyday_values import Author, Book, Declined, Table, status_error
 from tests.durable.values.library_types.saving_programs import session_at
 from tests.durable.values.modules import main_with, module_of, result_of
+from tests.support.variants import variants
 
 HEADER = """
 import argparse, io, os, sqlite3, subprocess, time
@@ -62,7 +63,7 @@ VALUES = [
 
 @pytest.mark.anyio
 @pytest.mark.usefixtures("lh_server")
-@pytest.mark.parametrize("is_annotated", [True, False])
+@pytest.mark.parametrize("is_annotated", variants([True, False], quick=[True]))
 @pytest.mark.parametrize(("annotation", "value", "reading"), VALUES, ids=[case[0] for case in VALUES])
 async def test_a_value_arrives(annotation: str, value: str, reading: str, is_annotated: bool, tmp_path: Path) -> None:
     result, parameter = (f"-> {annotation}", f": {annotation}") if is_annotated else ("", "")

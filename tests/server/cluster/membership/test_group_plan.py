@@ -19,6 +19,7 @@ from littlehorse.server.cluster.membership.group_plan import (
 )
 from littlehorse.server.cluster.membership.groups import GroupStatus, PeerProgress, parse_groups
 from littlehorse.server.cluster.placement.placement_registry import plan_for_all
+from tests.support.variants import variants
 
 MEMBER, JOINING, DRAINING = MemberState.MEMBER, MemberState.JOINING, MemberState.DRAINING
 LAST = 10 * CAUGHT_UP_ENTRIES
@@ -202,7 +203,7 @@ class Cluster:
 
 
 @pytest.mark.parametrize("has_zones", [False, True])
-@pytest.mark.parametrize("seed", range(200))
+@pytest.mark.parametrize("seed", variants(range(200), quick=range(50)))
 def test_a_group_keeps_its_majority_and_matches_metadata(seed: int, has_zones: bool) -> None:
     """Servers join, leave, lag and stop responding at any moment. Once they have recovered, all members have the
     shard."""

@@ -15,6 +15,7 @@ from littlehorse.server.cluster.membership.group_plan import MemberState
 from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.internal.cluster_pb2 import SERVER_LEAVING, SERVER_MEMBER, SERVER_REMOVED
 from tests.server.cluster.simulation.cluster import SimulatedCluster
+from tests.support.variants import variants
 
 SEEDS = int(os.environ.get("LH_SIMULATION_SEEDS", "12"))
 FORMER_FAILURES = (142, 203, 232, 329)
@@ -89,7 +90,7 @@ def check(cluster: SimulatedCluster) -> None:
     assert all(leads[group.leader] - leads[server] <= 1 for group in groups for server in group.voters)
 
 
-@pytest.mark.parametrize("seed", sorted({*range(SEEDS), *FORMER_FAILURES}))
+@pytest.mark.parametrize("seed", variants(sorted({*range(SEEDS), *FORMER_FAILURES}), quick=FORMER_FAILURES))
 def test_a_small_cluster_comes_to_rest(seed: int) -> None:
     """It grows from one server, with and without a number of copies and zones."""
     chance = random.Random(seed)
