@@ -135,10 +135,10 @@ test-web: ready ## the dashboard, also in Chromium, the HTTP API and logins
 test-server: ready ## the server, clusters, faults, security, and all other Python tests
 	$(PY) -m pytest $(SERVER_TESTS) -m "not slow" $(TOGETHER)
 
-# lh_proto is generated and has no tests. `make verify` checks the examples, and `make test-rest` the documentation.
+# lh_proto is generated and has no tests. `make test-rest` looks for tests in the documentation.
 test-rust: build ## the machine, the engine and the simulator
 	@echo "== Rust tests"
-	cargo test --locked --workspace --exclude lh_proto --quiet --tests -- $(SLOW_RUST:%=--skip %)
+	cargo test --locked --workspace --exclude lh_proto --quiet --tests --examples -- $(SLOW_RUST:%=--skip %)
 
 test-wire: build $(WIRE)/stamp ## the published Python client against this server
 	@echo "== The published client against this server"
