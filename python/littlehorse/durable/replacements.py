@@ -10,7 +10,7 @@ import sys
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from functools import lru_cache, partial, update_wrapper
+from functools import cache, partial, update_wrapper
 from importlib.util import resolve_name
 from types import BuiltinMethodType, FunctionType, MethodType, ModuleType
 from typing import Any
@@ -35,12 +35,13 @@ def record_fakes(modules: Iterable[dict[str, Any]]) -> None:
     """Finds the functions that have replaced tasks among the variables of some modules. Only test servers call it."""
     _fakes.clear()
     task_names = {getattr(definition, "__name__", "") for definition in declared()}
+    tasks = _declared_tasks()
     for variables in modules:
         for name, value in list(variables.items()):
             if type(value) not in _FAKE_CLASSES or is_mock(value):
                 continue
             is_candidate = name in task_names or getattr(value, "__name__", "") != name
-            if is_candidate and (task := _task_named(variables, name)) is not None:
+            if is_candidate and (task := _task_named(variables, name, tasks)) is not None:
                 _fakes.setdefault(id(value), []).append((variables, name, task))
 
 
@@ -60,7 +61,7 @@ def _may_be_fake(variables: dict[str, Any], name: str) -> bool:
     return name in _unwrapped_names(_source_of(variables))
 
 
-@lru_cache(maxsize=256)
+@cache  # each deployment asks for all modules in turn, so a smaller cache would never have a hit
 def _unwrapped_names(source: str) -> set[str]:
     """Returns the names that a module binds only once, by an import or with `@task` as the first decorator."""
     counts = Counter[str]()
@@ -94,39 +95,53 @@ def task_behind(value: object) -> AnyTask | None:
     for module in list(sys.modules.values()):
         variables = vars(module) if type(module) is ModuleType else {}
         for name in [name for name, bound in list(variables.items()) if bound is value]:
-            if (task := _task_named(variables, name)) is not None:
+            if (task := _task_named(variables, name, _declared_tasks())) is not None:
                 _mocks_of_tasks[task] = variables, name
                 return task
     return None
 
 
-def _task_named(variables: dict[str, Any], name: str, importers: tuple[int, ...] = ()) -> AnyTask | None:
+def _declared_tasks() -> dict[tuple[str, str], AnyTask]:
+    """Returns the latest task for each module and qualified name."""
+    tasks = [definition for definition in declared() if isinstance(definition, TaskDefinition)]
+    return {(task.__module__, getattr(task, "__qualname__", "")): task for task in tasks}
+
+
+def _task_named(
+    variables: dict[str, Any], name: str, tasks: dict[tuple[str, str], AnyTask], importers: tuple[int, ...] = ()
+) -> AnyTask | None:
     """Returns the task that a module has defined or imported under a name, whatever that stands for now."""
     value = variables.get(name)
     if not (is_mock(value) or _may_be_fake(variables, name)):
         return value if isinstance(value, TaskDefinition) else None
-    for definition in reversed(declared()):
-        is_same = (definition.__module__, getattr(definition, "__qualname__", "")) == (variables["__name__"], name)
-        if is_same and isinstance(definition, TaskDefinition):
-            return definition
+    if (task := tasks.get((variables["__name__"], name))) is not None:
+        return task
     importers = (*importers, id(variables))
     for module, original in _origins_of(variables, name):
         imported = getattr(sys.modules.get(module), "__dict__", variables)
-        if id(imported) not in importers and (task := _task_named(imported, original, importers)) is not None:
+        if id(imported) not in importers and (task := _task_named(imported, original, tasks, importers)) is not None:
             return task
     return None
 
 
 def _origins_of(variables: dict[str, Any], name: str) -> Iterator[tuple[str, str]]:
     """Yields the module and the original name of each import in a module's source that may have bound a name."""
-    for statement in ast.walk(ast.parse(_source_of(variables))):
-        if isinstance(statement, ast.ImportFrom):
-            for alias in statement.names:
-                if (alias.asname or alias.name) in (name, "*"):
-                    if statement.level and not variables.get("__package__"):  # this import has failed
-                        continue
-                    module = resolve_name("." * statement.level + (statement.module or ""), variables["__package__"])
-                    yield module, name if alias.name == "*" else alias.name
+    for module, original, bound in _imported_names(_source_of(variables)):
+        if bound in (name, "*"):
+            if module.startswith(".") and not variables.get("__package__"):  # this import has failed
+                continue
+            yield resolve_name(module, variables["__package__"]), name if original == "*" else original
+
+
+@cache
+def _imported_names(source: str) -> list[tuple[str, str, str]]:
+    """Returns the module, the original name and the bound name for each name in a `from ... import`."""
+    return [
+        ("." * statement.level + (statement.module or ""), alias.name, alias.asname or alias.name)
+        for statement in ast.walk(ast.parse(source))
+        if isinstance(statement, ast.ImportFrom)
+        for alias in statement.names
+    ]
 
 
 def as_mocked(task: AnyTask) -> AnyTask:

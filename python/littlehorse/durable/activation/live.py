@@ -82,9 +82,11 @@ def module_named(name: str) -> ModuleType:
 
 def local_module_name(name: str) -> str:
     """Returns the name that a module has in this process, given its stable name."""
+    if name in sys.modules:
+        return name
     stem = name.rpartition(".")[2]
     similar = (key for key in list(sys.modules) if key.rpartition(".")[2] in (stem, "__main__", "__mp_main__"))
-    return name if name in sys.modules else next((key for key in similar if stable_module_name(key) == name), name)
+    return next((key for key in similar if stable_module_name(key) == name), name)
 
 
 def signature_of(value: Any) -> inspect.Signature | None:
