@@ -86,7 +86,6 @@ def activate_in_stages(
     """
     is_large = len(state.heap) > COMPARED_ROWS_MAX
     pauses = pauses and not (is_large or state.program.has_thread_locals)  # a recording belongs to its thread, too
-    context = contextvars.copy_context()
     members = empty_members()
     activation = None
     while activation is None or activation.stages:
@@ -99,7 +98,7 @@ def activate_in_stages(
         set_recording(is_large)
         try:
             activation = activation or _Activation(state, request, validated, holds)
-            context.run(activation.advance, pauses)
+            activation.context.run(activation.advance, pauses)
         finally:
             set_recording(False)
             thread_log.taker = None
@@ -116,10 +115,13 @@ def activate_in_stages(
 def catch_up(state: RunState, request: ActivationRequest) -> None:
     """Gives a run what the server has written, for a migration. It executes none of the workflow. Raises Fault."""
     scope.reset()
-    contextvars.copy_context().run(_Activation(state, request).catch_up)
+    activation = _Activation(state, request)
+    activation.context.run(activation.catch_up)
 
 
 class _Activation:
+    """Takes possession of the current scope, which must be empty."""
+
     def __init__(
         self, state: RunState, request: ActivationRequest, validated: Sequence[Parameter] = (), holds: Holds = NO_HOLDS
     ) -> None:
@@ -143,16 +145,16 @@ class _Activation:
         self.own_error: BaseException | None = None
         """The exception of the workflow's own code that ends the run in ERROR."""
 
-    def _enter(self) -> None:
         scope.host = self.host
-        scope.loop = self._loop
-        now_ms = self._request.now_ms
-        scope.now = (now_ms if now_ms >= self._state.notes.get("clock", 0) else self._state.time_of(now_ms)) / 1000
+        scope.loop = state.loop
+        now_ms = request.now_ms
+        scope.now = (now_ms if now_ms >= state.notes.get("clock", 0) else state.time_of(now_ms)) / 1000
         scope.began = time.monotonic()
-        decimal.setcontext(self._program.decimal_context.copy())
+        self.context = contextvars.copy_context()
+        """The context variables with which its methods must be called."""
+        self.context.run(decimal.setcontext, state.program.decimal_context.copy())
 
     def catch_up(self) -> None:
-        self._enter()
         self._bind_variables()
         self._shortcuts.catch_up(self._delivery.start)
         if self._delivery.repairs is not None:
@@ -185,7 +187,6 @@ class _Activation:
 
     def read_request(self) -> None:
         """Gives the run what the server has written, and moves it to where shortcuts have led."""
-        self._enter()
         delivery = self._delivery
         if self._state.heap.has_absent:
             require_present(self._state)
