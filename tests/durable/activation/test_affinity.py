@@ -12,7 +12,9 @@ import pytest
 from littlehorse.worker.batching import activation_threads
 from littlehorse.worker.batching.activation_threads import ActivationThreads
 from littlehorse.worker.batching.affinity import Affinity
+from littlehorse.worker.calling import threads as pool
 from tests.durable.activation.test_threads import SECONDS, Call
+from tests.support.driver import eventually
 
 pytestmark = pytest.mark.skipif(
     sys.platform != "linux" or len(os.sched_getaffinity(0)) < 2, reason="needs Linux and two processors"
@@ -23,7 +25,7 @@ pytestmark = pytest.mark.skipif(
 def allowed(monkeypatch: pytest.MonkeyPatch) -> Iterator[set[int]]:
     monkeypatch.delenv("INVOCATION_ID", raising=False)
     monkeypatch.setattr(activation_threads, "_WAIT_SECONDS", SECONDS)
-    monkeypatch.setattr("littlehorse.worker.calling.threads._idle", [])  # other tests must not get these threads
+    monkeypatch.setattr(pool, "_idle", [])  # other tests must not get these threads
     processors = os.sched_getaffinity(0)
     yield processors
     os.sched_setaffinity(0, processors)
@@ -38,9 +40,9 @@ def affinities_during_a_call(threads: ActivationThreads) -> tuple[set[int], set[
 
 
 def processors_after_binding() -> set[int]:
-    with ThreadPoolExecutor(1) as pool:
-        Affinity().bind(pool.submit(threading.get_native_id).result())
-        return pool.submit(os.sched_getaffinity, 0).result()
+    with ThreadPoolExecutor(1) as executor:
+        Affinity().bind(executor.submit(threading.get_native_id).result())
+        return executor.submit(os.sched_getaffinity, 0).result()
 
 
 def test_a_thread_wakes_on_one_processor() -> None:
@@ -49,6 +51,20 @@ def test_a_thread_wakes_on_one_processor() -> None:
 
 def test_no_thread_is_bound_during_a_call(allowed: set[int]) -> None:
     assert affinities_during_a_call(ActivationThreads()) == (allowed, allowed)
+
+
+def test_the_loop_is_released_after_a_batch(allowed: set[int]) -> None:
+    ActivationThreads().execute([Call()])
+    assert os.sched_getaffinity(0) == allowed
+
+
+def test_a_loop_that_no_longer_waits_is_not_bound(allowed: set[int], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(activation_threads, "_WAIT_SECONDS", 0.01)
+    may_end = threading.Event()
+    ActivationThreads().execute([call := Call(lambda: may_end.wait(SECONDS))])
+    may_end.set()
+    eventually(lambda: call.thread and pool._idle, "the thread of the batch is free again")
+    assert os.sched_getaffinity(0) == allowed
 
 
 def test_a_limit_that_an_operator_sets_later_stays(allowed: set[int]) -> None:

@@ -20,6 +20,7 @@ from functools import partial
 from typing import Protocol
 
 from littlehorse.worker.batching.affinity import Affinity
+from littlehorse.worker.calling.task_threads import unfinished_calls
 from littlehorse.worker.calling.threads import start_in_thread
 
 _WAIT_SECONDS = 0.01
@@ -27,6 +28,9 @@ _WAIT_SECONDS = 0.01
 
 _PAUSE_SECONDS = 0.1
 """Time for which it waits for none after one has taken longer, so that slow calls cannot block it."""
+
+_WAKING_SECONDS = 5
+"""Time for which it waits for a thread that is about to wake it. A signal may have taken the place of that wake-up."""
 
 _PAUSING_CALLS_MIN = 4
 """Size of a batch from which taking turns gains more than it costs."""
@@ -61,6 +65,8 @@ class _Batch:
         self._finished = 0
         self._running = threading.Lock()
         self._running.acquire()
+        self._ending = threading.Lock()
+        """Is taken by the side that ends the wait, so that the loop's thread is bound only while it sleeps."""
 
     def _work(self) -> Callable[[], None]:
         self._affinity.release()
@@ -74,17 +80,24 @@ class _Batch:
             if call.advance(pauses):
                 calls.append(call)
             self._finished += 1
+        if not unfinished_calls and self._ending.acquire(blocking=False):  # a task may be counting the processors
+            self._affinity.bind(self._affinity.loop_thread)
         return self._running.release
 
     def execute(self) -> bool:
         """Blocks for as long as stages keep ending. Returns False if a stage takes too long. Raises RuntimeError."""
+        self._affinity.loop_thread = threading.get_native_id()
         start_in_thread(self._work, self._affinity.bind)
         finished = 0
-        while not self._running.acquire(timeout=_WAIT_SECONDS):
-            if finished == self._finished:
-                return False
-            finished = self._finished
-        return True
+        has_ended = False
+        try:
+            while not (has_ended := self._running.acquire(timeout=_WAIT_SECONDS)) and finished != self._finished:
+                finished = self._finished
+        finally:
+            if not self._ending.acquire(blocking=False):
+                has_ended = has_ended or self._running.acquire(timeout=_WAKING_SECONDS)
+                self._affinity.release()
+        return has_ended
 
 
 class ActivationThreads:

@@ -20,7 +20,7 @@ from littlehorse.worker.calling.threads import start_in_thread
 
 T = TypeVar("T")
 
-_unfinished: dict[Future[Any], RunningAttempt | None] = {}
+unfinished_calls: dict[Future[Any], RunningAttempt | None] = {}
 """The calls of all pools, each with the attempt that has made it."""
 
 
@@ -47,8 +47,8 @@ class TaskThreads(ThreadPoolExecutor):
                 self._running += 1
             else:
                 self._waiting.append((future, call))
-        _unfinished[future] = current_attempt.get()
-        future.add_done_callback(lambda done: _unfinished.pop(done, None))
+        unfinished_calls[future] = current_attempt.get()
+        future.add_done_callback(lambda done: unfinished_calls.pop(done, None))
         return future
 
     def _serve(self, future: Future[Any], call: Callable[[], Any]) -> Callable[[], object]:
@@ -84,7 +84,7 @@ def _make_call(future: Future[T], call: Callable[[], T]) -> Callable[[], object]
 
 def stuck_calls(task_def_name: str) -> int:
     """Returns the number of a task's attempts that have ended long ago, but still occupy a thread."""
-    attempts = {each for each in _unfinished.copy().values() if each is not None and each.has_ended_long_ago()}
+    attempts = {each for each in unfinished_calls.copy().values() if each is not None and each.has_ended_long_ago()}
     return sum(each.task.task_def_id.name == task_def_name for each in attempts)
 
 
@@ -110,9 +110,9 @@ def _wait_for_calls() -> None:
     def is_needed(attempt: RunningAttempt | None) -> bool:
         return attempt is None or not (attempt.has_ended() or attempt.has_ended_long_ago())
 
-    while calls := [call for call, attempt in _unfinished.copy().items() if is_needed(attempt)]:
+    while calls := [call for call, attempt in unfinished_calls.copy().items() if is_needed(attempt)]:
         concurrent.futures.wait(calls, settings.WATCH_INTERVAL_SECONDS)
 
 
 if hasattr(os, "register_at_fork"):  # not on Windows
-    os.register_at_fork(after_in_child=_unfinished.clear)
+    os.register_at_fork(after_in_child=unfinished_calls.clear)
