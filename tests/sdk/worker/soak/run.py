@@ -92,7 +92,7 @@ class WorkerProcess:
     def send(self, number: signal.Signals) -> None:
         """Sends a signal, as soon as the worker is ready."""
         eventually(lambda: "Working on" in self._log.read_text(), f"{self._log} says that it is ready", STUCK_SECONDS)
-        assert self.process.poll() is None, f"the worker of {self._log} has ended by itself"
+        assert self.process.poll() is None, f"the worker of {self._log} has ended with {self.process.returncode}"
         self._is_killed |= number == signal.SIGKILL
         self.process.send_signal(number)
 
