@@ -20,6 +20,7 @@ def test_long_json_is_folded_and_searched(open_page: Callable[..., Any], shop: C
     name = shop.deploy("archive", lambda thread: thread.declare_json_obj("content") and None)
     run = shop.run(name, content={"customer": "ada", "orders": orders})
     page = open_page(f"run?id={run.id.id}", permissions=["clipboard-read", "clipboard-write"])
+    page.get_by_role("heading", name="Input", exact=True).wait_for()  # it loads later, and has the first of the values
     value = page.get_by_role("group", name="JSON").first
     value.get_by_text("50 entries").wait_for()
     assert value.get_by_text("needle-7", exact=False).count() == 0
