@@ -45,7 +45,7 @@ class Affinity:
 
     def bind(self, thread: int) -> None:
         """Binds a sleeping thread, given by its native id, to the caller's processor. It must then call `release`."""
-        if self._current_processor is not None:
+        if sys.platform == "linux" and self._current_processor is not None:
             try:
                 if (allowed := os.sched_getaffinity(self.loop_thread)) != self._allowed:
                     self._adopt(allowed)
@@ -55,7 +55,7 @@ class Affinity:
 
     def release(self) -> None:
         """Lets the calling thread use all processors of the event loop."""
-        if self._current_processor is not None:
+        if sys.platform == "linux" and self._current_processor is not None:
             try:
                 os.sched_setaffinity(_CALLING_THREAD, self._unbound)
             except OSError as error:
@@ -63,12 +63,13 @@ class Affinity:
 
     def _adopt(self, allowed: set[int]) -> None:
         """Finds out what to restore. A limit of `taskset` must stay, but a container may get more processors later."""
-        everywhere = range(os.sysconf("SC_NPROCESSORS_CONF"))
-        os.sched_setaffinity(_CALLING_THREAD, everywhere)
-        is_unlimited = os.sched_getaffinity(_CALLING_THREAD) == allowed
-        self._allowed = allowed
-        self._unbound = everywhere if is_unlimited else allowed
-        self.release()
+        if sys.platform == "linux":
+            everywhere = range(os.sysconf("SC_NPROCESSORS_CONF"))
+            os.sched_setaffinity(_CALLING_THREAD, everywhere)
+            is_unlimited = os.sched_getaffinity(_CALLING_THREAD) == allowed
+            self._allowed = allowed
+            self._unbound = everywhere if is_unlimited else allowed
+            self.release()
 
     def _give_up(self, error: Exception) -> None:
         self._current_processor = None
