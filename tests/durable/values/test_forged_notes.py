@@ -86,7 +86,9 @@ def without_effects() -> Iterator[None]:
     Trap.calls.clear()
     _seen.append([])
     try:
-        yield
+        with pytest.MonkeyPatch.context() as patches:
+            patches.setattr(sys, "dont_write_bytecode", True)  # `zoneinfo` may be the first to load a part of tzdata
+            yield
     finally:
         effects = _seen.pop()
     assert (effects, Trap.calls) == ([], [])
