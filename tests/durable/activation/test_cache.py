@@ -7,11 +7,12 @@ import pytest
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, OperationOutcome
 from littlehorse.durable import receive, workflow
-from littlehorse.durable.activation.execution import activate
+from littlehorse.durable.activation.execution import activate_in_stages
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.serving import cache
 from littlehorse.durable.serving.cache import RunCache
+from littlehorse.worker.calling.activations import run_to_end
 from tests.durable.simulated.runs import compiled
 
 LIMIT = 2 << 20
@@ -35,7 +36,8 @@ def test_waiting_runs_take_about_as_much_memory_as_the_limit_says(monkeypatch: p
     tracemalloc.start()
     try:
         for number in range(60):
-            activate(state := RunState(program), ActivationRequest(outcomes=[OperationOutcome(branch=1)]))
+            request = ActivationRequest(outcomes=[OperationOutcome(branch=1)])
+            run_to_end(activate_in_stages(state := RunState(program), request, pauses=False))
             runs.put(str(number), state)
         gc.collect()
         used, _ = tracemalloc.get_traced_memory()

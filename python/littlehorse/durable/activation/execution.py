@@ -50,7 +50,7 @@ from littlehorse.logs import fields_of, log_failure
 from littlehorse.model import VariableValue
 from littlehorse.model.wf_spec_pb2 import Node
 from littlehorse.values.passing.contents import message_of
-from littlehorse.worker.calling.activations import CannotExecute, Stages, run_to_end
+from littlehorse.worker.calling.activations import CannotExecute, Stages
 from littlehorse.worker.calling.task_log import thread_log
 
 COMPARED_ROWS_MAX = 200
@@ -64,11 +64,6 @@ _log = logging.getLogger("littlehorse.workflow")
 
 class ProgramChanged(Exception):
     """Another run has changed a constant during a pause. The activation must be repeated with a new program."""
-
-
-def activate(state: RunState, request: ActivationRequest) -> ActivationResult:
-    """Executes an activation without pauses, validators or a log."""
-    return run_to_end(activate_in_stages(state, request, pauses=False))
 
 
 def activate_in_stages(

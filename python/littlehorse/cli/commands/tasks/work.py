@@ -44,6 +44,8 @@ if TYPE_CHECKING:
 
 Functions = dict[str, Callable[..., Any]]
 
+_GC_THRESHOLD_OF_3_12 = 700
+_GC_THRESHOLD_OF_3_13 = 2_000
 _LOG_FORMAT = "%(asctime)s %(levelname)s %(message)s"
 
 _PROCESSES_MAX = 512
@@ -165,8 +167,8 @@ def _is_own_program() -> bool:
 def _relieve_garbage_collector() -> None:
     """Spares it the modules, and most objects of a batch, which reference counting frees a moment later."""
     gc.freeze()
-    if gc.get_threshold()[0] == 700:  # the default until Python 3.12, so the application has not chosen its own
-        gc.set_threshold(2_000)  # the default of 3.13
+    if gc.get_threshold()[0] == _GC_THRESHOLD_OF_3_12:  # the application has not chosen its own
+        gc.set_threshold(_GC_THRESHOLD_OF_3_13)
 
 
 def _work_once(
