@@ -147,10 +147,10 @@ test-wire: build $(WIRE)/stamp ## the published Python client against this serve
 ##@ Measure
 # `make build` builds another revision in a worktree of its own.
 bench: export EXTENSION = release
-bench: release $(STAMPS)/load $(WIRE)/stamp ## measure all quick cases (BENCH_ARGS="--only chain10", COMPARE=REV)
+bench: release $(STAMPS)/load $(STAMPS)/machine $(WIRE)/stamp ## measure all quick cases (BENCH_ARGS="--only chain10", COMPARE=REV)
 	$(PY) -m bench $(if $(COMPARE),--compare $(COMPARE)) $(BENCH_ARGS)
 
-bench-suites: release $(STAMPS)/load ## pytest-benchmark suites: latency of single calls, cost of the machine
+bench-suites: release $(STAMPS)/load $(STAMPS)/machine ## pytest-benchmark suites: latency of single calls, cost of the machine
 	$(PY) -m pytest bench/suites $(BENCH_ARGS)
 
 load: release $(STAMPS)/load ## put a steady load on a new server (LOAD_ARGS="--seconds 30")
@@ -321,8 +321,12 @@ $(PROFILE): $(RUST) Cargo.lock requirements/pgo.txt $(STAMPS)/model $(STAMPS)/lo
 	@$(PY) -m tools.pgo $@
 
 $(STAMPS)/load: $(RUST) Cargo.lock $(STAMPS)/requirements
-	@echo "== load driver, and the machine by itself"
+	@echo "== load driver"
 	@cargo build --locked --release -p lh_load
+	@touch $@
+
+$(STAMPS)/machine: $(RUST) Cargo.lock $(STAMPS)/requirements
+	@echo "== the machine by itself"
 	@cargo build --locked --release -p lh_machine --example apply_cost
 	@touch $@
 
