@@ -49,6 +49,21 @@ def test_a_thread_wakes_on_one_processor() -> None:
     assert len(processors_after_binding()) == 1
 
 
+def test_both_sides_of_a_batch_wake_on_one_processor(monkeypatch: pytest.MonkeyPatch) -> None:
+    processors_at_waking: dict[int, int] = {}
+
+    class Observed(Affinity):
+        def release(self) -> None:
+            processors_at_waking[threading.get_native_id()] = len(os.sched_getaffinity(0))
+            super().release()
+
+    monkeypatch.setattr(activation_threads, "unfinished_calls", ())  # earlier tests may have left a task in a thread
+    threads = ActivationThreads()
+    threads._affinity = Observed()
+    threads.execute([Call()])
+    assert list(processors_at_waking.values()) == [1, 1]
+
+
 def test_no_thread_is_bound_during_a_call(allowed: set[int]) -> None:
     assert affinities_during_a_call(ActivationThreads()) == (allowed, allowed)
 
