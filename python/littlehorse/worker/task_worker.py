@@ -144,7 +144,8 @@ class LHTaskWorker:
     def _report_problem(self, problem: str, error: BaseException | None = None) -> None:
         """Logs a problem that prevents this worker from working, and marks the worker as unhealthy."""
         self._liveness.notify_worker_failure()
-        self._log.error("%s", problem, exc_info=error)
+        if problem != self._problem:  # once for each reason, not for each attempt
+            self._log.error("%s", problem, exc_info=error)
         self._problem = problem
 
     def _create_task(self, task_def: TaskDef) -> LHTask:

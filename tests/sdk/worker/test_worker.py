@@ -93,7 +93,7 @@ def test_function_must_fit() -> None:
     asyncio.run(scenario())
 
 
-def test_health_follows_heartbeats(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_health_follows_heartbeats(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
     """09/PY-30: a failed heartbeat makes a worker unhealthy, the next one healthy again; connections continue."""
     monkeypatch.setattr(littlehorse.worker, "HEARTBEAT_INTERVAL_SECONDS", 0.01)
 
@@ -105,6 +105,7 @@ def test_health_follows_heartbeats(monkeypatch: pytest.MonkeyPatch) -> None:
             beats = len(server.registrations)
             await server.until(lambda: len(server.registrations) > beats + 2)
             assert worker.health() == LHTaskWorkerHealth(False, TaskWorkerHealthReason.UNHEALTHY)
+            assert caplog.text.count("the heartbeat failed") == 1
             server.deliver(scheduled(1, text("x")))
             await server.until(lambda: bool(server.reports))
             server.failing_heartbeats = 0
