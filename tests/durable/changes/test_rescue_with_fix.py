@@ -124,3 +124,46 @@ async def test_many_runs_are_rescued_with_the_fix(company: Company) -> None:
         await company.repair("rescue", company.workflow, "--migrate")
         assert [await result_of(run) for run in runs] == [10, 20, 10, 20]
     assert len(WORLD.subjects("bank")) == 4
+
+
+BRANCHES = """
+from littlehorse.durable import each
+
+RATE = 0
+
+@task
+async def weigh_N(kilos: int) -> int:
+    WORLD.call("scales", kilos)
+    return kilos
+
+async def postage(kilos):
+    return await weigh_N(kilos) // RATE
+
+@task
+async def slow_N() -> int:
+    await asyncio.sleep(1)
+    return 5
+
+@workflow
+async def main_N(form: str) -> list[int]:
+    if form == "each":
+        return await each([postage(100), slow_N(), postage(200)], at_once=2)
+    async with asyncio.TaskGroup() as group:
+        other = group.create_task(slow_N())
+        first = await (group.create_task(postage(100)) if form == "branch" else postage(100))
+    return [first, other.result(), await postage(200)]
+"""
+
+
+@pytest.mark.parametrize("form", ["each", "branch", "body"])
+async def test_a_fix_reaches_a_bug_whose_error_has_waited_for_other_branches(company: Company, form: str) -> None:
+    """03/E-2621"""
+    company.program = BRANCHES
+    await company.deploy()
+    async with company.workers():
+        run = await company.failed_run(form=form)
+    await company.deploy(FIX)
+    async with company.workers(FIX):
+        await run.rescue(migrate=True)
+        assert await result_of(run) == [10, 5, 20]
+    assert WORLD.subjects("scales") == [100, 200]

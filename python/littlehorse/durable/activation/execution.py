@@ -33,6 +33,7 @@ from littlehorse.durable.activation.live import MissingVariable
 from littlehorse.durable.activation.log import WorkflowLogger
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.outcomes import Delivery
+from littlehorse.durable.activation.repairs import may_fail_later
 from littlehorse.durable.activation.run_state import RESULT_BYTES_MAX, RunState
 from littlehorse.durable.activation.shortcuts import HIDDEN, Shortcuts
 from littlehorse.durable.activation.steps import MAIN_BRANCH, Steps, call_path, frames_of
@@ -285,6 +286,9 @@ class _Activation:
             self._variables.add_all(result)
         else:
             self._variables.add_changed(result, is_last=False)
+        # The server would give a savepoint up for a new operation. A failed handler does not end the run.
+        if scope.raised and not (self._entered or result.handler_failures) and may_fail_later():
+            result.has_timed_out = True
         self._shortcuts.allow(result, self._entered)
         state.add_change(result)
 

@@ -33,7 +33,7 @@ from littlehorse.durable.activation.failures import related
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.steps import MAIN_BRANCH, frames_of
 from littlehorse.durable.format.functions import StoredSite
-from littlehorse.durable.machine.failures import UNREADABLE, is_rescuable
+from littlehorse.durable.machine.failures import SOURCE, UNREADABLE, is_rescuable, own_failure
 from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.futures import Future, Task
 from littlehorse.durable.machine.loop import Handle
@@ -145,6 +145,24 @@ def _request(operation: Operation, place: int | None = None) -> None:
     touch(operation).arguments = scope.host.request(call)[1]
     if operation.branch == operation.number:
         scope.moved[operation.branch] = operation
+
+
+def may_fail_later() -> bool:
+    """Returns whether the workflow's own code has raised an error that may be waiting for other branches (03/E-2621).
+
+    `each` and a TaskGroup raise it in a later activation. A rescue must return to before this one, to execute a fix.
+    """
+    for task, error in list(scope.raised.items()):
+        if task is not None and (task.done() or _is_in_handler(task)):
+            follows_operation = any(SOURCE in vars(cause) for cause in related(error, set()))
+            if not follows_operation and is_rescuable(own_failure(error)):
+                return True
+    return False
+
+
+def _is_in_handler(task: Task) -> bool:
+    blocks = (block for frame in frames_of(task) for block in frame.blocks)
+    return any(kind == "interrupted" and action[0] == "raise" for kind, action in blocks)
 
 
 class Repairs:

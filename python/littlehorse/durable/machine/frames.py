@@ -137,6 +137,8 @@ class Frame(Tracked):
                 self.pc = action[1]
                 action = self.step(self, None)
         except BaseException as raised:
+            if isinstance(raised, Exception):
+                scope.raised[scope.task] = raised
             return "raise", self._as_in_cpython(raised.with_traceback(_without_machine(raised)))
         return action
 

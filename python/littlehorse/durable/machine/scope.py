@@ -101,6 +101,8 @@ class Scope(threading.local):
     return_line = 0
     """The line at which the workflow function has returned, if it has several `return` statements."""
 
+    raised: dict[Task | None, Exception]
+    """The latest exception that the code of each branch has raised."""
     cancelled: list[Operation]
     """Operations that the server must stop."""
     postponed: Sequence[int] = ()
@@ -163,6 +165,7 @@ def empty_members() -> dict[str, object]:
     return {
         "ready": deque(),
         "moved": {},
+        "raised": {},
         "cancelled": [],
         "handlers": {},
         "assignments": {},
