@@ -123,12 +123,40 @@ def test_a_patch_applies_to_workers_that_start_after_it(
         assert simulate(flows.main) == result
 
 
+def test_reading_a_missing_key_does_not_change_a_defaultdict(tmp_path: Path) -> None:
+    text = """
+        import asyncio
+        from collections import defaultdict
+        FEES = defaultdict(lambda: 9, DE=5)
+        TABLES = {"tags": defaultdict(lambda: defaultdict(list))}
+        @workflow
+        async def main() -> list[object]:
+            read = [FEES["DE"], FEES["CH"], FEES[None], TABLES["tags"]["CH"][1]]
+            await asyncio.sleep(1)
+            return [*read, FEES["CH"]]
+    """
+    write(text, tmp_path)
+    with imported(tmp_path) as flows:
+        assert simulate(flows.main) == [5, 9, 9, [], 9]
+
+
 @pytest.mark.parametrize(
-    "statement", ["alias = PRICES; alias.clear()", "Cart().add()", "await collect()", "await Visits().count()"]
+    "statement",
+    [
+        "alias = PRICES; alias.clear()",
+        "Cart().add()",
+        "await collect()",
+        "await Visits().count()",
+        "alias = TAGS; alias['new'].append(1)",
+        "alias = TAGS; alias['old'] = []",
+        "alias = TAGS; alias.clear()",
+    ],
 )
 def test_a_run_cannot_change_what_all_runs_share(statement: str, tmp_path: Path) -> None:
     text = f"""
+        from collections import defaultdict
         PRICES = [1]
+        TAGS = defaultdict(list, old=[1])
         class Cart:
             items = []
             def add(self): self.items.append(1)

@@ -24,7 +24,7 @@ import itertools
 import json
 import sys
 import weakref
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Mapping
 from types import CodeType, FunctionType, MappingProxyType, ModuleType
 from typing import Any, cast
@@ -107,6 +107,8 @@ class Entries(Table):
         """The containers that all runs share."""
         self._originals: list[tuple[str, list[object]]] = []
         """The name and the content of each of them."""
+        self._defaulting: list[tuple[str, defaultdict[object, object], dict[object, object]]] = []
+        """The shared containers that grow when they are read, each between its name and its content."""
         self._class_attributes: list[tuple[type, str]] = []
         number = next(_programs)
         self._modules = [
@@ -143,11 +145,12 @@ class Entries(Table):
         self.signature: Definition = self._value(self.facts["signature"], "signature")
         self.types = {name: self._value(rows, f"type.{name}") for name, rows in self.facts["types"].items()}
         self._share_defaults()
-        self.has_constants = bool(self._constants or self._class_attributes)
+        self.has_constants = bool(self._constants or self._defaulting or self._class_attributes)
         """Whether all runs share objects that they could change."""
         self._class_dicts = [vars(cls) for cls, _ in self._class_attributes]
         self._attribute_names = [name for _, name in self._class_attributes]
         self._unchanged = self._shared_parts()
+        self._defaulting = [(name, table, dict(table)) for name, table, _ in self._defaulting]
         self._originals = [
             (name, gc.get_referents(constant))
             for (name, _), constant in zip(self._originals, self._constants, strict=True)
@@ -221,6 +224,9 @@ class Entries(Table):
         for name, value in objects.items():
             self.names[id(value)] = name
             if id(value) in options:
+                continue
+            if type(value) is defaultdict:
+                self._defaulting.append((name, value, {}))
                 continue
             if isinstance(value, _CONTAINERS):
                 self._constants.append(value)

@@ -235,7 +235,8 @@ class LiveVariables:
             self._find(entry)
         self._is_complete = True
 
-    def _values(self) -> list[tuple[str, Any]]:
+    def items(self) -> list[tuple[str, Any]]:
+        """Returns the entries of the variables that the worker has, with their present values."""
         if not self._is_complete:
             self._find_all()
         bindings = list(self._bindings.items())
@@ -286,7 +287,7 @@ class LiveVariables:
 
     def _search(self) -> _Reachable:
         # If two variables lead to an object, the variable that no function assigns is the better way.
-        variables = sorted(self._values(), key=lambda variable: "is_rebound" in self._units[variable[0]])
+        variables = sorted(self.items(), key=lambda variable: "is_rebound" in self._units[variable[0]])
         found = {id(value): _InVariable(value, entry) for entry, value in reversed(variables)}
         for _, value in variables:
             self._add_members(found[id(value)], found)

@@ -7,8 +7,11 @@ import gc
 import json
 import operator
 import threading
+from collections import defaultdict
 from collections.abc import Iterator
+from contextvars import ContextVar
 from types import CodeType, FunctionType, MethodType
+from typing import Any
 
 from littlehorse.definitions.spec_extensions import class_name
 from littlehorse.durable.activation.entries import ATOMS, Entries
@@ -16,8 +19,10 @@ from littlehorse.durable.activation.plan import VersionPlan
 from littlehorse.durable.format.functions import StoredSite
 from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.tracking import Tracked
+from littlehorse.durable.state.inner_variables import INNER, inner_variables
 from littlehorse.durable.state.instances import is_local_class
-from littlehorse.values.registry.contexts import context_packages
+from littlehorse.values.passing.differences import differences
+from littlehorse.values.registry.contexts import load_context_variables
 
 _NEVER_LIVE = (*ATOMS, Tracked)
 
@@ -49,7 +54,24 @@ class Program(Entries):
             from littlehorse.durable.machine.django_locale import keep_with_runs
 
             keep_with_runs()
-        return bool(self.facts["uses_context"]) or not context_packages().isdisjoint(self.packages)
+        has_library = load_context_variables(self.packages)
+        return bool(self._inner_names or self.facts["uses_context"] or has_library)
+
+    @functools.cached_property
+    def _inner_variables(self) -> dict[str, ContextVar[object]]:
+        classes = [item for item in list(self._entries.items()) if id(item[1]) in self._live.classes]
+        roots = [*classes, *self._live.items()]
+        return {name: variable for entry, root in roots for name, variable in inner_variables(entry, root)}
+
+    @functools.cached_property
+    def _inner_names(self) -> dict[ContextVar[object], str]:
+        """The inner variables that belong to runs. Those in which the worker has put an object are its own."""
+        variables = self._inner_variables.items()
+        return {variable: name for name, variable in variables if type(variable.get(None)) in ATOMS}
+
+    def own_entry(self, name: str) -> Any:
+        """See `Table`."""
+        return self._inner_variables[name] if name.startswith(INNER) else super().own_entry(name)
 
     @functools.cached_property
     def has_thread_locals(self) -> bool:
@@ -61,6 +83,8 @@ class Program(Entries):
         name = self.names.get(id(value))
         if name is not None or issubclass(type(value), _NEVER_LIVE):
             return name
+        if type(value) is ContextVar:
+            return self._live.name_of(value) or self._inner_names.get(value)
         is_frozen = type(value) is FunctionType and id(value.__code__) in self.code_numbers
         is_of_machine = type(value) is MethodType and isinstance(value.__self__, Tracked)
         return None if is_frozen or is_of_machine else self._live.name_of(value)
@@ -118,18 +142,41 @@ class Program(Entries):
 
     def changed_constant(self) -> str | None:
         """Returns the name of an object that all runs share, if a run has changed one."""
+        for entry, table, items in self._defaulting:
+            if not _drop_defaults(table, items):
+                return self._global_name(entry)
         now = self._shared_parts()
         if len(now) == len(self._unchanged) and all(map(operator.is_, now, self._unchanged)):
             return None
         for (entry, before), value in zip(self._originals, self._constants, strict=True):
             if not _are_same(gc.get_referents(value), before):
-                root = entry.partition(".")[0]
-                if places := self._bindings.get(root):
-                    _, global_name = places[0]
-                    return global_name.replace("__", ".")
-                return getattr(self._entries.get(root), "__name__", "a global")
+                return self._global_name(entry)
         attributes = zip(reversed(self._class_attributes), reversed(now), reversed(self._unchanged), strict=False)
         return next((f"{cls.__name__}.{name}" for (cls, name), new, old in attributes if new is not old), "a global")
+
+    def _global_name(self, entry: str) -> str:
+        root = entry.partition(".")[0]
+        if places := self._bindings.get(root):
+            _, global_name = places[0]
+            return global_name.replace("__", ".")
+        return getattr(self._entries.get(root), "__name__", "a global")
+
+
+def _drop_defaults(table: defaultdict[object, object], original: dict[object, object]) -> bool:
+    """Removes the items that reading has added to a table. Returns False if it has changed in any other way."""
+    present = dict(table)  # other threads read it, too
+    while len(present) > len(original):
+        key, value = present.popitem()
+        if table.default_factory is None or not _is_default(value, table.default_factory()):
+            return False
+        table.pop(key, None)
+    return _are_same([*present, *present.values()], [*original, *original.values()])
+
+
+def _is_default(value: object, default: object) -> bool:
+    if type(value) is defaultdict and not default:  # a table of tables
+        return _drop_defaults(value, {})
+    return not differences(value, default)
 
 
 def _are_same(first: list[object], second: list[object]) -> bool:

@@ -39,6 +39,7 @@ NAME_PREFIXES: Final = {
     "generic:": "as JSON, the names of a generic model and of its arguments",
     "context:": "the name of a context variable that a library has registered",
     "error:": "as JSON, the name, bases and replaced members of a task's exception class that the code does not name",
+    "inner:": "the path to a context variable inside a class or an object of the project",
     "live:": "as JSON, the path to an object of the worker's own program",
     "signature.": "a row of the workflow's signature, such as a default",
     "type.": "a row of the annotation of a variable",

@@ -7,6 +7,7 @@
 | `record:shop.Gift` | any other record or enum that the worker has loaded, as type notes name it |
 | `generic:[...]` | a generic model, by the names of its class and its arguments |
 | `context:structlog:user` | a context variable that a library has registered |
+| `inner:u:3.tenant` | a context variable inside a class or an object of the project (`inner_variables.py`) |
 | `live:[...]` | a place in the worker's own program (`activation/live.py`) |
 | any other | an entry of the version's own table, which was fixed at its deployment |
 """

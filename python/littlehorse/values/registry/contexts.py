@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextvars import ContextVar
 from typing import Any, NamedTuple
 
@@ -45,9 +45,13 @@ def add_variable_family(package: str, family: VariableFamily) -> None:
     _families[package] = family
 
 
-def context_packages() -> frozenset[str]:
-    """Returns the packages that have registered variables. A workflow that uses one of them needs a context."""
-    return _BUILT_IN_PACKAGES | {name.partition(".")[0] for name in _variables}
+def load_context_variables(packages: Collection[str]) -> bool:
+    """Registers the variables of the packages that a workflow uses. Returns whether these have any."""
+    built_in = _BUILT_IN_PACKAGES.intersection(packages)
+    for package in built_in:
+        with contextlib.suppress(ImportError):  # the workflow cannot set the variables of a missing package
+            load_library(package)
+    return bool(built_in) or any(name.partition(".")[0] in packages for name in list(_variables))
 
 
 def name_of_variable(variable: ContextVar[Any]) -> str | None:

@@ -1,0 +1,94 @@
+"""A context variable belongs to its branch and survives an `await`, wherever the project keeps it (03/E-2210)."""
+
+import asyncio
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.durable.simulated.runs import simulate
+from tests.durable.simulated.workers import Mode
+from tests.durable.values.modules import main_with, module_of
+from tests.support.driver import ROOT
+
+STEP = "@task\nasync def echo(text: str) -> str: return text\n"
+NEW = "ContextVar('tenant', default='public')"
+WRAPPER = f"""
+class Current:
+    def __init__(self): self._variable = {NEW}
+    def get(self): return self._variable.get()
+    def set(self, value): return self._variable.set(value)
+    def reset(self, token): self._variable.reset(token)
+"""
+PLACES = {
+    "tenant": f"tenant = {NEW}",
+    "Request.tenant": f"class Request:\n    tenant = {NEW}",
+    "request.tenant": f"class Base:\n    tenant = {NEW}\nclass Request(Base): pass\nrequest = Request()",
+    "VARIABLES['tenant']": f"VARIABLES = {{'tenant': {NEW}}}",
+    "current": WRAPPER + "current = Current()",
+    "Application.current": WRAPPER + "class Application:\n    current = Current()",
+}
+BODY = """
+async def branch(name):
+    if name:
+        VARIABLE.set(name)
+    await echo("")
+    return VARIABLE.get()
+token = VARIABLE.set("acme")
+seen = [await echo(VARIABLE.get()), *await asyncio.gather(branch("other"), branch("")), VARIABLE.get()]
+VARIABLE.reset(token)
+return [*seen, await echo(VARIABLE.get())]
+"""
+
+
+@pytest.mark.parametrize("mode", [Mode.CACHED, Mode.ALTERNATING])
+@pytest.mark.parametrize("expression", PLACES)
+def test_a_variable_behaves_as_in_cpython(expression: str, mode: Mode, tmp_path: Path) -> None:
+    definitions = f"from contextvars import ContextVar\n{PLACES[expression]}\n{STEP}"
+    module = module_of(definitions + main_with(BODY.replace("VARIABLE", expression)), tmp_path)
+    assert simulate(module.main, mode=mode) == asyncio.run(module.main()) == ["acme", "other", "acme", "acme", "public"]
+
+
+def test_a_variable_that_the_run_never_sets_is_not_stored(tmp_path: Path) -> None:
+    definitions = """
+import threading
+from contextvars import ContextVar
+class Database:
+    name = "shop"
+    connection = ContextVar("connection")
+token = Database.connection.set(threading.Lock())
+"""
+    body = "await echo(Database.name)\nreturn Database.connection.get().locked()"
+    module = module_of(definitions + STEP + main_with(body), tmp_path)
+    try:
+        assert simulate(module.main, mode=Mode.CACHED) is False
+    finally:
+        module.Database.connection.reset(module.token)
+
+
+FIRST_RUN = """
+import structlog
+from opentelemetry import baggage, context
+from littlehorse.durable import task, workflow
+from tests.durable.simulated.runs import Mode, simulate
+
+@task
+async def step() -> None: pass
+
+@workflow
+async def main() -> list[object]:
+    structlog.contextvars.bind_contextvars(order=7)
+    context.attach(baggage.set_baggage("user", "ada"))
+    await step()
+    return [structlog.contextvars.get_contextvars(), baggage.get_baggage("user")]
+
+print(simulate(main, mode=Mode.RELOADED))
+"""
+
+
+def test_the_first_run_of_a_process_keeps_the_context_of_libraries(tmp_path: Path) -> None:
+    """In this process, other tests have registered their variables already."""
+    program = tmp_path / "first_run.py"
+    program.write_text(f"import sys\nsys.path.append({str(ROOT)!r})\n{FIRST_RUN}")
+    assert subprocess.check_output([sys.executable, program], text=True) == "[{'order': 7}, 'ada']\n"
