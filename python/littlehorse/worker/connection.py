@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
 import random
 import time
 from collections.abc import Callable, Iterable
+from functools import partial
 
 import grpc
 
@@ -100,7 +102,8 @@ class LHConnection:
                 dispatcher.claims,
                 self._request,
                 self._slots,
-                dispatcher.on_deliveries,
+                # A response may be read in the context of any task, whose variables no other attempt must inherit.
+                partial(contextvars.copy_context().run, dispatcher.on_deliveries),
                 self._heartbeat_timeout,
             )
             cleanup.callback(transport.close)
