@@ -128,7 +128,7 @@ def test_reading_a_missing_key_does_not_change_a_defaultdict(tmp_path: Path) -> 
         import asyncio
         from collections import defaultdict
         FEES = defaultdict(lambda: 9, DE=5)
-        TABLES = {"tags": defaultdict(lambda: defaultdict(list))}
+        TABLES = {"tags": defaultdict(lambda: defaultdict(list, all=[1]))}
         @workflow
         async def main() -> list[object]:
             read = [FEES["DE"], FEES["CH"], FEES[None], TABLES["tags"]["CH"][1]]

@@ -21,7 +21,17 @@ class Current:
     def set(self, value): return self._variable.set(value)
     def reset(self, token): self._variable.reset(token)
 """
+SERVICE = f"""
+_tenant = {NEW}
+def variable(): return _tenant
+class Tenancy:
+    def get(self): return variable().get()
+    def set(self, value): return variable().set(value)
+    def reset(self, token): variable().reset(token)
+"""
 PLACES = {
+    "service": SERVICE + "service = Tenancy()",
+    "slotted": WRAPPER + "    __slots__ = ('_variable',)\nslotted = Current()",
     "tenant": f"tenant = {NEW}",
     "Request.tenant": f"class Request:\n    tenant = {NEW}",
     "request.tenant": f"class Base:\n    tenant = {NEW}\nclass Request(Base): pass\nrequest = Request()",
@@ -65,6 +75,25 @@ token = Database.connection.set(threading.Lock())
         assert simulate(module.main, mode=Mode.CACHED) is False
     finally:
         module.Database.connection.reset(module.token)
+
+
+def test_a_service_can_keep_a_resource_in_a_variable(tmp_path: Path) -> None:
+    source = f"import threading\nfrom contextvars import ContextVar\n{SERVICE}service = Tenancy()\n{STEP}"
+    module = module_of(source + main_with("service.set(threading.Lock())\nreturn await echo('done')"), tmp_path)
+    assert simulate(module.main, mode=Mode.RELOADED) == "done"
+
+
+def test_a_built_in_method_can_have_an_alias(tmp_path: Path) -> None:
+    source = f"""
+from contextvars import ContextVar
+_tenant = {NEW}
+RATES = {{"acme": 0.5}}
+get_tenant, set_tenant = _tenant.get, _tenant.set
+rate_of = RATES.get
+money = "{{:.2f}}".format
+"""
+    body = "set_tenant('acme')\nawait echo('')\nreturn money(rate_of(get_tenant()))"
+    assert simulate(module_of(source + STEP + main_with(body), tmp_path).main, mode=Mode.RELOADED) == "0.50"
 
 
 FIRST_RUN = """

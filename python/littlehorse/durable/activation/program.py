@@ -67,11 +67,15 @@ class Program(Entries):
     def _inner_names(self) -> dict[ContextVar[object], str]:
         """The inner variables that belong to runs. Those in which the worker has put an object are its own."""
         variables = self._inner_variables.items()
-        return {variable: name for name, variable in variables if type(variable.get(None)) in ATOMS}
+        return {variable: name for name, variable in variables if type(variable.get(None)) in (*ATOMS, dict, list)}
 
     def own_entry(self, name: str) -> Any:
         """See `Table`."""
-        return self._inner_variables[name] if name.startswith(INNER) else super().own_entry(name)
+        if not name.startswith(INNER):
+            return super().own_entry(name)
+        if name not in self._inner_variables:
+            raise LookupError(f"the worker's code has no context variable {name.removeprefix(INNER)}")
+        return self._inner_variables[name]
 
     @functools.cached_property
     def has_thread_locals(self) -> bool:
@@ -174,8 +178,8 @@ def _drop_defaults(table: defaultdict[object, object], original: dict[object, ob
 
 
 def _is_default(value: object, default: object) -> bool:
-    if type(value) is defaultdict and not default:  # a table of tables
-        return _drop_defaults(value, {})
+    if type(value) is defaultdict and type(default) is defaultdict and default.default_factory:  # a table of tables
+        return all(_is_default(item, default[key]) for key, item in dict(value).items()) and len(value) >= len(default)
     return not differences(value, default)
 
 

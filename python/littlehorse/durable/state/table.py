@@ -29,6 +29,7 @@ from collections.abc import Collection, Sequence
 from typing import Any
 
 from littlehorse.durable.machine import runtime
+from littlehorse.durable.state.inner_variables import INNER
 from littlehorse.durable.state.instances import INSTANCE, described, is_local_class, shape_of_class
 from littlehorse.durable.state.shapes import BY_CLASS, BY_TAG, NotStorable, Shape, flat, pairs
 from littlehorse.text.class_names import class_name
@@ -266,7 +267,16 @@ class Table:
 
     def _context_parts(self, context: contextvars.Context) -> list[Any]:
         """Returns the variables that the workflow names or a library has registered. Others belong to the worker."""
-        return flat(collections.OrderedDict(item for item in context.items() if self.name_of(item[0])))
+        return flat(collections.OrderedDict(item for item in context.items() if self._keeps(*item)))
+
+    def _keeps(self, variable: contextvars.ContextVar[object], value: object) -> bool:
+        name = self.name_of(variable)
+        if name is None or not name.startswith(INNER) or type(value) in _BUILT_IN:
+            return name is not None
+        try:
+            return bool(self.name_of(value) or self.shape_of(type(value)) is not INSTANCE or self.name_of(type(value)))
+        except NotStorable:  # a service keeps a resource there, such as a connection
+            return False
 
 
 def _generic_model(origin: Any, *arguments: Any) -> Any:

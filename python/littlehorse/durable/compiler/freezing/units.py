@@ -112,7 +112,7 @@ def import_places(unit: Unit, project: Project, origins: Origins) -> Iterator[tu
         return
     qualified_name = str(getattr(value, "__qualname__", None) or getattr(value, "__name__", ""))
     owner = getattr(value, "__self__", None) or getattr(value, "__objclass__", object)
-    own_module = str(getattr(value, "__module__", None) or owner.__module__)
+    own_module = str(getattr(value, "__module__", None) or getattr(owner, "__module__", type(owner).__module__))
     public_module = own_module.lstrip("_").partition(".")[0]
     for module in (public_module, own_module):
         for path in (qualified_name, qualified_name.rpartition(".")[2]):
