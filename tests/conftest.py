@@ -13,6 +13,8 @@ import pytest
 ROOT = Path(__file__).resolve().parent.parent
 # After this time, a slow test is taken to hang. Beside other tests, some take more than a minute.
 SLOW_TEST_SECONDS = 600
+# The time for which `until` waits by default. On a busy machine, the first import of a library can take ten seconds.
+CONDITION_SECONDS = 60
 # Changes the year, the month and the day of the week.
 CLOCK_AHEAD_DAYS = 400
 
@@ -69,3 +71,11 @@ def _forget_tasks() -> None:
     """Keeps the functions of other modules from giving their options to calls by name."""
     if module := sys.modules.get("littlehorse.worker.task_definition"):
         module._known_tasks.clear()
+
+
+@pytest.fixture(autouse=True, scope="session")
+def _wait_longer_for_conditions() -> None:
+    """Extends the default limit of `until` and `async_until`. Their signatures are released, and stay as they are."""
+    if module := sys.modules.get("littlehorse.testing.conditions"):
+        delays = module._delays
+        vars(module)["_delays"] = lambda seconds: delays(CONDITION_SECONDS if seconds == module.SECONDS else seconds)

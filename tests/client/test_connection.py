@@ -57,7 +57,7 @@ def test_a_proxy_is_used_for_other_machines_only(lh_server: Server, monkeypatch:
         lh_server.forget_everything()
         deploy()
         with Client() as client:
-            assert client.start("echo").wait(timeout=10) == "COMPLETED"
+            assert client.start("echo").wait(timeout=60) == "COMPLETED"
         lead_to("lh.invalid:2023", monkeypatch)
         with Client() as client, pytest.raises(Unreachable, match=r"through the proxy 127\.0\.0\.1:.*http_proxy names"):
             client.start("echo")

@@ -119,7 +119,7 @@ async def test_events_reach_runs(client: AsyncClient) -> None:
     assert await client.send_event("paid", "r-2", 4.5)
     assert not await client.send_event("paid", "r-2", 4.5)
     assert await thrown == 3.5
-    assert await second.result(variable="amount", timeout=10) == 4.5
+    assert await second.result(variable="amount", timeout=60) == 4.5
     with pytest.raises(InvalidRequest):
         await first.send_event("Godot")
 
@@ -134,7 +134,7 @@ async def test_the_result_says_whether_a_run_has_taken_the_event(client: AsyncCl
     assert (bool(again), again.is_taken, again.runs) == (False, True, (waiting.id,))
     early = await client.send_event("paid", "r-2", 9.5)
     assert (early == True, early.is_taken, early.runs) == (True, False, ())  # noqa: E712  # callers may compare
-    await waiting.wait(timeout=10)
+    await waiting.wait(timeout=60)
     late = await waiting.send_event("paid", 9.5, key="late")
     assert (bool(late), late.is_taken) == (True, False)
     other = await client.start("payment", inputs={"reference": "r-3"})

@@ -249,7 +249,7 @@ def test_node_runs_are_found_by_event_and_status(client: Client) -> None:
 
 
 def all_node_runs(client: Client, status: "LHStatus.ValueType") -> list[NodeRunId]:
-    """Returns all results of a SearchNodeRun without an event, in small pages."""
+    """Returns all results of a SearchNodeRun without an event. Pages grow, since other tests leave many runs."""
     request, found = SearchNodeRunRequest(status=status, limit=3), []
     while True:
         page = client.stub.SearchNodeRun(request)
@@ -257,6 +257,7 @@ def all_node_runs(client: Client, status: "LHStatus.ValueType") -> list[NodeRunI
         if not page.HasField("bookmark"):
             return found
         request.bookmark = page.bookmark
+        request.limit = min(request.limit + 3, 500)
 
 
 def test_event_definitions(client: Client) -> None:
