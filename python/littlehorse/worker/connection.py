@@ -97,13 +97,14 @@ class LHConnection:
             dispatcher = self._dispatcher = Dispatcher(
                 self._task, self._config, self._servers, session, self._slots, self._misfits, self._heartbeat_timeout
             )
+            # A response may be read in the context of any task, whose variables no other attempt must inherit.
+            run_in_own_context: Callable[..., None] = contextvars.copy_context().run
             transport = self._transport = Transport(
                 session,
                 dispatcher.claims,
                 self._request,
                 self._slots,
-                # A response may be read in the context of any task, whose variables no other attempt must inherit.
-                partial(contextvars.copy_context().run, dispatcher.on_deliveries),
+                partial(run_in_own_context, dispatcher.on_deliveries),
                 self._heartbeat_timeout,
             )
             cleanup.callback(transport.close)
