@@ -83,6 +83,16 @@ def test_a_service_can_keep_a_resource_in_a_variable(tmp_path: Path) -> None:
     assert simulate(module.main, mode=Mode.RELOADED) == "done"
 
 
+def test_a_log_field_that_cannot_be_stored_does_not_fail_the_run(tmp_path: Path) -> None:
+    body = """
+    structlog.contextvars.bind_contextvars(order=7, lock=threading.Lock())
+    await echo("")
+    return structlog.contextvars.get_contextvars()["order"]
+    """
+    module = module_of("import structlog, threading\n" + STEP + main_with(body), tmp_path)
+    assert simulate(module.main, mode=Mode.RELOADED) == 7
+
+
 def test_a_built_in_method_can_have_an_alias(tmp_path: Path) -> None:
     source = f"""
 from contextvars import ContextVar

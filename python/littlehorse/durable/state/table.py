@@ -75,6 +75,9 @@ def _decimal_variable() -> Any:
 _FIRST_TOKENS = contextvars.ContextVar[dict[Any, Any]]("first_tokens")
 """In a context that was loaded, the tokens that unset its variables."""
 
+_UNDECLARED = (INNER, "context:structlog:")
+"""Prefixes of the context variables for whose storage nobody has asked. They may hold what a run cannot store."""
+
 _RUNTIME["rt:decimal"] = _decimal_variable()
 RUNTIME_NAMES = {id(value): name for name, value in _RUNTIME.items()}
 
@@ -271,11 +274,11 @@ class Table:
 
     def _keeps(self, variable: contextvars.ContextVar[object], value: object) -> bool:
         name = self.name_of(variable)
-        if name is None or not name.startswith(INNER) or type(value) in _BUILT_IN:
+        if name is None or not name.startswith(_UNDECLARED) or type(value) in _BUILT_IN:
             return name is not None
         try:
             return bool(self.name_of(value) or self.shape_of(type(value)) is not INSTANCE or self.name_of(type(value)))
-        except NotStorable:  # a service keeps a resource there, such as a connection
+        except NotStorable:  # such as a connection
             return False
 
 
