@@ -37,10 +37,14 @@ def test_a_concurrency_applies_to_all_servers_together(
     """04/E-2000: each server leads a shard with jobs. The worker uses all its slots, and no more."""
     running: set[int] = set()
     peaks: list[int] = []
+    all_slots_used = asyncio.Event()
 
     async def render(number: int) -> int:
         running.add(number)
         peaks.append(len(running))
+        if len(running) == concurrency:
+            all_slots_used.set()
+        await all_slots_used.wait()  # a busy server may deliver long after the others
         await asyncio.sleep(0.05)
         running.remove(number)
         return number
