@@ -43,8 +43,7 @@ class Contact:
 
 def files_with_marker(folder: Path) -> set[Path]:
     """Returns the names of the files that contain a quarter of the marker."""
-    parts = [ANN[start : start + 8].encode() for start in range(0, len(ANN), 8)]
-    return {Path(name) for part in parts for name in files_with(part, folder)}
+    return {Path(name) for name in files_with(ANN.encode(), folder)}
 
 
 def in_variables(client: Client, call: Call) -> list[WfRunId]:

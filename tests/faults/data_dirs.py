@@ -8,6 +8,7 @@ import subprocess
 from pathlib import Path
 
 from littlehorse.model import LHStatus
+from tests.faults.disks import has_trace_of
 from tests.faults.script import LAST_RUN, Script
 from tests.faults.tracing import SMALL_SEGMENTS
 from tests.support.driver import DEADLINE_SECONDS, LH, ServerProcess, eventually
@@ -36,7 +37,7 @@ def files_with(value: bytes, folder: Path) -> list[str]:
         # A compaction may move the value to a file that was not listed; it deletes a listed one then.
         with contextlib.suppress(FileNotFoundError):
             paths = [Path(parent, name) for parent, _, names in os.walk(folder) for name in names]
-            return [path.name for path in paths if value in path.read_bytes()]
+            return [path.name for path in paths if has_trace_of(value, path.read_bytes())]
 
 
 def create_data_dirs(folder: Path) -> Path:

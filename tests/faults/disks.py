@@ -38,12 +38,21 @@ def fill(disk: Path, leave: int) -> Path:
     return path
 
 
+def has_trace_of(value: bytes, content: bytes) -> bool:
+    """Returns whether a file's content has a quarter of a random value of 32 bytes or more.
+
+    The whole value may be missing, because LZ4 replaces the bytes at its edges if they happen to extend a repetition.
+    """
+    size = len(value) // 4
+    return any(value[start : start + size] in content for start in range(0, 4 * size, size))
+
+
 def contains(folder: Path, values: Collection[str]) -> bool:
-    """Returns whether a file has one of these values. Compression leaves random text as it is."""
+    """Returns whether a file has one of these random values."""
     for parent, _, names in os.walk(folder) if values else ():
         for name in names:
             with contextlib.suppress(FileNotFoundError):  # the server has deleted it
                 content = Path(parent, name).read_bytes()
-                if any(value.encode() in content for value in values):
+                if any(has_trace_of(value.encode(), content) for value in values):
                     return True
     return False
