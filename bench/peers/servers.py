@@ -112,7 +112,8 @@ def await_line(process: subprocess.Popen[bytes], log: Path, pattern: str) -> re.
         if found := re.search(pattern, log.read_text(encoding="utf-8", errors="replace"), re.MULTILINE):
             return found
         time.sleep(0.1)
-    raise BenchError(f"a program did not start; see {log}")
+    output = log.read_text(encoding="utf-8", errors="replace")
+    raise BenchError(f"a program did not start; {log} ends with:\n{output[-2000:]}")
 
 
 def run(command: list[str], environment: Mapping[str, str] = {}, user: str | None = None) -> str:

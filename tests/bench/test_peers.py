@@ -1,7 +1,11 @@
 """The comparisons with other systems, on this server alone. The others are large downloads."""
 
 import asyncio
+import os
+import sys
+import venv
 from argparse import Namespace
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -34,6 +38,17 @@ def test_a_realistic_workflow_runs_on_this_server(load: str, tmp_path: Path) -> 
         figures = own.measure(load, setting, with_single_runs=True)
     assert figures["runs_per_s"] > 0
     assert 0 < figures["p50_ms"] <= figures["p99_ms"]
+
+
+@pytest.mark.slow
+def test_the_order_runs_where_the_command_lh_is_not_installed(tmp_path: Path) -> None:
+    """In a new clone, `make wheel` profiles the order with a package that is only on the PYTHONPATH."""
+    venv.create(tmp_path / "bare", symlinks=True)
+    setting = Setting(effort=QUICK, out=tmp_path)
+    environment = {"PYTHONPATH": os.pathsep.join(sys.path)}
+    with own_application(setting) as own:
+        uninstalled = replace(own, python=tmp_path / "bare" / "bin" / "python", environment=environment)
+        assert uninstalled.measure("order", setting)["runs_per_s"] > 0
 
 
 @pytest.mark.slow

@@ -4,7 +4,6 @@ import argparse
 import asyncio
 import os
 import sys
-from pathlib import Path
 from typing import Any, NoReturn
 
 from bench.peers.programs.load import LENGTH, RESULT_SECONDS_MAX, measure_jobs, measure_runs, parse_arguments
@@ -33,9 +32,10 @@ WORKFLOWS: dict[str, Any] = {"steps": chain, "order": checkout, "agent": agent, 
 
 def work() -> NoReturn:
     """Becomes `lh work` for `own_worker.py`, which is how the README starts a worker."""
-    lh = Path(sys.executable).with_name("lh")
+    # `make wheel` profiles this program before the command `lh` is installed.
+    lh = [sys.executable, "-c", "from littlehorse.cli.main import main; raise SystemExit(main())"]
     options = [f"--concurrency={WAITING_CONCURRENCY}"] if HAS_WAITING_TASKS else []
-    os.execv(lh, [lh, "work", *options, "bench.peers.programs.own_worker"])
+    os.execv(sys.executable, [*lh, "work", *options, "bench.peers.programs.own_worker"])
 
 
 async def start_runs(arguments: argparse.Namespace) -> None:
