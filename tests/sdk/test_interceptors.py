@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import json
+import struct
 import threading
 import time
 from collections.abc import Iterator
@@ -10,6 +11,7 @@ from concurrent import futures
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
 from typing import Any
 
 import grpc
@@ -54,12 +56,25 @@ def test_expiration_as_text_with_a_fraction() -> None:
     assert token.expiration == datetime.fromtimestamp(1797777000.25)
 
 
+def zone_set_back_at(moment_s: int) -> bytes:
+    """Returns a TZif file that changes from UTC+1 to UTC. The yearly rules of `TZ` cannot do that around New Year."""
+    names = b"SUM\0WIN\0"
+    offsets = struct.pack(">iBB", 3600, 0, 0) + struct.pack(">iBB", 0, 0, 4)
+
+    def block(*transitions: bytes) -> bytes:
+        header = struct.pack(">5s27x3I", b"TZif2", len(transitions), 2, len(names))
+        return b"".join([header, *transitions, offsets, names])
+
+    # Readers skip the first block, whose times have 32 bits.
+    return block() + block(struct.pack(">qB", moment_s, 1)) + b"\nWIN0\n"
+
+
 @pytest.fixture
-def autumn(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+def autumn(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[None]:
     """A time zone whose clocks were set back by an hour half an hour ago, so that the current hour occurs twice."""
-    end = time.gmtime(time.time() - 1800 + 3600)
-    summer_begins = (end.tm_yday + 180) % 365
-    monkeypatch.setenv("TZ", f"WIN0SUM-1,{summer_begins}/0,{end.tm_yday - 1}/{time.strftime('%H:%M:%S', end)}")
+    zone = tmp_path / "autumn"
+    zone.write_bytes(zone_set_back_at(int(time.time()) - 1800))
+    monkeypatch.setenv("TZ", f":{zone}")
     time.tzset()
     yield
     monkeypatch.undo()
