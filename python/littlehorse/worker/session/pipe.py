@@ -86,7 +86,10 @@ class GrpcPipe:
                 self._push(response)
         except grpc.RpcError as error:
             end = SessionError(error.code(), error.details() or "")
+            error.__traceback__ = None  # the error is the call, and its traceback refers to it
         finally:
+            # The call's finalizer takes a lock. At exit it could wait for ever for a daemon thread, so it runs now.
+            self._call = None
             self._push(end)
             self._channel.close()
 
@@ -112,5 +115,6 @@ class GrpcPipe:
 
     def close(self) -> None:
         """See `Pipe`."""
-        self._call.cancel()
+        if (call := self._call) is not None:
+            call.cancel()
         self._requests.put(None)

@@ -1,9 +1,11 @@
 """The choice between the extension and gRPC for a worker's session, and special cases of the extension."""
 
 import asyncio
+import gc
 import socket
 import subprocess
 import sys
+import weakref
 from collections.abc import Iterator
 from typing import Any
 
@@ -11,7 +13,8 @@ import pytest
 
 import littlehorse.worker
 from littlehorse.config import LHConfig
-from littlehorse.worker.session.pipe import open_pipe
+from littlehorse.worker.session.pipe import GrpcPipe, open_pipe
+from tests.support.driver import eventually
 
 pytestmark = pytest.mark.extension
 
@@ -77,6 +80,23 @@ def test_in_an_event_loop_without_descriptors(silent: str, monkeypatch: pytest.M
 
     monkeypatch.setattr(asyncio.SelectorEventLoop, "add_reader", cannot)
     assert chosen(silent) == "GrpcPipe"
+
+
+def test_a_closed_grpc_pipe_leaves_no_call_for_the_exit(silent: str) -> None:
+    """The call's finalizer would wait for ever for a lock, if a daemon thread held it when the interpreter ended."""
+
+    async def scenario() -> None:
+        pipe = GrpcPipe(silent, LHConfig(), lambda: None)
+        call = weakref.ref(pipe._call)
+        pipe.close()
+        await asyncio.to_thread(eventually, lambda: call() is None, "the call is finalized")
+        pipe.close()
+
+    gc.disable()
+    try:
+        asyncio.run(scenario())
+    finally:
+        gc.enable()
 
 
 def test_a_cancelled_session_brings_nothing_more(silent: str) -> None:
