@@ -11,6 +11,8 @@ from typing import Any
 import pytest
 
 ROOT = Path(__file__).resolve().parent.parent
+# After this time, a slow test is taken to hang. Beside other tests, some take more than a minute.
+SLOW_TEST_SECONDS = 600
 # The time for which `until` waits by default. On a busy machine, the first import of a library can take ten seconds.
 CONDITION_SECONDS = 60
 # Changes the year, the month and the day of the week.
@@ -57,7 +59,10 @@ def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.Tes
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Begins with the test of `--copies`, which would delay the end if it came late."""
+    """Gives slow tests more time, and begins with the test of `--copies`, which would delay the end if it came late."""
+    for item in items:
+        if item.get_closest_marker("slow") and not item.get_closest_marker("timeout"):
+            item.add_marker(pytest.mark.timeout(SLOW_TEST_SECONDS))
     items.sort(key=lambda item: item.path != ROOT / "tests" / "cluster" / "test_replicas.py")
 
 

@@ -25,6 +25,7 @@ def passed(output: str) -> int:
     return int(found[1])
 
 
+@pytest.mark.timeout(600)  # it runs a whole test suite, which takes ten times as long on a busy machine
 def test_the_cases_of_the_project(shop: Project) -> None:
     """The address in its settings is invalid, so no case can use it (09/E-2500)."""
     shop.environment["SHOP_LITTLEHORSE"] = json.dumps({"LHC_API_HOST": "not an address", "LHC_API_PROTOCOL": "TLS"})

@@ -23,6 +23,7 @@ ARCHIVE_SECONDS = 60
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(300)
 def test_each_server_archives_all_shards(tmp_path: Path) -> None:
     """Each part restores moments before and after another server began to lead."""
     archive = tmp_path / "archive"
@@ -57,6 +58,7 @@ def test_each_server_archives_all_shards(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(500)
 def test_servers_archive_the_shards_that_they_store(tmp_path: Path) -> None:
     """Four servers store three copies of each shard. The parts of all of them together have every run, and moves
     make no server copy all of its stores again."""
@@ -93,6 +95,7 @@ def test_servers_archive_the_shards_that_they_store(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(300)
 def test_the_archive_and_backups_continue_after_a_split(tmp_path: Path) -> None:
     """Moments before and after it can be restored, and a backup has the new shard."""
     archive = tmp_path / "archive"
@@ -124,6 +127,7 @@ def test_the_archive_and_backups_continue_after_a_split(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(300)
 def test_a_waiting_split_stops_neither_backups_nor_the_archive(tmp_path: Path) -> None:
     """The new shard has no definitions until the stopped server returns. That server cannot be backed up."""
     archive = tmp_path / "archive"

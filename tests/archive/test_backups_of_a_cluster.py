@@ -66,6 +66,7 @@ def _starting_runs(stub: LittleHorseStub) -> Iterator[list[str]]:
         thread.join()
 
 
+@pytest.mark.timeout(300)
 @pytest.mark.slow
 def test_no_message_between_shards_is_lost(tmp_path: Path) -> None:
     """The third server gets the entries of shard 0 later than those of shard 1, which result from them. After a restore

@@ -44,6 +44,7 @@ def text_of(ms: int) -> str:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(300)
 def test_definitions_and_runs_are_compared(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """What has not changed is not named. Without `--until`, the second moment is the end of the archive."""
     server, archive = ServerProcess(tmp_path / "data", "--shards", "2"), tmp_path / "archive"

@@ -24,6 +24,7 @@ LATER_RUNS = 20
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 def test_a_restored_server_compacts_erased_values_away(tmp_path: Path) -> None:
     """The archive has the value in its tables, and the erasure in its log. A backup has both in its tables if its
     server has not compacted them yet."""

@@ -24,6 +24,7 @@ MOMENTS = 6
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 def test_every_moment_of_a_split_is_restored(tmp_path: Path) -> None:
     """Each moment has the runs that were acknowledged before it, once, and none that was requested later."""
     archive, moments = tmp_path / "archive", []
@@ -58,6 +59,7 @@ def test_every_moment_of_a_split_is_restored(tmp_path: Path) -> None:
     assert all(found)
 
 
+@pytest.mark.timeout(600)
 @pytest.mark.slow
 def test_old_entries_are_not_kept_and_earlier_parts_are_listed(tmp_path: Path) -> None:
     """The log of a quiet server reaches far back. An archive with --keep has it only from its copy of the stores on."""

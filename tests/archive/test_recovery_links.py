@@ -5,6 +5,8 @@ from __future__ import annotations
 import contextlib
 from pathlib import Path
 
+import pytest
+
 from littlehorse import _core
 from littlehorse.connection.admin.admin_pb2 import Limit
 from littlehorse.model import RunWfRequest, ScheduleWfRequest, VariableValue
@@ -21,6 +23,7 @@ SHARDS, ORDERS, RUNNING, PAID = 3, 30, 20, 8
 FAR_FUTURE_MS = 1 << 60
 
 
+@pytest.mark.timeout(300)
 def test_shards_that_agree_need_no_repair(tmp_path: Path) -> None:
     """A misread end would be taken for a lost one, and its permit returned or its wait ended."""
     with Servers(tmp_path) as servers, contextlib.closing(Ledger()) as ledger:

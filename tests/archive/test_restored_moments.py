@@ -13,6 +13,7 @@ from tests.faults.script import Script
 RESTORES = 3
 
 
+@pytest.mark.timeout(300)
 def test_moments_are_restored_as_they_were(tmp_path: Path) -> None:
     """As `python -m tests.archive.moments`, with a few moments and one crash."""
     assert asyncio.run(restore_moments(tmp_path, RESTORES, kills=1, seconds=4)) > 0

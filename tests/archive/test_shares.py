@@ -73,6 +73,7 @@ def test_a_cluster_is_restored_and_backed_up_by_share(tmp_path: Path, address: s
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 def test_servers_get_the_same_moment_as_a_single_one(tmp_path: Path) -> None:
     """The plan reads one shard at a time, yet leads to the states of a replay of all together."""
     archive = tmp_path / "archive"

@@ -33,6 +33,7 @@ def runs_of(client: Client) -> list[WfRun]:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(300)
 @pytest.mark.parametrize("change", [cancel, delete])
 def test_a_command_reaches_all_records(
     tmp_path: Path, loop_thread: EventLoopThread, change: Callable[[Client, WfRunId], None]

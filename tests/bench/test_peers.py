@@ -29,6 +29,7 @@ def test_both_loads_run_on_this_server(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 @pytest.mark.parametrize("load", ["agent", "batch"])
 def test_a_realistic_workflow_runs_on_this_server(load: str, tmp_path: Path) -> None:
     """Under load and one run at a time, with the results that the load expects of every system."""
@@ -51,6 +52,7 @@ def test_the_order_runs_where_the_command_lh_is_not_installed(tmp_path: Path) ->
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 @pytest.mark.parametrize(("name", "servers"), [("order_secured", 1), ("order_cluster", 3)])
 def test_the_real_order_runs_with_tls_and_tokens(name: str, servers: int, tmp_path: Path) -> None:
     """The case has the figures that comparisons need."""

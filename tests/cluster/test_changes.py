@@ -55,6 +55,7 @@ def completed_runs(changes: list[dict[str, Any]]) -> set[str]:
     return {record["id"]["id"] for record in records if record.get("status") == "COMPLETED"}
 
 
+@pytest.mark.timeout(240)
 def test_a_reader_continues_at_another_server(tmp_path: Path) -> None:
     """07/T-6, T-7: all servers give a change the same position, and no acknowledged change is missing."""
     with cluster(tmp_path) as servers:
@@ -80,6 +81,7 @@ def test_a_reader_continues_at_another_server(tmp_path: Path) -> None:
         eventually(lambda: read(servers, second, "oldest")[0] == all_changes, "both tell the same")
 
 
+@pytest.mark.timeout(240)
 @pytest.mark.slow
 def test_any_server_erases_a_run(tmp_path: Path) -> None:
     """07/T-10: the run and its changes disappear from all servers, and each has the notice for readers."""

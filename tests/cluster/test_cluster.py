@@ -43,6 +43,7 @@ PUBLISHED = ROOT / ".venv-wire/bin/python"
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(300)
 def test_a_cluster_survives_all_kinds_of_faults(tmp_path: Path) -> None:
     """I1, I2, I20: the cluster grows under load; then servers are killed, restarted, isolated, paused and replaced."""
     programs.build("lh_sim")
@@ -55,6 +56,7 @@ def test_a_cluster_survives_all_kinds_of_faults(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(180)
 @pytest.mark.parametrize("python", [sys.executable, PUBLISHED], ids=["own", "published"])
 def test_a_worker_continues_when_a_server_fails(python: str | Path, tmp_path: Path) -> None:
     """04/TW-29: a worker with the address of one server gets the tasks of all, also after the leader has failed."""
@@ -92,6 +94,7 @@ def test_a_worker_continues_when_a_server_fails(python: str | Path, tmp_path: Pa
             worker.wait(DEADLINE_SECONDS)
 
 
+@pytest.mark.timeout(180)
 def test_a_backup_of_any_server_starts_as_a_single_server(tmp_path: Path) -> None:
     """It has all writes that any server acknowledged before, and no cluster membership: it leads without peers."""
     with cluster(tmp_path) as servers:

@@ -77,6 +77,7 @@ class Follower:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(300)
 @pytest.mark.parametrize("size", [3, 4])
 def test_a_run_is_followed_at_any_server(tmp_path: Path, size: int) -> None:
     """Progress reaches the followers at all servers, and a stop reaches the worker. Both continue with a new leader.

@@ -90,6 +90,7 @@ class Worker:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(240)
 def test_a_worker_with_one_address_gets_all_tasks(tmp_path: Path) -> None:
     """Each server leads a shard. Then one of the other servers is killed with the shard that it leads."""
     with cluster(tmp_path, shards=SHARDS) as servers:
@@ -113,6 +114,7 @@ def test_a_worker_with_one_address_gets_all_tasks(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(240)
 def test_declined_tasks_reach_a_worker_at_another_server(tmp_path: Path) -> None:
     """04/E-1301: forwarded polls keep what they decline, and side queues ask for polls as other queues do."""
     with cluster(tmp_path, shards=SHARDS) as servers:

@@ -33,6 +33,7 @@ def lead_all(servers: Cluster, at: int) -> None:
             servers.command(servers.servers[at], "transfer", shard, "--to", servers.number(at))
 
 
+@pytest.mark.timeout(240)
 @pytest.mark.slow
 def test_no_call_fails_while_servers_are_drained(tmp_path: Path) -> None:
     """Fault 23: each server in turn leads all shards, then transfers them. Runs are started and read at all servers."""
@@ -50,6 +51,7 @@ def test_no_call_fails_while_servers_are_drained(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(240)
 def test_no_call_fails_at_the_others_while_servers_restart(tmp_path: Path) -> None:
     """Fault 23: in a rolling restart, a server transfers its leadership before it stops."""
     with cluster(tmp_path) as servers:
@@ -66,6 +68,7 @@ def test_no_call_fails_at_the_others_while_servers_restart(tmp_path: Path) -> No
             assert probe.failures == []
 
 
+@pytest.mark.timeout(240)
 def test_the_server_that_leads_everything_is_removed(tmp_path: Path) -> None:
     """Fault 21: another server executes the removal and reports its end. No start of a run fails meanwhile."""
     with cluster(tmp_path) as servers:
@@ -86,6 +89,7 @@ def test_the_server_that_leads_everything_is_removed(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(240)
 def test_the_first_of_two_servers_is_removed(tmp_path: Path) -> None:
     """It is the only voter, so the second server first becomes one, and then leads all shards."""
     with cluster(tmp_path, size=2) as servers:

@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 
 import grpc
+import pytest
 from google.protobuf.empty_pb2 import Empty
 
 from littlehorse.model import DeleteWfRunRequest, PutQuotaRequest, PutTenantRequest, TenantId, WfRunId
@@ -80,6 +81,7 @@ def knows_tenant(address: str) -> bool:
     return True
 
 
+@pytest.mark.timeout(180)
 def test_servers_share_a_quota(tmp_path: Path) -> None:
     """07/Q-8, Q-10; 08/Q-10: two servers admit as much as one would. Without demand at one, the other gets most."""
     with cluster(tmp_path, size=2) as servers:

@@ -70,6 +70,7 @@ def start_cluster(servers: Cluster) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(240)
 def test_a_data_copy_restores_a_majority(tmp_path: Path) -> None:
     """Fault 26, I1: the third server is down, so work stops until the second has a copy, during which it is killed."""
     with cluster(tmp_path) as servers:
@@ -95,6 +96,7 @@ def test_a_data_copy_restores_a_majority(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(240)
 def test_copies_of_planned_shards_restore_a_majority(tmp_path: Path) -> None:
     """I1, with `--copies`: the third voter is down, and the second lacks compacted entries of a run shard and of the
     metadata group. No group can change its members, so the server must get its copies as the member that it is."""
@@ -134,6 +136,7 @@ def recover(data_dir: Path, *flags: str, typed: str = "") -> subprocess.Complete
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(240)
 def test_the_last_server_continues_alone_after_recover(tmp_path: Path) -> None:
     """Fault 40: it keeps all its data, also unconfirmed writes. The old servers cannot rejoin it, but new ones can."""
     with cluster(tmp_path) as servers:
@@ -185,6 +188,7 @@ def test_the_last_server_continues_alone_after_recover(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(240)
 def test_a_new_leader_rescues_and_refuses_as_the_old_one_would(tmp_path: Path) -> None:
     """03/E-1200, 03/E-1201, 03/E-1202"""
     flows = [programs.parent_of_three, programs.compensated, programs.plain]

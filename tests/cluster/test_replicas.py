@@ -95,6 +95,7 @@ def _found(stub: LittleHorseStub) -> list[str]:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(400)
 def test_four_servers_share_the_shards(tmp_path: Path) -> None:
     """Each shard has three copies. Any server answers any call, a worker at one server gets all tasks, and each search
     finds every acknowledged run once: also while a replica moves, and after a server has failed."""

@@ -62,6 +62,7 @@ BROKEN_WORDS = """() => [...document.querySelectorAll("td")].flatMap((cell) => {
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 @pytest.mark.parametrize("width", [1280, 390])
 @pytest.mark.parametrize("theme", ["light", "dark"])
 def test_axe_finds_nothing(open_page: Callable[..., Any], shop: Client, theme: str, width: int) -> None:

@@ -91,6 +91,7 @@ def type_everywhere(page: Any) -> int:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 def test_user_task_takes_every_letter(open_page: Callable[..., Any], task: UserTaskRunId) -> None:
     """All types of fields, and the comment."""
     page = open_page(f"inbox?run={task.wf_run_id.id}&task={task.user_task_guid}", user="ida")
@@ -98,6 +99,7 @@ def test_user_task_takes_every_letter(open_page: Callable[..., Any], task: UserT
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 def test_start_form_takes_every_letter(open_page: Callable[..., Any], shop: Client) -> None:
     """All types of inputs, also optional and composite ones, and the schedule with its id, zone and replacement."""
     name = shop.name("inputs")
@@ -115,6 +117,7 @@ def test_start_form_takes_every_letter(open_page: Callable[..., Any], shop: Clie
 @pytest.mark.parametrize(
     ("address", "fields"), [("events", 2), ("run?id=back-4714", 1), ("inbox", 2), ("notifications", 6)]
 )
+@pytest.mark.timeout(600)
 def test_other_forms_take_every_letter(open_page: Callable[..., Any], address: str, fields: int) -> None:
     """Events with and without a key, the name of the user, and receivers of notifications."""
     page = open_page(address)
@@ -124,6 +127,7 @@ def test_other_forms_take_every_letter(open_page: Callable[..., Any], address: s
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 def test_corrections_take_every_letter(open_page: Callable[..., Any], shop: Client) -> None:
     """A variable of the run, and one of a new run from its step."""
     name = shop.deploy("mistyped", lambda thread: thread.wait_for_condition(thread.declare_str("note").is_equal_to("")))

@@ -9,6 +9,7 @@ from tests.docs.pages import Reader, blocks
 
 # Each command starts a Python process.
 @pytest.mark.slow
+@pytest.mark.timeout(400)
 def test_the_page_can_be_followed(repository: Path, tmp_path: Path) -> None:
     """Every block, in order."""
     reader = Reader(tmp_path)

@@ -8,6 +8,7 @@ import pytest
 from tests.docs.pages import Reader, all_blocks, blocks
 
 
+@pytest.mark.timeout(400)
 def test_the_tutorial_can_be_followed(repository: Path, tmp_path: Path) -> None:
     """Every block, in order, from an empty directory. The run survives `kill -9` and a bug, and repeats no step."""
     reader = Reader(tmp_path)

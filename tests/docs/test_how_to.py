@@ -10,6 +10,7 @@ from tests.docs.pages import Block, Reader, all_blocks
 
 # The pages have dozens of commands, and each starts a Python process.
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 def test_the_task_pages_can_be_followed(repository: Path, tmp_path: Path) -> None:
     """They share a server, so `lh work --deploy` stands for their `lh dev`."""
     reader = Reader(tmp_path)

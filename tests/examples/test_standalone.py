@@ -72,6 +72,7 @@ def test_an_internal_import_is_noticed(statement: str) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(400)
 @pytest.mark.parametrize("example", SINGLE_FILES)
 def test_the_readme_can_be_followed(example: str, tmp_path: Path) -> None:
     """With a copy of the one file in an empty directory."""

@@ -16,6 +16,7 @@ PATIENT_SECONDS = 60
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(300)
 @pytest.mark.parametrize("end", ["stop", "kill"])
 def test_threads_end_under_load(fresh_server: ServerProcess, end: str) -> None:
     """03/E-001, 08/F-1, 04/TW-22, TW-23: every acknowledged run completes, and no attempt is delivered twice. A stop

@@ -211,6 +211,7 @@ def free_by_deletions(script: Script) -> None:
         eventually(lambda: not is_large_run_refused(script), "there is room again", ROOM_SECONDS)
 
 
+@pytest.mark.timeout(600)
 @pytest.mark.parametrize("is_restarted", [False, pytest.param(True, marks=pytest.mark.slow)])
 def test_deletions_free_space(server: ServerProcess, script: Script, is_restarted: bool) -> None:
     """Users can delete runs that they do not need, and start new ones, although the store alone has filled the disk."""
@@ -222,6 +223,7 @@ def test_deletions_free_space(server: ServerProcess, script: Script, is_restarte
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 def test_deletions_free_space_in_a_cluster(tmp_path: Path, disk: Path) -> None:
     """Each member has a small disk of its own, which is larger at first because a join needs more free space."""
     with ExitStack() as mounts, cluster(tmp_path) as servers:
@@ -244,6 +246,7 @@ def test_deletions_free_space_in_a_cluster(tmp_path: Path, disk: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 def test_a_store_without_room_catches_up(disk: Path, server: ServerProcess, script: Script) -> None:
     """Fault 7: writes that RocksDB could not store are kept in memory and log; a kill in that state loses nothing."""
     for _ in range(SMALL_RUNS):

@@ -79,6 +79,7 @@ async def kill_and_restart(server: ServerProcess, seeds: range) -> LoadClient:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 def test_ten_kills_with_500_runs_in_flight(fresh_server: ServerProcess) -> None:
     """03/E-001, E-961, 04/TW-22, TW-23, TW-24: every acknowledged run completes, and every step is counted once."""
     config = deploy(fresh_server.start())

@@ -96,6 +96,7 @@ def scheduled_times(client: Client, call: Call, wf_spec: str) -> dict[str, list[
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 def test_each_time_starts_once_through_kills_splits_and_updates(tmp_path: Path, loop_thread: EventLoopThread) -> None:
     """07/E-1701, E-1703: the changes also switch between starting at once and waiting for the previous run."""
     ids, random = [f"s{number}" for number in range(8)], Random(1)

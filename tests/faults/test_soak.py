@@ -33,6 +33,7 @@ def check(history: Path) -> "subprocess.CompletedProcess[str]":
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(300)
 def test_six_kills_lose_and_repeat_nothing(soak: Outcome) -> None:
     """03/E-001, E-220, E-222, E-961, 04/TW-3, TW-22, TW-23, TW-24, 06/U-29: and the rules of simulator.md."""
     verdict = check(soak.history)
@@ -136,6 +137,7 @@ TAMPERS: list[tuple[Callable[[Lines], None], str]] = [
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(300)
 @pytest.mark.parametrize(("tamper", "rule"), TAMPERS, ids=lambda what: getattr(what, "__name__", what))
 def test_a_tampered_history_is_found(soak: Outcome, tmp_path: Path, tamper: Callable[[Lines], None], rule: str) -> None:
     """Each violation is reported by its rule (docs/contributing/simulator.md)."""
@@ -149,6 +151,7 @@ def test_a_tampered_history_is_found(soak: Outcome, tmp_path: Path, tamper: Call
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(300)
 def test_a_history_without_load_is_refused(soak: Outcome, tmp_path: Path) -> None:
     """A history with too little load or too few kills proves nothing, even without violations."""
     short = tmp_path / "history.jsonl"

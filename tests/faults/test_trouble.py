@@ -9,6 +9,7 @@ from tests.faults.trouble import FaultRunner, ProcessRecord, read_log
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(300)
 def test_the_log_shows_what_happened(disk: Path) -> None:
     """A killed process logs nothing, so the next start reports the kill."""
     runner = FaultRunner(disk, seed=1)

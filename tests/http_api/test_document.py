@@ -74,6 +74,7 @@ def run_schemathesis(document: dict[str, Any], config: str, folder: Path, *argum
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(400)
 def test_generated_inputs_are_accepted_exactly_if_they_fit(api: httpx.Client, tmp_path: Path) -> None:
     """For the workflows with the most types. Without keys and tenants, nothing else can refuse a start."""
     document = ok(api.get("/openapi.json"))

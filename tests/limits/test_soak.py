@@ -11,6 +11,7 @@ from tests.limits.soak.run import LimitSoak, Plan, excess
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(300)
 def test_killed_servers_and_workers_exceed_no_limit(tmp_path: Path) -> None:
     """04/L-5, L-6, L-7: the limits are reached, but never exceeded, and everything ends."""
     outcome = LimitSoak(Plan(seed=3, kills=8), tmp_path).run()

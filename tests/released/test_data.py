@@ -87,6 +87,7 @@ def check_schedule(client: Client, since_s: int) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 @pytest.mark.parametrize("how_it_ended", copies.ENDS)
 @pytest.mark.parametrize("stored_format", copies.stored_formats())
 def test_a_released_directory_can_be_used(

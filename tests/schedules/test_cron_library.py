@@ -215,6 +215,7 @@ def test_first_starts_equal_the_library(lh_server: Server) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 @pytest.mark.parametrize("moment", MOMENTS)
 def test_schedules_equal_the_library(
     fresh_server: ServerProcess, set_clock: Callable[[int], None], moment: str

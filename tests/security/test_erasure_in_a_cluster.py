@@ -16,7 +16,7 @@ from tests.faults.soak import specs
 from tests.faults.soak.calls import CHANNEL_OPTIONS
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 COPIES = 3
 
 

@@ -34,7 +34,7 @@ from tests.support.driver import DEADLINE_SECONDS
 from tests.support.openid_provider import RealProvider
 from tests.web.published import account, start_server
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 URL = "https://intranet.example/flows/"
 PHONE = {"viewport": {"width": 390, "height": 800}, "is_mobile": True, "has_touch": True}

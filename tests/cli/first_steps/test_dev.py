@@ -92,6 +92,7 @@ def is_listening(port: int) -> bool:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
+@pytest.mark.timeout(300)
 def test_changes_take_effect_and_runs_stay(lh: Lh, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A mistake in the file ends nothing. Ctrl-C ends everything in order, and so does a kill of `lh dev` alone."""
     source = tmp_path / "shop.py"
@@ -124,6 +125,7 @@ def test_changes_take_effect_and_runs_stay(lh: Lh, tmp_path: Path, monkeypatch: 
         eventually(lambda: not is_listening(session.port), "the server ends")
 
 
+@pytest.mark.timeout(300)
 @pytest.mark.parametrize("command", ["dev", pytest.param("work", marks=pytest.mark.slow)])
 def test_code_that_ends_its_process_ends_nothing_else(
     command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest

@@ -40,6 +40,7 @@ def history(tmp_path_factory: pytest.TempPathFactory) -> KeyHistory:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(400)
 def test_a_key_has_one_open_run_and_no_event_is_lost_without_notice(history: KeyHistory) -> None:
     """03/E-1660 to E-1666."""
     assert violations(history) == []
@@ -48,6 +49,7 @@ def test_a_key_has_one_open_run_and_no_event_is_lost_without_notice(history: Key
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(400)
 def test_the_checker_finds_planted_violations(history: KeyHistory) -> None:
     """Each rule has one."""
     broken = copy.deepcopy(history)

@@ -17,6 +17,7 @@ FAILED = RunFailed("timed out", "ERROR", "TIMEOUT", None)
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 def test_sick_servers_lose_and_repeat_nothing(tmp_path: Path) -> None:
     """Faults 5 and 12 at the same time, during a split."""
     programs.build("lh_sim")

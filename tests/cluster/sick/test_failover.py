@@ -40,7 +40,7 @@ from tests.sdk.worker.runs import SECONDS, attempts, start, until
 from tests.sdk.worker.session.test_heartbeats import Job
 from tests.support.driver import ServerProcess, eventually
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 
 @pytest.fixture

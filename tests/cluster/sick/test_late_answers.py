@@ -19,7 +19,7 @@ from tests.cluster.servers import Cluster, cluster
 from tests.cluster.sick.disks import control_disks, delay
 from tests.support.driver import DEADLINE_SECONDS, eventually
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 START, RUN = RunWfRequest(wf_spec_name="nap", id="order"), WfRunId(id="order")
 Scene = tuple[Cluster, list[LittleHorseStub]]

@@ -22,7 +22,7 @@ from tests.faults.backups import lh
 from tests.support.driver import DEADLINE_SECONDS, LH, eventually
 from tests.support.ports import free_port
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 PAUSE_SECONDS = 1.0
 

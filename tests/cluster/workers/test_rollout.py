@@ -19,6 +19,7 @@ WAITING = PAYMENTS.replace("task, workflow", "receive, task, workflow").replace(
 
 @pytest.mark.slow
 @pytest.mark.anyio
+@pytest.mark.timeout(240)
 @pytest.mark.parametrize("size", [1, 3])
 async def test_a_rollout_continues_after_all_servers_were_killed(
     size: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

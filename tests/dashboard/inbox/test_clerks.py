@@ -110,6 +110,7 @@ def test_a_person_without_rights_learns_what_to_ask_for(team: Team) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(300)
 def test_axe_finds_nothing(team: Team) -> None:
     """In the list, in a task and without a connection; wide and narrow, light and dark."""
     axe = pytest.importorskip("axe_playwright_python.sync_playwright", reason="needs the package axe-playwright-python")

@@ -41,6 +41,7 @@ def exclusion(test: Adapted) -> str | None:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 @pytest.mark.filterwarnings("ignore")
 @pytest.mark.parametrize("file", cpython_tests.FILES)
 def test_the_tests_of_cpython_pass(file: str) -> None:

@@ -12,6 +12,7 @@ from tests.sdk.worker.soak.tasks import TASKS
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 def test_disturbed_workers_run_nothing_twice(tmp_path: Path) -> None:
     """04/TW-54a, TW-54b, TW-54d, TW-55a: each kind of fault once."""
     outcome = WorkerSoak(Plan(seed=1, faults=8, kill_margin=1), tmp_path).run()

@@ -18,7 +18,7 @@ from tests.security.sign_in.issuer import Issuer
 from tests.security.sign_in.office import Office, refusal, runs_of, values
 from tests.support.driver import eventually
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 CHANGE = "lhadmin.Admin/ChangeInboxTask"
 
 

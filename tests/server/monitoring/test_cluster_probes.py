@@ -51,6 +51,7 @@ def relay(address: str, wait: Callable[[], object]) -> Iterator[str]:
         listener.shutdown(socket.SHUT_RDWR)
 
 
+@pytest.mark.timeout(300)
 def test_a_server_is_alive_while_it_copies_data(tmp_path: Path) -> None:
     """08/H-1: otherwise Kubernetes kills it, again and again, if there is much to copy."""
     with cluster(tmp_path, size=2) as servers, ThreadPoolExecutor(max_workers=1) as executor:
@@ -70,6 +71,7 @@ def test_a_server_is_alive_while_it_copies_data(tmp_path: Path) -> None:
         eventually(lambda: fetch_probe(health, "readiness")[0] == 200, "it is ready", JOIN_SECONDS)
 
 
+@pytest.mark.timeout(300)
 @pytest.mark.slow
 def test_missing_servers_are_reported(tmp_path: Path) -> None:
     """08/H-2: while one of three is down, the others report it. While two are, the last one is not ready, which ends a

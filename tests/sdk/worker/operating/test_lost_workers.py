@@ -13,7 +13,7 @@ from tests.sdk.worker.operating import programs
 from tests.sdk.worker.runs import SECONDS
 from tests.sdk.worker.test_work_command import lh_work
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("lh_server")]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300), pytest.mark.usefixtures("lh_server")]
 
 OPTIONS = (programs.__name__, "--processes=1", "--heartbeat-timeout=4")
 

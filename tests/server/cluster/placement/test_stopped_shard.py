@@ -97,6 +97,7 @@ def search_error(stub: LittleHorseStub) -> str:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 def test_the_other_shards_continue(tmp_path: Path) -> None:
     """Webhooks and notifications do, at a server that lacks the stopped shard. Its changes follow when it is back.
 

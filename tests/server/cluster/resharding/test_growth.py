@@ -20,6 +20,7 @@ FILES_FOR_ONE_SHARD = 640
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(400)
 def test_a_rolling_restart_adds_shards(tmp_path: Path) -> None:
     """No run is lost or executed twice, searches find each of them, and all shards get runs once every server was
     restarted."""
@@ -38,6 +39,7 @@ def test_a_rolling_restart_adds_shards(tmp_path: Path) -> None:
             notes.check()
 
 
+@pytest.mark.timeout(400)
 @pytest.mark.slow
 def test_a_cluster_splits_a_shard_on_demand(tmp_path: Path) -> None:
     """No server restarts, no run is lost or executed twice, and the new shard survives a kill of all servers."""
