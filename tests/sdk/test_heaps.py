@@ -7,6 +7,7 @@ import copy
 import json
 import sys
 from collections.abc import Sequence
+from pathlib import Path
 from types import CellType
 from typing import Any
 from unittest import mock
@@ -14,6 +15,7 @@ from unittest import mock
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from hypothesis.internal.conjecture import providers
 
 from littlehorse._core import NativeHeap
 from littlehorse.durable.machine.tracking import Reads
@@ -40,6 +42,17 @@ _TUPLES = st.recursive(_SCALARS | _NEAR_LIMITS, lambda it: st.lists(it, max_size
 _PARTS = st.lists(
     st.sampled_from([0, 1, True, 1.0, -0.0, 0.0, "a", 1000, (1000, "a"), [], []]).map(copy.copy), max_size=6
 )
+
+
+@pytest.fixture(autouse=True)
+def _constants_of_the_heap(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Lets Hypothesis take constants for its examples only from the code under test.
+
+    By default it parses every imported module of the project, which takes several times as long as a test here.
+    Hypothesis has no public setting for this.
+    """
+    folder = Path(heaps.__file__).parent
+    monkeypatch.setattr(providers, "is_local_module_file", lambda file: Path(file).is_relative_to(folder))
 
 
 class Both:
