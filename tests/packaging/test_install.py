@@ -93,19 +93,19 @@ def test_the_sdk_is_the_package_without_the_server(wheel: Path, sdk_wheel: Path)
 def test_one_package_replaces_the_other(installed: Environment, wheel: Path, sdk_wheel: Path) -> None:
     """No file of the replaced one stays behind, and neither needs --force-reinstall."""
     installed.pip("install", "--no-compile", str(sdk_wheel))
-    assert installed.run("lh", "--version") == "lh 0.1.0+sdk\n"
+    assert installed.run("lh", "--version") == "lh 0.2.0+sdk\n"
     assert "only the SDK" in installed.run("lh", "server", "start", "--help", exit_code=1)
     assert list(installed.folder.glob("lib/*/site-packages/littlehorse/_core*.so")) == []
 
     installed.pip("install", "--no-compile", str(wheel))
-    assert installed.run("lh", "--version") == "lh 0.1.0\n"
+    assert installed.run("lh", "--version") == "lh 0.2.0\n"
     assert "--data-dir" in installed.run("lh", "server", "start", "--help")
 
 
 def test_the_published_client_in_the_same_environment(installed: Environment, wheel: Path, repository: Path) -> None:
     """Both have a folder `littlehorse`: the last installation wins; removing it removes the folder. `lh` reports it."""
     environment = installed
-    assert environment.run("lh", "--version") == "lh 0.1.0\n"
+    assert environment.run("lh", "--version") == "lh 0.2.0\n"
 
     locked = (repository / "requirements" / "wire.txt").read_text("utf-8")
     published = next(line for line in locked.splitlines() if line.startswith("littlehorse-client=="))
@@ -118,4 +118,4 @@ def test_the_published_client_in_the_same_environment(installed: Environment, wh
     assert environment.run("lh", "get", "wf-run", "--help", exit_code=1) == explanation
 
     environment.pip("install", "--no-deps", "--no-compile", "--force-reinstall", str(wheel))
-    assert environment.run("lh", "--version") == "lh 0.1.0\n"
+    assert environment.run("lh", "--version") == "lh 0.2.0\n"
