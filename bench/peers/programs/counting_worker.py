@@ -7,7 +7,7 @@ import os
 import selectors
 import sys
 import threading
-from collections import defaultdict
+from collections import Counter, defaultdict
 from types import CodeType, FrameType
 
 from bench.peers.programs.own_workflows import checkout
@@ -44,7 +44,10 @@ class CallCounter:
         sys.setprofile(None)
         for _ in sys.stdin:
             calls, self.calls = self.calls, defaultdict(int)
-            print(json.dumps({id(code): count for code, count in list(calls.items())}), flush=True)
+            by_name: Counter[str] = Counter()
+            for code, count in list(calls.items()):
+                by_name[f"{code.co_filename.rpartition('littlehorse/')[2]}: {code.co_qualname}"] += count
+            print(json.dumps(by_name), flush=True)
 
 
 async def work() -> None:
