@@ -61,6 +61,22 @@ LAYERS: dict[str, Sequence[str]] = {
         "freezing lowering",
         "syntax refusal",
     ),
+    "worker.": (
+        "workers lifecycle",
+        "serving",
+        "task_worker",
+        "connection blocked_loop health",
+        "dispatcher",
+        "execution reporting batching",
+        "task hand_back session+slots+attempt_watch",
+        "task_arguments task_registration",
+        "calling+context+task_definition",
+        "reports",
+        "attempt",
+        "progress",
+        "failover transport step_workers",
+        "settings",
+    ),
     "runs.": ("display failed_handlers versions titles", "calls", "story", "fallback"),
     "values.": ("compiled", "readers", "schemas", "passing", "notes", "registry", "converter"),
     "web.": (
@@ -104,7 +120,7 @@ LAYERS: dict[str, Sequence[str]] = {
 # Programs that nothing imports, and that assemble layers above their folder.
 PROGRAMS = ("web.dashboard.__main__",)
 # Packages whose `__init__.py` exports names of their parts.
-FACADES = ("durable.__init__", "durable.compiler.__init__")
+FACADES = ("durable.__init__", "durable.compiler.__init__", "worker.__init__")
 # Imports that may point up, because what users hold has methods that the higher layers implement.
 UPWARD = {
     "durable.definitions": {
@@ -188,10 +204,16 @@ def test_python_imports_point_down() -> None:
 
 
 @pytest.mark.parametrize(
-    "folder", ["server.", *(f"durable.{name}." for name in ("compiler", "format", "activation", "migration"))]
+    "folder",
+    ["server.", "worker.", *(f"durable.{name}." for name in ("compiler", "format", "activation", "migration"))],
 )
 def test_the_modules_of_a_folder_have_no_cycle(folder: str) -> None:
     assert cycle({module: others for module, others in ordered_imports().items() if module.startswith(folder)}) == []
+
+
+def test_no_part_of_the_worker_imports_its_exports() -> None:
+    imports = package_imports()
+    assert [name for name in imports if name.startswith("worker.") and "worker.__init__" in imports[name]] == []
 
 
 def test_a_cycle_is_found() -> None:

@@ -72,8 +72,7 @@ from littlehorse.values.compiled.direct_calls import (
 from littlehorse.values.notes.annotations import has_secrets
 from littlehorse.values.schemas import function_schemas
 from littlehorse.worker.calling.heartbeat_timeout import checked_heartbeat_timeout
-from littlehorse.worker.calling.task_function import is_coroutine_function
-from littlehorse.worker.calling.traits import TaskTraits, set_traits
+from littlehorse.worker.calling.traits import TaskTraits, is_coroutine_function, set_traits
 from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.task_definition import (
     DeclaredTask,

@@ -11,7 +11,7 @@ from typing import Any
 
 from littlehorse.durable.declarations import called_as_function, declared
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
-from littlehorse.worker.calling.task_function import is_coroutine_function
+from littlehorse.worker.calling.traits import is_coroutine_function
 
 Definition = TaskDefinition[..., Any] | WorkflowDefinition[..., Any]
 

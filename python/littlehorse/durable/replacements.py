@@ -19,7 +19,7 @@ from weakref import WeakKeyDictionary
 from littlehorse.durable.declarations import declared
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.durable.discovery import is_mock, task_below
-from littlehorse.worker.calling.task_function import is_coroutine_function
+from littlehorse.worker.calling.traits import is_coroutine_function
 
 AnyTask = TaskDefinition[..., Any]
 

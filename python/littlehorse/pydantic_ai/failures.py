@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 
 from pydantic_ai import RunCancelled, UnexpectedModelBehavior, UsageLimitExceeded, UserError
 
-import littlehorse.worker as settings
+import littlehorse.worker.settings as settings
 from littlehorse.pydantic_ai.agent_workflow import AgentOptions, StepOptions
 from littlehorse.pydantic_ai.dependencies import InvalidDeps
 from littlehorse.pydantic_ai.journal import ConversationTooLarge, Entry, Journal

@@ -19,7 +19,7 @@ from typing import Any, TypedDict
 
 import grpc
 
-import littlehorse.worker as settings
+import littlehorse.worker.settings as settings
 from littlehorse.connection.reads import ignoring
 from littlehorse.model import (
     CheckpointId,

@@ -10,18 +10,16 @@ from collections import Counter
 from collections.abc import Mapping
 from contextvars import ContextVar
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
+import littlehorse.worker.settings as settings
 from littlehorse.logs import Log, fields_of, log_failure
 from littlehorse.model.service_pb2 import ReportTaskRun, ScheduledTask
+from littlehorse.worker.progress import ProgressSender, TaskProgressStream
 
 if TYPE_CHECKING:
     from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
     from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub
-    from littlehorse.worker.attempt_watch import AttemptWatch
-    from littlehorse.worker.calling.activations import ActivationCall
-    from littlehorse.worker.progress import ProgressSender, TaskProgressStream
 
 _log = Log("worker.connection", former="LHConnection")
 
@@ -57,6 +55,33 @@ _RANKS = {reason: rank for rank, reason in enumerate((None, *Cancellation))}
 
 class AttemptCancelled(Exception):
     """The function of a cancelled attempt was not called, or its process was killed."""
+
+
+class Activation(Protocol):
+    """The activation whose output the report of an attempt carries; see `ActivationCall`."""
+
+    output: bytes
+    error: BaseException | None
+    is_done: bool
+
+    def advance(self, pauses: bool) -> bool: ...
+
+    def fail(self, error: BaseException) -> None: ...
+
+
+class Watch(Protocol):
+    """The contact between an attempt and the servers; see `AttemptWatch`."""
+
+    is_draining: bool
+
+    @property
+    def is_supported(self) -> bool: ...
+
+    def other_clients(self) -> list[LittleHorseAsyncStub]: ...
+
+    def read_receipts(self) -> None: ...
+
+    async def confirm(self, attempt: RunningAttempt) -> None: ...
 
 
 class RunningAttempt:
@@ -100,7 +125,7 @@ class RunningAttempt:
     """The serialized result, after a success."""
     report: ReportTaskRun | None = None
     """The whole report of any other outcome. After a success, it has only the rare fields, such as the log."""
-    activation: ActivationCall | None = None
+    activation: Activation | None = None
     """The activation that the attempt consists of, or the preview of the activation that follows it."""
 
     _has_failed = False
@@ -110,7 +135,7 @@ class RunningAttempt:
         self,
         delivered: DeliveredTask | ScheduledTask,
         progress_sender: ProgressSender | None = None,
-        watch: AttemptWatch | None = None,
+        watch: Watch | None = None,
     ) -> None:
         self.delivered: DeliveredTask = delivered  # type: ignore[assignment]  # it has the fields that unit tests need
         self.claimed_after = self.received = time.monotonic()
@@ -127,8 +152,8 @@ class RunningAttempt:
     def is_overdue(self) -> bool:
         """Returns whether the lease has ended, or the time of the last confirmed heartbeat is used up."""
         now = time.monotonic()
-        if now >= self.heartbeat_end and self._watch is not None and self._watch.session is not None:
-            self._watch.session.read_receipts()  # the event loop may be blocked
+        if now >= self.heartbeat_end and self._watch is not None:
+            self._watch.read_receipts()  # the event loop may be blocked
         return now >= self.lease_end or now >= self.heartbeat_end
 
     def has_ended(self) -> bool:
@@ -221,7 +246,5 @@ class RunningAttempt:
     def progress(self) -> TaskProgressStream | None:
         """Returns the stream for its progress; None without a connection, as in unit tests of task functions."""
         if self.sent_progress is None and self._progress_sender is not None:
-            from littlehorse.worker.progress import TaskProgressStream  # few tasks report progress
-
             self.sent_progress = TaskProgressStream(self.task, self._progress_sender)
         return self.sent_progress

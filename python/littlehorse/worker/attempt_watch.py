@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING
 
 import grpc
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
+import littlehorse.worker.settings as settings
 from littlehorse.config import LHConfig
 from littlehorse.logs import Log
 from littlehorse.worker.attempt import Cancellation, RunningAttempt
@@ -94,6 +94,11 @@ class AttemptWatch:
         """See `RunningAttempt.other_clients`."""
         servers = [server for server in self._others() if server != self._server]
         return [self._config.stub(server, name=self._channel, async_channel=True) for server in servers]
+
+    def read_receipts(self) -> None:
+        """See `WorkerSession.read_receipts`."""
+        if self.session is not None:
+            self.session.read_receipts()
 
     def on_connected(self) -> None:
         """Must be called when the connection was opened again: the server may have another release now."""

@@ -12,7 +12,7 @@ from functools import partial
 
 import grpc
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
+import littlehorse.worker.settings as settings
 from littlehorse.config import LHConfig, has_own_channels
 from littlehorse.connection.trouble import explained
 from littlehorse.logs import Log

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 import grpc
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
+import littlehorse.worker.settings as settings
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.worker_views_pb2 import TaskDelivery
 from littlehorse.logs import Log
@@ -236,6 +236,7 @@ class Dispatcher:
         if isinstance(call := attempt.activation, ActivationPreview):
             self._spawn(self._report_after_preview(attempt, call))
         elif not self._is_closed:
+            assert isinstance(call, ActivationCall)
             self.running[self._loop.create_task(self._work_on(attempt, None, call))] = attempt
             self._watch.on_continued()
 

@@ -11,11 +11,11 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal, Protocol
 
 import grpc
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
+import littlehorse.worker.settings as settings
 from littlehorse.config import LHConfig
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import ScheduledTask
@@ -25,7 +25,6 @@ from littlehorse.worker.failover import UNREACHABLE_CODES, first_response
 
 if TYPE_CHECKING:
     from littlehorse.connection.admin.admin_pb2 import TaskProgress
-    from littlehorse.worker.session.worker_session import WorkerSession
 
 _log = Log("worker", former="LHTaskWorker")
 _ANY_TYPE = TypeDefinition()
@@ -34,6 +33,14 @@ CHANNEL = "progress"
 
 _old_servers: set[str] = set()
 """Servers that do not support progress, for which a warning was logged."""
+
+
+class ProgressSession(Protocol):
+    """The part of `WorkerSession` that carries progress."""
+
+    is_open: bool
+
+    def call(self, kind: Literal["progress"], request: bytes, timeout: float) -> asyncio.Future[bytes]: ...
 
 
 class ProgressSender:
@@ -46,7 +53,7 @@ class ProgressSender:
     """
 
     def __init__(self, server: str, config: LHConfig, others: Callable[[], Iterable[str]] = tuple) -> None:
-        self.session: WorkerSession | None = None
+        self.session: ProgressSession | None = None
         self._server = server
         self._config = config
         self._others = others

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 import grpc
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
+import littlehorse.worker.settings as settings
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import ReportTaskRun
 from littlehorse.model.task_run_pb2 import TaskRun

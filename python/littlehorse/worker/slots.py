@@ -15,7 +15,7 @@ import time
 from abc import ABC, abstractmethod
 from collections import deque
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
+import littlehorse.worker.settings as settings
 from littlehorse.config import LHConfig
 from littlehorse.connection.client_settings import WORKER_THREADS_DEFAULT
 from littlehorse.worker.attempt import AttemptCancelled, Cancellation, RunningAttempt

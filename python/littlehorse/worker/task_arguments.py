@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import grpc
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
+import littlehorse.worker.settings as settings
 from littlehorse.exceptions import SerdeException, TaskSchemaMismatchException
 from littlehorse.logs import Log
 from littlehorse.model.common_wfspec_pb2 import VariableDef

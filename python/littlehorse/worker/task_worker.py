@@ -10,7 +10,7 @@ from typing import Any
 
 import grpc
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
+import littlehorse.worker.settings as settings
 from littlehorse.config import LHConfig
 from littlehorse.logs import Log
 from littlehorse.model.object_id_pb2 import TaskDefId

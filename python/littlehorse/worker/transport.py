@@ -7,7 +7,7 @@ from typing import Any, Self
 
 import grpc
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
+import littlehorse.worker.settings as settings
 from littlehorse.config import LHConfig, has_own_channels, has_own_credentials
 from littlehorse.connection.proxies import proxy_of
 from littlehorse.connection.trust_roots import trusted_roots

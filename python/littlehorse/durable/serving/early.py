@@ -15,7 +15,7 @@ import threading
 import time
 from typing import TYPE_CHECKING
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
+import littlehorse.worker.settings as settings
 from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask, EncodedEarlyActivation
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult
 from littlehorse.durable.activation.execution import ProgramChanged

@@ -6,7 +6,7 @@ import logging
 
 import grpc
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
+import littlehorse.worker.settings as settings
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.connection.admin.workflow_code_pb2 import ListWfSpecCodeResponse, PutWorkerTrustRequest

@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from types import CellType
 from typing import Any, Protocol
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
+import littlehorse.worker.settings as settings
 from littlehorse.durable.machine.tracking import Reads, Tracked, reports_receiver
 from littlehorse.durable.state import instances, parts
 from littlehorse.durable.state.heap import Heap

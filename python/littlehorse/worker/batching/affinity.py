@@ -15,7 +15,7 @@ import sys
 from collections.abc import Callable, Collection
 from pathlib import Path
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
+import littlehorse.worker.settings as settings
 
 _CALLING_THREAD = 0
 _STATUS = Path("/proc/self/status")

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 import grpc
 from google.protobuf.message import Message
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
+import littlehorse.worker.settings as settings
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
 from littlehorse.connection.trace_context import continue_trace, task_headers

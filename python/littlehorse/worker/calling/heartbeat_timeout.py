@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
-from littlehorse.worker.calling.task_function import is_coroutine_function
-from littlehorse.worker.calling.traits import traits_of
+import littlehorse.worker.settings as settings
+from littlehorse.worker.calling.traits import is_coroutine_function, traits_of
 
 SECONDS_MIN, SECONDS_MAX = 2, 86_400
 """The heartbeat timeouts that a server accepts."""

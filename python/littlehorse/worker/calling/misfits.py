@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 from google.protobuf.wrappers_pb2 import BytesValue
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
+import littlehorse.worker.settings as settings
 from littlehorse.connection.admin.admin_pb2 import ReportExtension
 from littlehorse.connection.admin.worker_fit_pb2 import Misfit, WorkerFit
 from littlehorse.logs import Log

@@ -11,7 +11,7 @@ import threading
 import time
 from typing import Protocol
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
+import littlehorse.worker.settings as settings
 
 _CHECK_SECONDS = 0.25
 """Interval of the checks. Code that catches the interruption gets another one each time."""

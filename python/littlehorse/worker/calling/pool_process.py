@@ -22,7 +22,7 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any
 
-import littlehorse.worker as settings
+import littlehorse.worker.settings as settings
 from littlehorse.connection.trace_context import continue_trace, task_headers
 from littlehorse.exceptions import LHTaskException
 from littlehorse.logs import current_task

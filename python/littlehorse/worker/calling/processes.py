@@ -27,8 +27,8 @@ from littlehorse.cgroups import available_processors
 from littlehorse.worker.attempt import AttemptCancelled, Cancellation, RunningAttempt
 from littlehorse.worker.calling import pool_process
 from littlehorse.worker.calling.hooks import Hook
-from littlehorse.worker.calling.task_function import is_coroutine_function
 from littlehorse.worker.calling.task_log import current_log
+from littlehorse.worker.calling.traits import is_coroutine_function
 from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.task_definition import function_name, resolved_signature
 

@@ -11,16 +11,15 @@ from collections.abc import Awaitable, Callable, Coroutine, Generator, Sequence
 from concurrent.futures import Executor
 from functools import partial
 from inspect import Parameter
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from littlehorse.values.passing.saved_rows import current_rows
 from littlehorse.worker.attempt import AttemptCancelled, RunningAttempt, current_attempt
 from littlehorse.worker.calling.hooks import Hook, await_with_hooks, call_with_hooks, task_info
+from littlehorse.worker.calling.processes import ProcessPool
 from littlehorse.worker.calling.retry_advice import call_as, current_function
 from littlehorse.worker.calling.task_threads import FUNCTION_THREADS
-
-if TYPE_CHECKING:
-    from littlehorse.worker.calling.processes import ProcessPool
+from littlehorse.worker.calling.traits import is_coroutine_function
 
 
 class TaskFunction:
@@ -138,10 +137,3 @@ def _call_plain(function: Callable[..., Any], arguments: list[Any]) -> Any:
 def _call_with_keywords(function: Callable[..., Any], names: list[str], *arguments: Any) -> Any:
     """Calls a function whose last parameters are keyword-only and have these names."""
     return function(*arguments[: -len(names)], **dict(zip(names, arguments[-len(names) :], strict=True)))
-
-
-def is_coroutine_function(function: Callable[..., Any]) -> bool:
-    """Returns whether calling the object returns a coroutine. This includes objects with an `async def __call__`."""
-    while isinstance(function, partial):
-        function = function.func
-    return inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)

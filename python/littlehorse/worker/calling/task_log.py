@@ -12,7 +12,7 @@ from contextvars import ContextVar
 from datetime import datetime
 from typing import Any, Protocol
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
+import littlehorse.worker.settings as settings
 from littlehorse.model import VarNameAndVal
 from littlehorse.utils import sendable
 from littlehorse.worker.calling.masked_texts import MaskedTexts

@@ -1,9 +1,11 @@
-"""Describes what the decorators of `littlehorse.durable` tell a worker about a function."""
+"""Describes a function to a worker: its kind, and what the decorators of `littlehorse.durable` say about it."""
 
 from __future__ import annotations
 
+import inspect
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
@@ -42,3 +44,10 @@ def traits_of(function: object) -> TaskTraits:
 def set_traits(function: object, traits: TaskTraits) -> None:
     """Gives a function its traits."""
     setattr(function, _ATTRIBUTE, traits)
+
+
+def is_coroutine_function(function: Callable[..., Any]) -> bool:
+    """Returns whether calling the object returns a coroutine. This includes objects with an `async def __call__`."""
+    while isinstance(function, partial):
+        function = function.func
+    return inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 import grpc
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
+import littlehorse.worker.settings as settings
 from littlehorse.config import LHConfig
 from littlehorse.logs import Log
 from littlehorse.model.common_enums_pb2 import TaskStatus

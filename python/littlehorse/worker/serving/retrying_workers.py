@@ -9,7 +9,7 @@ from typing import Any
 import grpc
 import grpc.aio
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
+import littlehorse.worker.settings as settings
 from littlehorse.config import LHConfig
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK, is_resumable
 from littlehorse.model.object_id_pb2 import TaskDefId

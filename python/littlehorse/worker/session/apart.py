@@ -12,7 +12,7 @@ import time
 
 import grpc
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
+import littlehorse.worker.settings as settings
 from littlehorse.connection.admin.task_claims_pb2 import ClaimSettlement, TaskClaim
 from littlehorse.logs import Log
 from littlehorse.worker.attempt import RunningAttempt

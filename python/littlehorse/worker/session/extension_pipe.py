@@ -13,7 +13,7 @@ from collections.abc import Callable
 
 import grpc
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
+import littlehorse.worker.settings as settings
 from littlehorse._core import SessionClient
 from littlehorse.client_interceptors import OAuthCredentialsProvider, token_header
 from littlehorse.config import LHConfig

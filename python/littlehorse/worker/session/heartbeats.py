@@ -11,7 +11,7 @@ import asyncio
 import time
 from collections.abc import Sequence
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
+import littlehorse.worker.settings as settings
 from littlehorse.connection.admin.admin_pb2 import HeartbeatReceipt
 from littlehorse.worker.attempt import Cancellation, RunningAttempt
 from littlehorse.worker.attempt_watch import AttemptWatch

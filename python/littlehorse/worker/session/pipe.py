@@ -13,7 +13,7 @@ from typing import Protocol
 
 import grpc
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
+import littlehorse.worker.settings as settings
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import WorkerSessionRequest
 from littlehorse.logs import Log

@@ -7,7 +7,7 @@ import math
 import time
 from collections.abc import Callable
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
+import littlehorse.worker.settings as settings
 
 
 class Prefetch:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import grpc
 from google.protobuf.empty_pb2 import Empty
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
+import littlehorse.worker.settings as settings
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import PollTaskRequest
 from littlehorse.worker.session.claims import Claims

@@ -16,7 +16,7 @@ from typing import Literal, Protocol
 import grpc
 from google.protobuf.message import DecodeError
 
-import littlehorse.worker as settings  # read at use, so that tests can patch them
+import littlehorse.worker.settings as settings
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import (
     HeartbeatReceipt,

@@ -31,7 +31,7 @@ from littlehorse.durable.state.shapes import BY_CLASS, NotStorable, Shape
 from littlehorse.durable.state.shapes.registered import REGISTERED
 from littlehorse.durable.state.table import Table
 from littlehorse.values.passing.annotations import plain_annotation
-from littlehorse.worker.calling.task_function import is_coroutine_function
+from littlehorse.worker.calling.traits import is_coroutine_function
 from littlehorse.worker.task_definition import input_name
 
 _CODE = (type, FunctionType, ModuleType, *DEFINITION_CLASSES)
