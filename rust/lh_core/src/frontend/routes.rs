@@ -320,7 +320,7 @@ pub const ROUTES: [Route; 108] = [
 
 /// The RPCs at [`ADMIN_PATH`]. Long-running ones access files of the server, or decide which servers get them, so they
 /// need all rights.
-pub const ADMIN_ROUTES: [Route; 77] = [
+pub const ADMIN_ROUTES: [Route; 80] = [
     row("AcknowledgeCause", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("AwaitWfRun", READ, Hot(AwaitWfRun), grant(AclWorkflow, Read)),
     row("Backup", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
@@ -370,7 +370,9 @@ pub const ADMIN_ROUTES: [Route; 77] = [
     row("ListWebhooks", READ, Cold, grant(AclAllResources, Read)),
     row("ListWfRuns", READ, Cold, grant(AclWorkflow, Read)),
     row("ListWfSpecCode", READ, Cold, grant(AclWorkflow, WriteMetadata)),
+    row("PauseTask", ADMIN_WRITE, Cold, NO_GRANT),
     row("PieceOfCopy", READ, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
+    row("PurgeTask", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("PutLimit", ADMIN_WRITE, Cold, NO_GRANT),
     row("PutNotificationChannel", ADMIN_WRITE, Cold, grant(AclAllResources, AclAction::AllActions)),
     row("PutSavedView", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
@@ -385,6 +387,7 @@ pub const ADMIN_ROUTES: [Route; 77] = [
     // Progress is not stored, so it is no write.
     row("ReportProgress", READ, Hot(ReportProgress), grant(AclTask, Run)),
     row("RerunWfRun", ADMIN_WRITE, Hot(RerunWfRun), grant(AclWorkflow, Run)),
+    row("ResumeTask", ADMIN_WRITE, Cold, NO_GRANT),
     row("RunAndAwaitWf", DATA_WRITE, Hot(RunAndAwaitWf), grant(AclWorkflow, Run)),
     row("SearchInbox", READ, Cold, grant(AclUserTask, Read)),
     row("SetArchive", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
@@ -412,10 +415,13 @@ const TYPED_ONLY: &[&str] = &[
     "ListChildWorkflows",
     "ListFailedHandlers",
     "ListWfSpecCode",
+    "PauseTask",
+    "PurgeTask",
     "PutTaskDefWithSchema",
     "PutWfSpecSource",
     "PutWfSpecWithCode",
     "PutWorkerTrust",
+    "ResumeTask",
     "SearchInbox",
     "SetCopies",
     "SignWfSpecCode",

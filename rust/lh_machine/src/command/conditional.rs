@@ -4,8 +4,11 @@
 use crate::{
     Command, Effects, Rejection, RejectionCode, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties, behavior, empty_command, properties},
-    internal, key,
+    internal::{self, conditional_command::TaskCondition},
+    key,
     missing_records::ancestor_records,
+    pb::TaskStatus,
+    run::{Run, TaskRunRef},
 };
 
 impl CommandBehavior for internal::ConditionalCommand {
@@ -35,12 +38,15 @@ impl CommandBehavior for internal::ConditionalCommand {
 /// Returns the command to be applied.
 ///
 /// # Errors
-/// `FAILED_PRECONDITION` if the run has another status, or does not exist any more.
+/// `FAILED_PRECONDITION` if the run has another status, fails the condition on its task, or does not exist any more.
 fn check<'a>(state: &State, tenant: &str, command: &'a internal::ConditionalCommand) -> Result<&'a Command, Rejection> {
     let id = command.wf_run_id.clone().unwrap_or_default();
     let run = state.run(&key::run(tenant, &id)).filter(|run| !run.is_being_deleted());
     let id_text = || key::path(&id).join("_");
     match (run, &command.command) {
+        (Some(run), _) if !meets(run, command.task()) => {
+            Err(Rejection::new(RejectionCode::FailedPrecondition, format!("WfRun {} has no waiting task.", id_text())))
+        }
         (Some(run), Some(inner)) if run.wf_run.status == command.status && inner.tenant == tenant => Ok(inner),
         (Some(run), _) => {
             let text = format!("WfRun {} is {} now.", id_text(), run.wf_run.status().as_str_name());
@@ -49,5 +55,16 @@ fn check<'a>(state: &State, tenant: &str, command: &'a internal::ConditionalComm
         (None, _) => {
             Err(Rejection::new(RejectionCode::FailedPrecondition, format!("WfRun {} no longer exists.", id_text())))
         }
+    }
+}
+
+/// Returns whether the task of a job meets the condition of a purge (04/E-3202).
+fn meets(run: &Run, condition: TaskCondition) -> bool {
+    let task = run.current_node_ref(0).and_then(|node_ref| run.task(TaskRunRef::node(node_ref)));
+    let is_waiting = task.map(|task| matches!(task.status(), TaskStatus::TaskScheduled | TaskStatus::TaskPending));
+    match condition {
+        TaskCondition::Any => true,
+        TaskCondition::Waiting => is_waiting == Some(true),
+        TaskCondition::WaitingOrAbsent => is_waiting != Some(false),
     }
 }

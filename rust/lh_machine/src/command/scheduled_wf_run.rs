@@ -109,6 +109,7 @@ pub fn details(schedule: &internal::Schedule, deadlines: &[internal::Deadline]) 
         options: Some(schedule.options.unwrap_or_default()),
         time_zone: zone_name(schedule).to_owned(),
         next: next_ms.and_then(time),
+        declared_by: schedule.declared_by.clone(),
         starts,
     }
 }

@@ -9,6 +9,7 @@ use crate::{
     pb::{self, node_run::NodeType, run_child_wf_node::WfSpec, variable_value::Value},
     run::{
         NodeRunRef, Run,
+        control::retention,
         early_events::EarlyEvents,
         failure, related_runs,
         scope::{RunScope, masking},
@@ -144,6 +145,7 @@ pub(super) fn arrive(
     child.history.incarnation = start::new_incarnation(context);
     child.history.trace = trace::of_child(run, node_ref, context.now_ms);
     child.history.unsampled_trace.clone_from(&run.history.unsampled_trace);
+    retention::inherit(&mut child, run, context.machine_version);
     child.adopt(below);
     if let Some(early_events) = EarlyEvents::take_for_child(context, &child.key) {
         early_events.move_to(&mut child);

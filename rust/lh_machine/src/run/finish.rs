@@ -7,7 +7,7 @@ use super::{
 use crate::{
     internal::deadline::{Kind, Retention},
     mutants::{self, Mutant},
-    pb::{self, workflow_retention_policy::WfGcPolicy},
+    pb,
     state::Context,
 };
 
@@ -106,8 +106,7 @@ pub fn end_run(run: &mut Run, status: pb::LhStatus, context: &mut Context<'_>) {
     debug_assert!(is_terminal(status), "a run ends in a terminal status");
     run.wf_run.set_status(status);
     run.wf_run.end_time = Some(timestamp(context.now_ms));
-    if let Some(WfGcPolicy::SecondsAfterWfTermination(seconds)) =
-        run.spec.wf_spec.retention_policy.as_ref().and_then(|policy| policy.wf_gc_policy)
+    if let Some(seconds) = super::control::retention::period_seconds(run)
         && !mutants::is_on(Mutant::RetentionForgotten)
     {
         let due_ms = context.now_ms.saturating_add(seconds.saturating_mul(1000));

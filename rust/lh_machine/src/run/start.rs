@@ -173,7 +173,7 @@ pub(super) fn activate_thread(
     run.threads.insert(number, internal::ThreadState { number, awaits_cancellation, ..Default::default() });
     if number == 0 && context.machine_version.describes_runs() {
         history::inputs::begin(run);
-        history::title::begin(run);
+        history::title::begin(run, context.machine_version);
     }
     if number == 0 && run.spec.is_resumable && context.machine_version.knows_activations() {
         activation::begin(run);

@@ -46,6 +46,7 @@ pub async fn change(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
     let request: ChangeScheduleRequest = decode("ChangeSchedule", request)?;
     require_id_length(&request.id, "id")?;
     require_id_length(request.run_id(), "run_id")?;
+    require_id_length(request.declared_by(), "declared_by")?;
     if request.first_date() != 0 || request.last_date() != 0 {
         // A replica of an earlier release would execute the command without the dates.
         require_dates(frontend.parts.machine_version.get()).map_err(|rejection| status::from_rejection(&rejection))?;
@@ -72,6 +73,7 @@ pub async fn change(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
         leader_zone: None,
         first_date: request.first_date,
         last_date: request.last_date,
+        declared_by: request.declared_by.filter(|_| frontend.parts.machine_version.get().knows_declared_schedules()),
     };
     let shard = frontend.shard_of_schedule(&caller.tenant, &request.id).clone();
     frontend.propose(&shard, caller, command::Kind::ChangeSchedule(Box::new(command))).await?;

@@ -125,10 +125,11 @@ impl CommandBehavior for internal::RerunWfRun {
 
 /// Gives a rerun what its original knows about its start: the schedule and the input.
 fn inherit_start(run: &mut Run, old: &Run, version: MachineVersion) {
+    run.history.inherited_retention_seconds = old.history.inherited_retention_seconds;
     run.history.scheduled.clone_from(&old.history.scheduled);
     if version.describes_runs() {
         run.history.original_inputs.clone_from(&old.history.original_inputs);
-        history::title::begin(run);
+        history::title::begin(run, version);
     }
 }
 

@@ -92,6 +92,9 @@ fn check(
     if known.is_none_or(|known| cron_text(known) != cron_text(&new)) {
         new.has_debian_dialect = version.has_calendar_schedules();
     }
+    if change.declared_by.is_some() && version.knows_declared_schedules() {
+        new.declared_by.clone_from(&change.declared_by);
+    }
     check_dates(new.options.unwrap_or_default(), version)?;
     if let Some(what) = known.filter(|_| change.keeps_existing).and_then(|known| difference(known, &new)) {
         return Err(already_exists(&change.id, &format!(", with {what}. Update it, or choose another id")));

@@ -1,10 +1,10 @@
-//! Keeps a child run beyond its retention period while its parent needs it (03/E-1203).
+//! Determines the retention period of a run, and keeps a child beyond it while its parent needs it (03/E-1203).
 
 use crate::{
     MachineVersion, State,
     internal::deadline::Kind,
     key,
-    pb::{self, LhStatus, node::Node},
+    pb::{self, LhStatus, node::Node, workflow_retention_policy::WfGcPolicy},
     run::{
         NodeRunRef, Run,
         activation::{
@@ -21,6 +21,22 @@ const EXTENSION_MS_MIN: i64 = 1_000;
 
 /// Maximum of that time, in milliseconds: a run outlives its use by one day at most.
 const EXTENSION_MS_MAX: i64 = 86_400_000;
+
+/// Returns the number of seconds for which a run is kept after its end; `None` = forever.
+pub(crate) fn period_seconds(run: &Run) -> Option<i64> {
+    match run.spec.wf_spec.retention_policy?.wf_gc_policy {
+        Some(WfGcPolicy::SecondsAfterWfTermination(seconds)) => Some(seconds),
+        None => run.history.inherited_retention_seconds,
+    }
+}
+
+/// Gives a new child the period of its parent, if it is a Python workflow whose policy names no period (03/E-3221).
+pub(crate) fn inherit(child: &mut Run, parent: &Run, version: MachineVersion) {
+    let has_open_policy = child.spec.wf_spec.retention_policy.is_some_and(|policy| policy.wf_gc_policy.is_none());
+    if has_open_policy && child.spec.has_python_rules && version.inherits_retention() {
+        child.history.inherited_retention_seconds = period_seconds(parent);
+    }
+}
 
 /// Returns whether the parent of a run that has ended may still read its outcome, or be rescued with it.
 pub(crate) fn is_needed(state: &State, run: &Run, version: MachineVersion) -> bool {

@@ -9,6 +9,7 @@ use serde::de::{self, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
 use crate::{
+    MachineVersion,
     admin::{RunTitle, TitlePart},
     index,
     pb::{self, variable_value::Value},
@@ -28,24 +29,27 @@ const DEPTH_MAX: usize = 4;
 const SEPARATOR: &str = " · ";
 
 /// Gives a run the title that its variables have now.
-pub fn begin(run: &mut Run) {
-    let parts = definitions(run).flat_map(|definition| parts_of(run, definition)).take(PARTS_MAX).collect();
-    run.history.title = Some(RunTitle { parts, is_stored: true });
+pub fn begin(run: &mut Run, version: MachineVersion) {
+    let shows_nested_values = version.has_nested_titles();
+    let parts = definitions(run).flat_map(|definition| parts_of(run, definition, shows_nested_values));
+    let parts = parts.take(PARTS_MAX).collect();
+    run.history.title = Some(RunTitle { parts, is_stored: true, shows_nested_values });
 }
 
 /// Renews the parts that show a variable of thread 0. A masked variable has none.
 pub fn update(run: &mut Run, name: &str) {
     let Some(title) = &run.history.title else { return };
+    let shows_nested_values = title.shows_nested_values;
     let mut parts = Vec::new();
     for definition in definitions(run) {
         if name_of(definition) == name {
-            parts.extend(parts_of(run, definition));
+            parts.extend(parts_of(run, definition, shows_nested_values));
         } else {
             parts.extend(title.parts.iter().filter(|part| part.variable == name_of(definition)).cloned());
         }
     }
     parts.truncate(PARTS_MAX);
-    run.history.title = Some(RunTitle { parts, is_stored: true });
+    run.history.title = Some(RunTitle { parts, is_stored: true, shows_nested_values });
 }
 
 /// Returns the texts under which the index has a title. `python/littlehorse/runs/titles.py` derives the same texts.
@@ -66,16 +70,16 @@ fn name_of(definition: &pb::ThreadVarDef) -> &str {
     definition.var_def.as_ref().map_or("", |variable| &variable.name)
 }
 
-fn parts_of(run: &Run, definition: &pb::ThreadVarDef) -> Vec<TitlePart> {
+fn parts_of(run: &Run, definition: &pb::ThreadVarDef, shows_nested_values: bool) -> Vec<TitlePart> {
     let name = name_of(definition);
     let variable = run.variables.get(&VariableRef::new(0, name)).filter(|variable| !variable.masked);
     let Some(value) = variable.and_then(|variable| variable.value.as_ref()) else { return Vec::new() };
     let part = |field: &str, values: Values| {
-        let text = values.0.join(SEPARATOR);
+        let text = values.texts.join(SEPARATOR);
         (!text.is_empty()).then(|| TitlePart { variable: name.to_owned(), field: field.to_owned(), text })
     };
     if definition.json_indexes.is_empty() {
-        let mut values = Values::default();
+        let mut values = Values { includes_nested: shows_nested_values && definition.searchable, ..Values::default() };
         values.add_value(value);
         return part("", values).into_iter().collect();
     }
@@ -90,11 +94,15 @@ fn parts_of(run: &Run, definition: &pb::ThreadVarDef) -> Vec<TitlePart> {
 
 /// The first texts and numbers of a value.
 #[derive(Default)]
-struct Values(Vec<String>);
+struct Values {
+    texts: Vec<String>,
+    /// Whether the values of a record are followed by those of its first container.
+    includes_nested: bool,
+}
 
 impl Values {
     fn is_full(&self) -> bool {
-        self.0.len() == VALUES_MAX
+        self.texts.len() == VALUES_MAX
     }
 
     /// Adds a text as a browser shows it, so that it can be copied into a search.
@@ -106,7 +114,7 @@ impl Values {
             shown.push('…');
         }
         if !shown.is_empty() && !self.is_full() {
-            self.0.push(shown);
+            self.texts.push(shown);
         }
     }
 
@@ -142,13 +150,16 @@ impl Values {
         }
     }
 
-    /// Adds the texts and numbers of an object or an array; if it has none, those of its first container.
+    /// Adds the texts and numbers of an object or an array, and then those of its first container, if it has none or
+    /// nested values are included.
     fn add_json(&mut self, text: &str, depth: usize) {
-        let count = self.0.len();
+        let count = self.texts.len();
         let mut members = Members { values: self, container: None };
         // The visitor ends the parser with an error as soon as it has enough, so the rest is never read.
         let _ = serde_json::Deserializer::from_str(text).deserialize_any(&mut members);
-        if let Some(container) = members.container.filter(|_| depth > 1 && members.values.0.len() == count) {
+        let container = members.container;
+        let wants_more = self.texts.len() == count || self.includes_nested && !self.is_full();
+        if let Some(container) = container.filter(|_| depth > 1 && wants_more) {
             self.add_json(container, depth - 1);
         }
     }
