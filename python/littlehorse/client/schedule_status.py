@@ -81,17 +81,9 @@ def change_request(
     catch_up: str | None,
 ) -> ChangeScheduleRequest:
     """Returns the request that sets what is not None. Raises TypeError, ValueError and InvalidRequest."""
-    if cron is not None and every is not None:
-        raise ValueError("A schedule has either cron or every, not both")
-    if not isinstance(every, timedelta | None):
-        raise TypeError(f"every must be a timedelta, not {every!r}")
-    if isinstance(time_zone, ZoneInfo) and time_zone.key:
-        time_zone = time_zone.key
-    if not isinstance(time_zone, str | None):
-        raise TypeError(f"time_zone must be a name such as 'Europe/Berlin', not {time_zone!r}")
+    request = ChangeScheduleRequest(id=id)
+    schedules.set_times(request, cron, every, time_zone)
     if isinstance(cron, str) and cron.lower().startswith("every "):
         raise InvalidRequest(f"{cron!r} is no cron expression: give an interval as every=timedelta(...)")
-    every_ms = None if every is None else every // timedelta(milliseconds=1)
-    request = ChangeScheduleRequest(id=id, cron=cron, every_ms=every_ms, time_zone=time_zone)
     schedules.set_policies(request, overlap, catch_up)
     return request

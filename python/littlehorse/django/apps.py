@@ -5,9 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 from django.apps import AppConfig
+from django.conf import settings
 
 from littlehorse.connection.client_settings import set_program_defaults
 from littlehorse.django.conf import project_settings
+from littlehorse.durable import schedule
 
 
 class LittleHorseConfig(AppConfig):
@@ -21,3 +23,4 @@ class LittleHorseConfig(AppConfig):
         super().__init__(*arguments)
         # Not in `ready`, which comes after the import of models that may create a client.
         set_program_defaults(project_settings().connection, "the setting LITTLEHORSE")
+        schedule.default_time_zone = settings.TIME_ZONE or ""

@@ -10,7 +10,9 @@
 
 | File | Contents |
 |---|---|
-| `definitions.py`, `options.py`, `task_defaults.py` | the decorators, and the objects that they return |
+| `definitions.py` | the decorators, and the objects that they return |
+| `decorator_arguments.py`, `options.py`, `task_defaults.py` | their options |
+| `limit.py`, `schedule.py` | the limits and schedules that decorators declare |
 | `primitives.py` | what workflows use besides asyncio: events, requests, conditions, forms |
 | `discovery.py`, `declarations.py` | find the tasks and workflows of a program |
 | `replacements.py`, `mock_calls.py` | execute a mock as the task that it replaces |
@@ -55,6 +57,7 @@ from littlehorse.durable.primitives import (
     send_event,
     until,
 )
+from littlehorse.durable.schedule import Schedule
 from littlehorse.durable.task_defaults import set_task_defaults
 from littlehorse.exceptions import RetryAfter
 from littlehorse.values.registry import register_context_variable, register_type
@@ -72,6 +75,7 @@ __all__ = [
     "Limit",
     "RetryAfter",
     "RunIdentity",
+    "Schedule",
     "TaskDefinition",
     "TaskMethod",
     "UserTaskCancelled",

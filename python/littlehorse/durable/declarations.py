@@ -37,10 +37,31 @@ class InstanceSignature(cached_property[Signature]):
         return None if instance is None else super().__get__(instance, owner)
 
 
+def _celery_method(method: str) -> cached_property[NoReturn]:
+    """Returns a missing attribute whose error shows how to start a job or a run (09/E-3250)."""
+
+    def refuse(definition: object) -> NoReturn:
+        name = getattr(definition, "__name__", "function")
+        is_task = hasattr(definition, "is_external")
+        plain, with_options = ("run_task", "task") if is_task else ("start", "workflow")
+        raise AttributeError(
+            f"{name} has no method {method}. Write client.{plain}({name}, ...), or with options "
+            f"client.{with_options}({name}, delay=60)(...). In a transaction, use the outbox instead of a client"
+        )
+
+    return cached_property(refuse)  # unlike a property, it lets a program assign a method of its own
+
+
 class NeedsCall:
     """Makes `mock.patch` choose an AsyncMock for a definition, without changing what decorators take it for."""
 
     if not TYPE_CHECKING:
+        delay = _celery_method("delay")
+        apply_async = _celery_method("apply_async")
+
+        def __dir__(self) -> list[str]:
+            """Leaves out the missing methods, so that a mock with this spec lacks them too."""
+            return [name for name in super().__dir__() if name not in ("delay", "apply_async") or name in vars(self)]
 
         def __await__(self) -> NoReturn:
             raise TypeError(f"{self.__name__} must be called before it is awaited: write `await {self.__name__}(...)`")

@@ -21,7 +21,6 @@ from typing import (
     ParamSpec,
     Protocol,
     Self,
-    TypedDict,
     TypeVar,
     Unpack,
     cast,
@@ -31,6 +30,7 @@ from typing import (
 from littlehorse.definitions.workflow_release import checked_release
 from littlehorse.durable.awaited_calls import require_await
 from littlehorse.durable.declarations import CallOfTask, InstanceSignature, NeedsCall, declare
+from littlehorse.durable.decorator_arguments import TaskArguments, WorkflowArguments, require_known
 from littlehorse.durable.direct import (
     UNFINISHED_HANDLER,
     Continued,
@@ -42,7 +42,6 @@ from littlehorse.durable.direct import (
     start_directly,
     with_direct_context,
 )
-from littlehorse.durable.limit import Limit
 from littlehorse.durable.options import (
     RESULT,
     Backoff,
@@ -51,14 +50,15 @@ from littlehorse.durable.options import (
     WorkflowOptions,
     final_error_test,
     name_set,
+    optional_seconds,
     own_limits,
     seconds_of,
     task_overrides,
-    whole_seconds,
     workflow_overrides,
 )
+from littlehorse.durable.schedule import own_schedules
 from littlehorse.durable.signatures import as_passed, inner_parameters, parameter_names, with_mask
-from littlehorse.durable.task_defaults import TaskDefaults, defaults_for
+from littlehorse.durable.task_defaults import defaults_for
 from littlehorse.model.common_wfspec_pb2 import TaskNode, VariableAssignment
 from littlehorse.model.object_id_pb2 import TaskDefId
 from littlehorse.text.keys import Key
@@ -183,25 +183,28 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
     result by value, converted to their annotated types, and reject the same values.
     """
 
-    def __init__(self, function: Callable[..., Any], options: _TaskArguments, is_external: bool) -> None:
+    def __init__(self, function: Callable[..., Any], options: TaskArguments, is_external: bool) -> None:
         masked = name_set(options.get("masked", ()))
         super().__init__(function, options.get("name"), "task", masked)
-        _require_known(options, _TaskArguments.__annotations__, "task")
+        require_known(options, TaskArguments.__annotations__, "task")
         if unknown := sorted(masked - {RESULT, *parameter_names(function)}):
             raise ValueError(f"masked names {', '.join(unknown)}, but {function_name(function)} has no such parameter")
-        timeout = options.get("timeout")
         self.options = TaskOptions(
             retries=options.get("retries", 0),
             backoff=options.get("backoff", Backoff()),
-            timeout_seconds=None if timeout is None else whole_seconds(timeout, "timeout"),
+            timeout_seconds=optional_seconds(options.get("timeout"), "timeout"),
             masked=masked,
             limits=own_limits(options.get("limits", ()), "task", self.name),
+            retention_seconds=optional_seconds(options.get("retention"), "retention"),
+            schedules=own_schedules(options.get("schedules", ())),
         )
         self.declared_options = self.options
         """The options of the decorator, whatever `with_options` has set."""
         self.given_options = frozenset(name for name, it in options.items() if it is not None)
         if is_external and "no_retry" in options:
             raise ValueError(f"{self.name} is an external task: only its own worker can tell its errors apart")
+        if is_external and self.options.retention_seconds is not None:
+            raise ValueError(f"{self.name} is an external task: only its own program can give its jobs a retention")
         self._is_final = final_error_test(options.get("no_retry", ()))
         self.is_used_by_workflow = False
         """Whether this program serves a workflow that calls it."""
@@ -239,13 +242,13 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
         return variant
 
     def listed_as(self, name: str) -> Self:
-        """Returns the task under a further name, with its options but without its limits."""
+        """Returns the task under a further name, with its options but without its limits and schedules."""
         if name == self.name:
             return self
         variant = self._with({})
         variant.name, variant.is_used_by_workflow = name, False
-        variant.options = replace(self.options, limits=())
-        variant.declared_options = replace(self.declared_options, limits=())
+        variant.options = replace(self.options, limits=(), schedules=())
+        variant.declared_options = replace(self.declared_options, limits=(), schedules=())
         vars(variant).pop("implementation", None)
         vars(variant.implementation)["definition"] = self  # which other processes can import
         return variant
@@ -322,7 +325,7 @@ class TaskMethod(TaskDefinition[P, R]):
     Only workers have the instance and its resources: `Workers([checkout, Orders(pool)])`.
     """
 
-    def __init__(self, function: Callable[..., Any], options: _TaskArguments, is_external: bool) -> None:
+    def __init__(self, function: Callable[..., Any], options: TaskArguments, is_external: bool) -> None:
         super().__init__(MethodType(function, ...), options, is_external)
         self.method, self._arguments = function, options
 
@@ -347,7 +350,7 @@ class _BoundTask(TaskDefinition[P, R]):
         return getattr, (cast(MethodType, self.function).__self__, self.__name__)
 
 
-def _define_task(function: Any, options: _TaskArguments, is_external: bool) -> TaskDefinition[..., Any]:
+def _define_task(function: Any, options: TaskArguments, is_external: bool) -> TaskDefinition[..., Any]:
     owner = function.__qualname__.rpartition(".")[0] if inspect.isfunction(function) else ""
     is_method = owner and not owner.endswith("<locals>") and parameter_names(function)[:1] == ["self"]
     if not is_external:
@@ -361,17 +364,19 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
     In a deployed workflow, awaiting a call starts a child run. Any other call runs the function as plain Python.
     """
 
-    def __init__(self, function: Callable[..., Any], options: _WorkflowArguments) -> None:
+    def __init__(self, function: Callable[..., Any], options: WorkflowArguments) -> None:
         masked = name_set(options.get("masked", ()))
         super().__init__(function, options.get("name"), "workflow", masked)
-        _require_known(options, _WorkflowArguments.__annotations__, "workflow")
+        require_known(options, WorkflowArguments.__annotations__, "workflow")
         if not inspect.iscoroutinefunction(function):
             raise TypeError(f"{function_name(function)} cannot be a workflow: write `async def`, without yield")
         retention, release = options.get("retention"), options.get("release")
         self.options = WorkflowOptions(
             masked=masked,
             searchable=name_set(options.get("searchable", ())),
-            retention_seconds=None if retention is None else whole_seconds(retention, "retention"),
+            retention_seconds=None if retention == "parent" else optional_seconds(retention, "retention"),
+            inherits_retention=retention == "parent",
+            schedules=own_schedules(options.get("schedules", ())),
             limits=own_limits(options.get("limits", ()), "workflow", self.name),
             release=None if release is None else checked_release(release, "release"),
             packages=frozenset(name.partition(".")[0] for name in name_set(options.get("packages", ()))),
@@ -450,28 +455,6 @@ DEFINITION_CLASSES: Final = (TaskDefinition, WorkflowDefinition)
 """The same for `isinstance`."""
 
 
-def _require_known(options: Mapping[str, Any], known: Iterable[str], kind: str) -> None:
-    if unknown := sorted(options.keys() - set(known)):
-        raise TypeError(f"@{kind} has no option {', '.join(unknown)}; it has {', '.join(known)}")
-
-
-class _TaskArguments(TaskDefaults, total=False):
-    name: str
-    heartbeat_timeout: Duration | None
-    masked: str | Iterable[str]
-    limits: Limit | Iterable[Limit]
-
-
-class _WorkflowArguments(TypedDict, total=False):
-    name: str
-    masked: str | Iterable[str]
-    searchable: str | Iterable[str]
-    retention: Duration | None
-    limits: Limit | Iterable[Limit]
-    release: int | None
-    packages: str | Iterable[str]
-
-
 class _Method(Protocol[P, R]):
     def __call__(_, self: Any, *args: P.args, **kwargs: P.kwargs) -> R: ...
 
@@ -507,10 +490,10 @@ def task(function: Callable[P, T], /) -> TaskDefinition[P, T]: ...
 
 
 @overload
-def task(**options: Unpack[_TaskArguments]) -> _TaskDecorator: ...
+def task(**options: Unpack[TaskArguments]) -> _TaskDecorator: ...
 
 
-def task(function: Any = None, /, **options: Unpack[_TaskArguments]) -> Any:
+def task(function: Any = None, /, **options: Unpack[TaskArguments]) -> Any:
     """Makes a function a task, which workers execute for workflows and as a job. Workflows always await it.
 
         @task(retries=5, timeout=30, masked="card")
@@ -530,6 +513,8 @@ def task(function: Any = None, /, **options: Unpack[_TaskArguments]) -> Any:
             for an `async` function, and none for one in a thread, which must check `context.cancelled` to have one.
         masked: Parameters whose values only workers may read, and "return" for the result.
         limits: Limits on this task, such as `Limit("bank", running=20)`. A deployment stores them, or else its worker.
+        retention: How long a job is kept after it ends, in seconds or as a timedelta; forever by default.
+        schedules: When it starts as a job, such as `Schedule("nightly", "0 3 * * *")`. A deployment stores them.
     """
     define = partial(_define_task, options=options, is_external=False)
     return define if function is None else define(function)
@@ -544,10 +529,10 @@ def external_task(function: Callable[P, T], /) -> TaskDefinition[P, T]: ...
 
 
 @overload
-def external_task(**options: Unpack[_TaskArguments]) -> _TaskDecorator: ...
+def external_task(**options: Unpack[TaskArguments]) -> _TaskDecorator: ...
 
 
-def external_task(function: Any = None, /, **options: Unpack[_TaskArguments]) -> Any:
+def external_task(function: Any = None, /, **options: Unpack[TaskArguments]) -> Any:
     """Declares the signature of a task that another program executes, in any language. It has the options of `task`.
 
         @external_task(name="send-invoice", retries=3)
@@ -566,11 +551,11 @@ def workflow(function: Callable[P, Coroutine[Any, Any, T]], /) -> WorkflowDefini
 
 @overload
 def workflow(
-    **options: Unpack[_WorkflowArguments],
+    **options: Unpack[WorkflowArguments],
 ) -> Callable[[Callable[P, Coroutine[Any, Any, T]]], WorkflowDefinition[P, T]]: ...
 
 
-def workflow(function: Any = None, /, **options: Unpack[_WorkflowArguments]) -> Any:
+def workflow(function: Any = None, /, **options: Unpack[WorkflowArguments]) -> Any:
     """Makes an `async def` a workflow. Its parameters are the inputs of a run, and it returns the result.
 
         @workflow(searchable="customer", retention=timedelta(days=90))
@@ -584,6 +569,8 @@ def workflow(function: Any = None, /, **options: Unpack[_WorkflowArguments]) -> 
             "return" for the result.
         searchable: Parameters and variables that runs can be searched by, or their fields: "order.customer.email".
         retention: How long a run is kept after it ends, in seconds or as a timedelta; forever by default.
+            With "parent", a child run has the retention of its parent.
+        schedules: When its runs start, such as `Schedule("nightly", "0 3 * * *")`. A deployment stores them.
         limits: Limits on its runs, such as `Limit("one-each", by="customer", running=1)`.
         release: A number that increases with each release of the program, so that an older one cannot redeploy its
             version; by default LHC_WORKFLOW_RELEASE, if it is set.

@@ -12,6 +12,7 @@ from typing import Any, Literal, get_args
 from littlehorse.connection.admin.retry_extensions_pb2 import BackoffExtension
 from littlehorse.definitions.retry_policy import extension_of
 from littlehorse.durable.limit import Limit
+from littlehorse.durable.schedule import Schedule
 from littlehorse.model.common_wfspec_pb2 import ExponentialBackoffRetryPolicy
 from littlehorse.text.keys import Key, id_of_key
 
@@ -42,6 +43,11 @@ def seconds_of(duration: Duration, option: str) -> float:
 def whole_seconds(duration: Duration, option: str) -> int:
     """Returns a duration in whole seconds, rounded up. Raises as `seconds_of`."""
     return math.ceil(seconds_of(duration, option))
+
+
+def optional_seconds(duration: Duration | None, option: str) -> int | None:
+    """Does the same for an option that may be None."""
+    return None if duration is None else whole_seconds(duration, option)
 
 
 def check_attempts(retries: int, timeout_seconds: int | None) -> None:
@@ -127,6 +133,8 @@ class TaskOptions:
     timeout_seconds: int | None = None
     masked: frozenset[str] = frozenset()
     limits: tuple[Limit, ...] = ()
+    retention_seconds: int | None = None
+    schedules: tuple[Schedule, ...] = ()
 
     def __post_init__(self) -> None:
         check_attempts(self.retries, self.timeout_seconds)
@@ -145,13 +153,15 @@ class WorkflowOptions:
     limits: tuple[Limit, ...] = ()
     release: int | None = None
     packages: frozenset[str] = frozenset()
+    inherits_retention: bool = False
+    schedules: tuple[Schedule, ...] = ()
 
 
 def task_overrides(
     *, retries: int | None = None, backoff: Backoff | None = None, timeout: Duration | None = None
 ) -> dict[str, Any]:
     """Returns the options of a task's `with_options` as fields of a TASK node. Raises TypeError or ValueError."""
-    seconds = None if timeout is None else whole_seconds(timeout, "timeout")
+    seconds = optional_seconds(timeout, "timeout")
     TaskOptions(0 if retries is None else retries, DEFAULT_BACKOFF if backoff is None else backoff, seconds)
     policy: Any = backoff and backoff.to_message()
     if backoff and not extension_of(policy).ByteSize():  # the form that stored code and rows have

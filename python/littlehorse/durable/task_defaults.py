@@ -5,7 +5,7 @@ from __future__ import annotations
 import warnings
 from typing import TypedDict, Unpack
 
-from littlehorse.durable.options import Backoff, Duration, NoRetry, final_error_test, task_overrides
+from littlehorse.durable.options import Backoff, Duration, NoRetry, final_error_test, optional_seconds, task_overrides
 
 
 class TaskDefaults(TypedDict, total=False):
@@ -15,6 +15,7 @@ class TaskDefaults(TypedDict, total=False):
     backoff: Backoff
     no_retry: NoRetry
     timeout: Duration | None
+    retention: Duration | None
 
 
 _NAMES_MAX = 5
@@ -39,6 +40,7 @@ def set_task_defaults(**options: Unpack[TaskDefaults]) -> None:
         backoff: The delay before a retry.
         no_retry: Classes of exceptions that are not retried, or a function that returns True for such an exception.
         timeout: Maximum time for each attempt, in seconds or as a timedelta.
+        retention: How long a job is kept after it ends.
     """
     global _defaults
     if unknown := sorted(options.keys() - TaskDefaults.__annotations__.keys()):
@@ -46,6 +48,7 @@ def set_task_defaults(**options: Unpack[TaskDefaults]) -> None:
         raise TypeError(f"set_task_defaults has no option {', '.join(unknown)}: it has {known}")
     task_overrides(retries=options.get("retries"), backoff=options.get("backoff"), timeout=options.get("timeout"))
     final_error_test(options.get("no_retry", ()))
+    optional_seconds(options.get("retention"), "retention")
     if _defined_tasks and options != _defaults:
         names = ", ".join(list(_defined_tasks)[:_NAMES_MAX])
         if len(_defined_tasks) > _NAMES_MAX:

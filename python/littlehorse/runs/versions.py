@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
@@ -100,6 +100,7 @@ class VersionsInUse:
 
     `workflows` limits the runs and schedules that count; an empty name stands for all. `is_replaced` returns whether a
     deployment gives a request for the latest version another one, so that its present answer is not needed any more.
+    `replaced_schedules` has the ids of the schedules that the deployment stores again, which do not count.
     """
 
     def __init__(
@@ -108,6 +109,7 @@ class VersionsInUse:
         workflows: Sequence[str] = ("",),
         is_replaced: Callable[[GetLatestWfSpecRequest], bool] = lambda _: False,
         is_exact: bool = True,
+        replaced_schedules: Container[str] = (),
     ) -> None:
         self._call, self._is_replaced = call, is_replaced
         self._found: dict[tuple[str, int, int], Version] = {}
@@ -117,7 +119,8 @@ class VersionsInUse:
         for workflow in workflows:
             # An exact list flushes the shards, so that the counts have the latest runs.
             for schedule in call("ListSchedules", ListSchedulesRequest(wf_spec=workflow, exact=is_exact)).schedules:
-                self._add_schedule(schedule)
+                if schedule.schedule.id.id not in replaced_schedules:
+                    self._add_schedule(schedule)
             for count in call("CountWfRuns", CountWfRunsRequest(wf_spec=workflow, all_days=True)).counts:
                 key = count.wf_spec, count.major_version, count.revision
                 runs, failed = sum(count.runs.get(each, 0) for each in _OPEN), count.runs.get("ERROR", 0)

@@ -185,7 +185,7 @@ class Server:
         with LHConfig() as config:
             if config.bootstrap_server != self.address:
                 raise RuntimeError(f"The environment names another server than {self.address}: set {self.settings}")
-            deployment.register(config)
+            deployment.register(config, stores_schedules=False)  # each skip would start their runs
         return deployment
 
     @contextmanager

@@ -199,6 +199,7 @@ def deploy_module(
     ]
     next_steps += reversed([report(workflow.name) for workflow in decorated.workflows])  # parents first
     table.rows += [["limit", limit.name, ""] for limit in decorated.limits]
+    table.rows += [["schedule", key, ""] for key in decorated.schedules.keys]
     for workflow, request in requests:
         for name in sorted(static_task_defs(request)):
             function = task_function(module, name)
@@ -302,6 +303,8 @@ def decorated_among(values: Iterable[Any], module: ModuleType, source: str) -> D
     listed = listed_tasks(module)
     add_decorated_tasks(deployment, values, listed)
     require_no_namesakes(module, deployment, listed)
+    with _refusals(source, module):
+        _ = deployment.schedules  # checks them
     return deployment
 
 

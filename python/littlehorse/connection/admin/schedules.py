@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping
-from datetime import date, datetime
+from datetime import date, datetime, timedelta
 from typing import Literal, get_args
+from zoneinfo import ZoneInfo
 
 import grpc
 
@@ -41,6 +42,24 @@ def timing_text(schedule: Schedule) -> str:
 def is_problem(start: ScheduleStart) -> bool:
     """Returns whether a start has no run and will get none."""
     return start.outcome not in (ScheduleStart.STARTED, ScheduleStart.WAITING)
+
+
+def set_times(
+    request: ChangeScheduleRequest, cron: str | None, every: timedelta | None, time_zone: str | ZoneInfo | None
+) -> None:
+    """Sets the options that are not None. Raises TypeError or ValueError."""
+    if cron is not None and every is not None:
+        raise ValueError("A schedule has either cron or every, not both")
+    if not isinstance(cron, str | None):
+        raise TypeError(f"cron must be a string, not {cron!r}. Give an interval as every=timedelta(...)")
+    if not isinstance(every, timedelta | None):
+        raise TypeError(f"every must be a timedelta, not {every!r}")
+    if isinstance(time_zone, ZoneInfo) and time_zone.key:
+        time_zone = time_zone.key
+    if not isinstance(time_zone, str | None):
+        raise TypeError(f"time_zone must be a name such as 'Europe/Berlin', not {time_zone!r}")
+    every_ms = None if every is None else every // timedelta(milliseconds=1)
+    request.MergeFrom(ChangeScheduleRequest(cron=cron, every_ms=every_ms, time_zone=time_zone))
 
 
 def set_policies(request: ChangeScheduleRequest, overlap: str | None, catch_up: str | None) -> None:

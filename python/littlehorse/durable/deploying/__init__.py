@@ -7,6 +7,7 @@
 | `events.py` | registers the events and forms of a workflow |
 | `task_schemas.py` | registers one task with its schemas |
 | `job_workflow.py`, `job_options.py` | the workflow that executes a task as a job |
+| `schedules.py` | stores the schedules that decorators declare |
 | `check/`, `review.py` | find what a deployment would do to open runs |
 """
 

@@ -1,4 +1,4 @@
-"""Registers workflows with everything that they use: tasks, events, forms, child workflows and limits."""
+"""Registers workflows with everything that they use: tasks, events, forms, child workflows, limits and schedules."""
 
 from __future__ import annotations
 
@@ -29,6 +29,7 @@ from littlehorse.durable.deploying.check.names import needed_of_task, record_liv
 from littlehorse.durable.deploying.events import register_event_or_form
 from littlehorse.durable.deploying.job_options import update_jobs
 from littlehorse.durable.deploying.registration import DeploymentError, Registration
+from littlehorse.durable.deploying.schedules import DeclaredSchedules
 from littlehorse.durable.deploying.stored_code import is_far_from_workers
 from littlehorse.durable.deploying.task_schemas import put_with_schemas
 from littlehorse.durable.format.bundle import Bundle
@@ -107,6 +108,11 @@ class Deployment:
         """The limits in the options of all tasks and workflows."""
         definitions: list[AnyDefinition] = [*self.tasks.values(), *self.workflows]
         return [limit for definition in definitions for limit in definition.options.limits]
+
+    @property
+    def schedules(self) -> DeclaredSchedules:
+        """The schedules in the options of all tasks and workflows. Raises DeploymentError."""
+        return DeclaredSchedules([*self.tasks.values(), *self.workflows])
 
     @property
     def requests(self) -> dict[str, PutWfSpecRequest]:
@@ -196,11 +202,12 @@ class Deployment:
         built_in = BUILT_IN_STEPS if served else {}  # for the open runs of earlier releases
         return TaskFunctions(built_in | self._steps | tasks, dict.fromkeys(served, BUILT_IN_STEPS[BUILT_IN_TASK]))
 
-    def register(self, config: LHConfig, replaced: Collection[str] = ()) -> None:
+    def register(self, config: LHConfig, replaced: Collection[str] = (), *, stores_schedules: bool = True) -> None:
         """Registers everything. Unchanged definitions get no new version.
 
         The tasks in `replaced` may get another signature. Raises CompileError, DeploymentError and grpc.RpcError.
         """
+        schedules = self.schedules
         for workflow in self._workflows.values():
             workflow.check(config)
             self._record_raised(workflow)
@@ -226,6 +233,8 @@ class Deployment:
         if is_current:
             for limit in self.limits:
                 call("PutLimit", limit.to_message())
+        if is_current and stores_schedules:
+            schedules.store(call)
 
 
 def deploy(*definitions: AnyDefinition, config: LHConfig | None = None, check: bool = False) -> None:

@@ -127,9 +127,12 @@ def stored_options(options: TaskOptions) -> dict[str, object]:
     """Returns what a deployment adds to the schemas of a task, for a workflow `task-NAME` that is registered later."""
     own = _new_branch(options.retries, options.timeout_seconds, options.backoff)
     backoff = Backoff.from_message(options.backoff.to_message())  # a job may add retries
-    if own == _DEFAULT_BRANCH and backoff == DEFAULT_BACKOFF:
+    if own == _DEFAULT_BRANCH and backoff == DEFAULT_BACKOFF and options.retention_seconds is None:
         return {}
-    return {"options": {"retries": own.retries, "timeout": own.timeout_seconds, "backoff": astuple(backoff)}}
+    stored = {"retries": own.retries, "timeout": own.timeout_seconds, "backoff": astuple(backoff)}
+    if options.retention_seconds is not None:
+        stored["retention"] = options.retention_seconds
+    return {"options": stored}
 
 
 def _deployed_options(call: Call, task_def: TaskDef) -> TaskOptions | None:
@@ -140,7 +143,10 @@ def _deployed_options(call: Call, task_def: TaskDef) -> TaskOptions | None:
         if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
             raise
         return None
-    return TaskOptions(stored["retries"], Backoff(*stored["backoff"]), stored["timeout"]) if stored else None
+    if not stored:
+        return None
+    backoff = Backoff(*stored["backoff"])
+    return TaskOptions(stored["retries"], backoff, stored["timeout"], retention_seconds=stored.get("retention"))
 
 
 class JobWorkflow:
@@ -192,7 +198,9 @@ def register_job_workflow(call: Call, task_def: TaskDef, job: Job) -> tuple[JobW
     """
     latest = _find_latest(call, task_def, f"task-{task_def.id.name}")
     known = _DEFAULT_BRANCH if latest is None else latest.own
-    options = _deployed_options(call, task_def) or TaskOptions(known.retries, known.backoff, known.timeout_seconds)
+    retention = None if latest is None else _retention_seconds(latest.wf_spec)
+    registered = TaskOptions(known.retries, known.backoff, known.timeout_seconds, retention_seconds=retention)
+    options = _deployed_options(call, task_def) or registered
     return _register(call, task_def, job, options, latest)
 
 
@@ -203,7 +211,8 @@ def set_task_options(call: Call, task: str, options: TaskOptions, *, creates: bo
     """
     own = _new_branch(options.retries, options.timeout_seconds, options.backoff)
     latest = _find_latest(call, TaskDef(), f"task-{task}")
-    if latest is None and (not creates or own == _DEFAULT_BRANCH):
+    has_options = own != _DEFAULT_BRANCH or options.retention_seconds is not None
+    if latest is None and not (creates and has_options):
         return
     if latest is not None and task_of_jobs(latest.wf_spec) is None:  # a workflow of the user has this name
         return
@@ -224,6 +233,8 @@ def _register(
         branches.append(branch)
     has_expiry = bool(job.expiry_seconds) or (latest is not None and latest.has_expiry)
     wanted = _compile(name, task_def, branches, own, has_expiry)
+    if options.retention_seconds is not None:
+        wanted.retention_policy.seconds_after_wf_termination = options.retention_seconds
     candidates = [latest]
     if latest is not None:
         latest.backoff = options.backoff
@@ -281,11 +292,15 @@ def _entrypoint(spec: WfSpec | PutWfSpecRequest) -> ThreadSpec:
     return spec.thread_specs[spec.entrypoint_thread_name]
 
 
-def _interface(spec: WfSpec | PutWfSpecRequest) -> tuple[list[VariableDef], bool]:
-    """Returns what a workflow takes from its TaskDef: the variables, and whether it has a result."""
+def _retention_seconds(spec: WfSpec | PutWfSpecRequest) -> int | None:
+    return spec.retention_policy.seconds_after_wf_termination if spec.HasField("retention_policy") else None
+
+
+def _interface(spec: WfSpec | PutWfSpecRequest) -> tuple[list[VariableDef], bool, int | None]:
+    """Returns what a workflow takes from its task: the variables, whether it has a result, and the retention."""
     thread = _entrypoint(spec)
     has_result = any(node.exit.HasField("return_content") for node in thread.nodes.values())
-    return [variable.var_def for variable in thread.variable_defs], has_result
+    return [variable.var_def for variable in thread.variable_defs], has_result, _retention_seconds(spec)
 
 
 def _branches_of(thread: ThreadSpec) -> list[_Branch]:

@@ -54,6 +54,8 @@ class Registration(Workflow):
         seconds = self.definition.options.retention_seconds
         if seconds is not None:
             request.retention_policy.seconds_after_wf_termination = seconds
+        elif self.definition.options.inherits_retention:
+            request.retention_policy.SetInParent()  # a policy without a period (03/E-3221)
         if self.release is not None:
             set_release(request, self.release)
         if self.raised:

@@ -85,6 +85,7 @@ class DeploymentCheck:
         self._findings = Findings()
         self._served = {*served, *deployment.tasks}
         self._requests = deployment.requests
+        self._schedules = deployment.schedules
         self._definitions = {name: task for name, task in deployment.tasks.items() if not task.is_external}
         self._workflows: dict[str, Schemas] = {name: schemas_of(request) for name, request in self._requests.items()}
         """The new schemas, like the next. What a newer release has deployed is removed, because it stays in force."""
@@ -119,18 +120,20 @@ class DeploymentCheck:
                 )
         for row in in_use.following:
             self._findings.harms += self._schedule_harms(row.schedule)
+        self._findings.notes += self._schedules.describe_abandoned(self._call)
         self._findings.notes = list(dict.fromkeys(self._findings.notes))
         return self._findings
 
     def _versions_in_use(self) -> tuple[VersionsInUse, bool]:
         """Returns them, and whether they include those of other workflows."""
         try:
-            return VersionsInUse(self._call, is_replaced=self._is_replaced), True
+            return VersionsInUse(self._call, is_replaced=self._is_replaced, replaced_schedules=self._schedules), True
         except grpc.RpcError as error:
             if error.code() is not grpc.StatusCode.PERMISSION_DENIED or not self._workflows:
                 raise
             self._findings.notes.append(f"Other workflows that call these tasks were not checked: {error.details()}")
-        return VersionsInUse(self._call, list(self._workflows), self._is_replaced), False
+        workflows = list(self._workflows)
+        return VersionsInUse(self._call, workflows, self._is_replaced, replaced_schedules=self._schedules), False
 
     def _replaced(self, name: str) -> WfSpec | None:
         """Returns the latest version of one of the workflows; None if it has none, or that version stays in force."""
