@@ -18,7 +18,8 @@ from littlehorse.worker.reports import new_report, set_error
 _log = Log("worker.connection", former="LHConnection")
 
 _PREFIX = "The worker handed the task back, because "
-_AFTER_STOP = _PREFIX + Cancellation.STOPPED.value
+_NOT_COUNTED = (_PREFIX + Cancellation.STOPPED.value, _PREFIX + Cancellation.FULL.value)
+"""The reasons for which a task may be handed back any number of times."""
 _NEED_RETRIES = (_PREFIX + Cancellation.LOST.value, _PREFIX + Cancellation.SHUTDOWN.value)
 """The reasons for which a function that has begun is repeated only if its task has retries."""
 
@@ -31,7 +32,9 @@ def report_of_cancelled(attempt: RunningAttempt) -> ReportTaskRun | None:
     """
     reason = attempt.cancellation or attempt.expiry_reason()
     what = "was cancelled" if attempt.has_begun else "was not called"
-    _log.about(attempt.task).warning("the function %s, because %s", what, reason.value)
+    log = _log.about(attempt.task)
+    write = log.info if reason is Cancellation.FULL else log.warning
+    write("the function %s, because %s", what, reason.value)
     if reason is Cancellation.ENDED and attempt.has_begun:
         if attempt.cancellation is None:  # the function has noticed it first
             attempt.on_timeout()
@@ -62,12 +65,12 @@ async def limit_hand_backs(
     count = report.attempt_number
     may_repeat = attempt.is_activation
     is_cut_off = attempt.has_begun and not may_repeat and report.error.message in _NEED_RETRIES
-    if not is_cut_off and (count < settings.HAND_BACKS_MAX or report.error.message == _AFTER_STOP):
+    if not is_cut_off and (count < settings.HAND_BACKS_MAX or report.error.message in _NOT_COUNTED):
         return report
     try:
         task_run = await read()
         returns = _hand_back_reasons(task_run)
-        count = len(returns) - returns.count(_AFTER_STOP)
+        count = sum(reason not in _NOT_COUNTED for reason in returns)
         may_repeat = has_retries(task_run)
     except grpc.RpcError as error:  # without the right to read runs, all earlier attempts count, and no retries
         if error.code() in UNREACHABLE_CODES:

@@ -20,6 +20,7 @@ from littlehorse.config import LHConfig
 from littlehorse.connection.client_settings import WORKER_THREADS_DEFAULT
 from littlehorse.worker.attempt import AttemptCancelled, Cancellation, RunningAttempt
 from littlehorse.worker.session.prefetch import Prefetch
+from littlehorse.worker.session.total_limit import TotalLimit
 
 _UNCONFIRMED_CHECKS_MAX = 2
 """Number of checks after which a server that has not confirmed the withdrawal of polls counts as frozen."""
@@ -62,19 +63,22 @@ class Slots:
     Attributes:
         unfinished: Number of the attempts that have arrived, and have not ended their turns.
         released: Number of the attempts whose slots have been released.
+        turns: Number of the attempts that have a turn.
+        total: The limit that it shares with other functions, if any. It must be set before the first poll.
     """
 
     def __init__(self, concurrency: int, may_prefetch: bool = False) -> None:
         self._concurrency = concurrency
         self._streams: list[PollStream] = []
         self._taken = 0
-        self._turns = 0
+        self.turns = 0
         self._waiting: deque[asyncio.Future[None]] = deque()
         self._timer: asyncio.TimerHandle | None = None
         self.limit = concurrency
         """The number of turns."""
         self.unfinished = 0
         self.released = 0
+        self.total: TotalLimit | None = None
         self.prefetch = Prefetch(self._on_prefetch_changed) if may_prefetch and settings.PREFETCH_TASKS else None
 
     @classmethod
@@ -112,13 +116,33 @@ class Slots:
         free = self.limit + (self.prefetch.extra_polls if self.prefetch else 0) - self._taken
         if free <= 0:
             return
+        if self.total is None or self.is_prefetching():
+            self.send_polls(free)
+        else:
+            self.total.request_polls(self)
+
+    def send_polls(self, count: int) -> None:
+        """Takes this many slots, and sends their polls."""
         now = time.monotonic()
         is_single = len(self._streams) == 1 and not self._streams[0].is_withdrawn
-        for stream, polls in [(self._streams[0], free)] if is_single else self._deal(free):
+        for stream, polls in [(self._streams[0], count)] if is_single else self._deal(count):
             self._taken += polls
             stream.pending.extend([now] * polls)
             stream.last_polled = now
             stream.send_polls(polls)
+
+    def wanted_polls(self) -> int:
+        """Returns the number of the polls that could be sent now."""
+        has_stream = any(not stream.is_withdrawn for stream in self._streams)
+        return self._capacity() - self._taken if has_stream else 0
+
+    def open_polls(self) -> int:
+        """Returns the number of the unanswered polls."""
+        return sum(len(stream.pending) for stream in self._streams)
+
+    def is_prefetching(self) -> bool:
+        """Returns whether there are more slots than turns at present."""
+        return self.prefetch is not None and self.prefetch.extra_polls > 0
 
     def _capacity(self) -> int:
         return self.limit + (self.prefetch.extra_polls if self.prefetch else 0)
@@ -161,10 +185,13 @@ class Slots:
 
     def _on_prefetch_changed(self) -> None:
         if self._taken > self._capacity():
-            for stream in self._streams:
-                if stream.is_in_session:
-                    stream.withdraw()
+            self._withdraw_polls()
         self.release(0)
+
+    def _withdraw_polls(self) -> None:
+        for stream in self._streams:
+            if stream.is_in_session and not stream.is_withdrawn:
+                stream.withdraw()
 
     # ---- turns
 
@@ -172,17 +199,22 @@ class Slots:
         """Gives an attempt a turn if it can begin at once. Otherwise, `wait_for_turn` must follow."""
         now = attempt.turn_began = time.monotonic()
         is_late = attempt.is_extra and now - attempt.received >= settings.PREFETCH_WAIT_SECONDS
-        if self._turns >= self.limit or is_late:
+        total = self.total
+        if total is not None:
+            total.on_arrival(self)
+        if self.turns >= self.limit or is_late or (total is not None and total.is_full()):
             attempt.turn_began = None
             return False
-        self._turns += 1
+        self.turns += 1
+        if total is not None:
+            total.on_turn_begun(self)
         return True
 
     async def wait_for_turn(self, attempt: RunningAttempt) -> None:
         """Returns when an attempt has a turn.
 
         An attempt that has arrived in excess of the concurrency is cancelled if it is late, even by a blocked event
-        loop, because another worker may be free.
+        loop, because another worker may be free. So is an attempt that the total limit holds back.
         """
         left = attempt.received + settings.PREFETCH_WAIT_SECONDS - time.monotonic()
         if attempt.is_extra and (left <= 0 or attempt.cancellation is not None):
@@ -190,7 +222,13 @@ class Slots:
             attempt.is_interrupted = True
             raise AttemptCancelled
         loop = asyncio.get_running_loop()
-        timer = loop.call_later(left, attempt.cancel, Cancellation.BUSY) if attempt.is_extra else None
+        timer = None
+        if attempt.is_extra:
+            timer = loop.call_later(left, attempt.cancel, Cancellation.BUSY)
+        elif self.total is not None and all(stream.is_in_session for stream in self._streams):
+            timer = loop.call_later(left, self._leave_to_other_workers, attempt)
+        if self.total is not None:
+            self.total.request_turn(self)
         turn = loop.create_future()
         self._waiting.append(turn)
         try:
@@ -201,6 +239,10 @@ class Slots:
             if turn.done() and not turn.cancelled():  # it has the turn, even if it was cancelled in that moment
                 attempt.turn_began = time.monotonic()
 
+    def _leave_to_other_workers(self, attempt: RunningAttempt) -> None:
+        self._withdraw_polls()  # one of them would get the task again
+        attempt.cancel(Cancellation.FULL)
+
     def end_turn(self, attempt: RunningAttempt) -> None:
         """Must be called when the function of an attempt has ended, or will not be called."""
         self.unfinished -= 1
@@ -208,8 +250,20 @@ class Slots:
             return
         if self.prefetch is not None:
             self.prefetch.count(time.monotonic() - attempt.turn_began)
-        while self._waiting:
-            if not (turn := self._waiting.popleft()).done():
+        self.turns -= 1
+        if self.total is not None:
+            self.total.on_turn_ended(self)
+        elif self._waiting:
+            self.pass_turn()
+
+    def pass_turn(self) -> bool:
+        """Gives a turn to the attempt that has waited longest; returns False if no attempt can take it."""
+        while self._waiting and self.turns < self.limit:
+            turn = self._waiting.popleft()
+            if not turn.done():
                 turn.set_result(None)
-                return
-        self._turns -= 1
+                self.turns += 1
+                if self.total is not None:
+                    self.total.on_turn_begun(self)
+                return True
+        return False

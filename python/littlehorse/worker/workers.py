@@ -8,7 +8,7 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager, Asyn
 from types import TracebackType
 from typing import Any, Protocol, Self
 
-from littlehorse.config import LHConfig
+from littlehorse.config import NUM_WORKER_THREADS, LHConfig
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.logs import Log
 from littlehorse.worker.attempt import failure_counts
@@ -26,6 +26,7 @@ from littlehorse.worker.serving.retrying_workers import (
     FormerChildWorker,
     RetryingWorker,
 )
+from littlehorse.worker.session.total_limit import TOTAL_CONCURRENCY_DEFAULT, TotalLimit
 from littlehorse.worker.step_workers import TaskFunctions, built_in_steps_of
 from littlehorse.worker.task_definition import DeclaredTask, implementation_of, task_methods, warn_of_hidden_options
 from littlehorse.worker.task_worker import LHTaskWorker
@@ -82,6 +83,22 @@ def _concurrency_limits(names: Collection[str], given: int | Mapping[str, int] |
     return limits
 
 
+def _share_total_limit(
+    workers: Mapping[str, LHTaskWorker], given: int | None, chosen: Collection[str], config: LHConfig
+) -> None:
+    """Gives the tasks a common limit. The default leaves out those with a `chosen` concurrency. Raises ValueError."""
+    if given is not None and (not isinstance(given, int) or given < 1):
+        raise ValueError(f"total_concurrency is {given!r}: give 1 or more")
+    if given is None and config._settings.is_given(NUM_WORKER_THREADS):
+        return
+    tasks = {name: worker.slots for name, worker in workers.items() if not name.endswith(COMPUTING_TASK)}
+    members = [slots for name, slots in tasks.items() if given is not None or name not in chosen]
+    total = TotalLimit(given or TOTAL_CONCURRENCY_DEFAULT)
+    if sum(slots.limit for slots in members) > total.limit:
+        for slots in members:
+            slots.total = total
+
+
 def _heartbeat_timeouts(
     functions: Mapping[str, Callable[..., Any]],
     in_processes: Collection[str],
@@ -119,7 +136,8 @@ class Workers:
     is the time for running tasks to finish; containers are usually killed 10 seconds after the request to stop.
     `concurrency` is the maximum number of concurrent tasks, for all functions or by name; other functions use
     LHW_NUM_WORKER_THREADS, which is 8 by default, and in processes at most the number of processors. It applies to
-    all servers of a cluster together. Each of `hooks` takes a TaskInfo and returns a context
+    all servers of a cluster together. `total_concurrency` is the maximum for all tasks together; by default, the
+    functions whose concurrency is not set share 32. Each of `hooks` takes a TaskInfo and returns a context
     manager, which wraps the function in its thread or process; the first is the outermost. `heartbeat_timeout` is the
     number of seconds after which the attempts of a dead worker time out, or 0 for none. A single number replaces the
     default of 15 for functions that can be cancelled. By name, it replaces the option of `@task`, and may be given to a
@@ -141,6 +159,7 @@ class Workers:
         hooks: Iterable[Hook] = (),
         heartbeat_timeout: float | Mapping[str, float] | None = None,
         lifespan: Lifespan | None = None,
+        total_concurrency: int | None = None,
     ) -> None:
         require_real_threads()
         if not isinstance(functions, Mapping):
@@ -182,6 +201,7 @@ class Workers:
             for name, function in functions.items()
             if not (steps and name == COMPUTING_TASK)
         }
+        _share_total_limit(self._workers, total_concurrency, limits, effective_config)
         self._all = list(self._workers.values())
         self._all += [create(EarlierStepsWorker, COMPUTING_TASK, step, name) for name, step in steps.items()]
         self._running: list[asyncio.Task[None]] = []

@@ -50,6 +50,12 @@ class FunctionLoad:
     is_limited: bool
 
 
+def _total_in_use(slots: Slots) -> int | None:
+    """Returns the total limit if it holds back the polls of a function."""
+    is_held_back = slots.wanted_polls() > 0 and not slots.open_polls()
+    return slots.total.limit if slots.total is not None and is_held_back else None
+
+
 class ConcurrencyWatch:
     """Finds the functions whose tasks wait at the server while all their slots are in use and the process is idle.
 
@@ -74,7 +80,8 @@ class ConcurrencyWatch:
             processor_share = (time.process_time() - used) / (time.monotonic() - began)
             for name, slots in self._slots.items():
                 # A slot is free for a moment between a report and the next task.
-                is_busy = slots.unfinished >= math.ceil(0.75 * slots.limit) and processor_share < _PROCESSOR_SHARE_MAX
+                is_full = slots.unfinished >= math.ceil(0.75 * slots.limit) or _total_in_use(slots) is not None
+                is_busy = is_full and processor_share < _PROCESSOR_SHARE_MAX
                 self._busy_checks[name] = self._busy_checks[name] + 1 if is_busy else 0
                 waiting = await self._count_waiting(name) if self._busy_checks[name] >= _BUSY_CHECKS else 0
                 if waiting >= slots.limit:
@@ -97,11 +104,12 @@ class ConcurrencyWatch:
             return
         self._advised[name] = time.monotonic()
         log = _log.of(name).info if name in self._chosen else _log.of(name).warning
+        total = _total_in_use(self._slots[name])
         log(
             "%d tasks wait only because this worker runs %d at a time; it uses %.0f %% of a processor. If the systems "
-            "that the task calls can take more, raise its concurrency: lh work --concurrency %s=N",
+            "that the task calls can take more, raise its concurrency: lh work %s",
             waiting,
-            self._slots[name].limit,
+            total or self._slots[name].limit,
             100 * processor_share,
-            name,
+            "--total-concurrency N" if total else f"--concurrency {name}=N",
         )

@@ -32,6 +32,7 @@ from littlehorse.cli.commands.tasks.reload import DEV_ADDRESSES, SUPERVISED, WAI
 from littlehorse.cli.commands.tasks.supervisor import SAME_SIGNAL_SECONDS, Supervisor, ignore_forwarded_interrupts
 from littlehorse.cli.display.output import CommandResult, print_result
 from littlehorse.cli.errors import CliError, explain
+from littlehorse.cli.parser import whole_number
 from littlehorse.cli.user_code import output_to_stderr, with_user_location, without_exit
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.logs import ROOT
@@ -71,6 +72,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
             "maximum number of concurrent tasks of each function, or of one (default: 8, with --in-processes at most "
             "the number of processors); repeatable"
         ),
+    )
+    parser.add_argument(
+        "--total-concurrency",
+        type=whole_number,
+        metavar="N",
+        help="maximum number of concurrent tasks in all (default: 32 for the functions without --concurrency)",
     )
     parser.add_argument(
         "--drain",
@@ -265,6 +272,7 @@ def _create_workers(
             in_processes=arguments.in_processes,
             drain_seconds=arguments.drain,
             concurrency=limits,
+            total_concurrency=arguments.total_concurrency,
             hooks=getattr(module, "TASK_HOOKS", ()),
             heartbeat_timeout=arguments.heartbeat_timeout,
             lifespan=getattr(module, "TASK_LIFESPAN", None),
