@@ -44,6 +44,8 @@ WATCH_RPCS: dict[str, tuple[str, str] | None] = {
     **dict.fromkeys(("FollowWfRun", "GetPermitWait", "GetWfRunHistory", "GetWfRunMoment"), ("ACL_WORKFLOW", "READ")),
     **dict.fromkeys(("AwaitWfRun", "ListFailedHandlers", "ListKeyWaiters"), ("ACL_WORKFLOW", "READ")),
     "CompleteTaskInputs": ("ACL_TASK", "RUN"),
+    **dict.fromkeys(("PauseTask", "ResumeTask"), ("ACL_TASK", "WRITE_METADATA")),
+    "PurgeTask": ("ACL_WORKFLOW", "RUN"),
     "GetSchedule": ("ACL_WORKFLOW", "READ"),
     "ChangeSchedule": ("ACL_WORKFLOW", "RUN"),
     **dict.fromkeys(("GetInboxTask", "SearchInbox"), ("ACL_USER_TASK", "READ")),

@@ -13,6 +13,7 @@ from littlehorse.client.asynchronous.prepared import AsyncPreparedStart
 from littlehorse.client.asynchronous.run import AsyncRun
 from littlehorse.client.asynchronous.schedule import AsyncSchedule
 from littlehorse.client.asynchronous.starts import AsyncJobStarter, AsyncWorkflowStarter
+from littlehorse.client.asynchronous.task_queue import AsyncTaskQueue
 from littlehorse.client.asynchronous.user_task import AsyncUserTask
 from littlehorse.client.errors import (
     ClientError,
@@ -37,6 +38,7 @@ from littlehorse.client.synchronous.prepared import PreparedStart
 from littlehorse.client.synchronous.run import Run
 from littlehorse.client.synchronous.schedule import Schedule
 from littlehorse.client.synchronous.starts import JobStarter, WorkflowStarter
+from littlehorse.client.synchronous.task_queue import TaskQueue
 from littlehorse.client.synchronous.user_task import UserTask
 from littlehorse.client.waiting import Status
 from littlehorse.durable.limit import Limit
@@ -47,6 +49,7 @@ __all__ = [
     "AsyncPreparedStart",
     "AsyncRun",
     "AsyncSchedule",
+    "AsyncTaskQueue",
     "AsyncUserTask",
     "AsyncWorkflowStarter",
     "Client",
@@ -73,6 +76,7 @@ __all__ = [
     "StartsFailed",
     "Status",
     "StepChange",
+    "TaskQueue",
     "TimedOut",
     "Unreachable",
     "UserTask",

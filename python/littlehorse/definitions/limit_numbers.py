@@ -8,6 +8,8 @@ from littlehorse.connection.admin import admin_pb2 as admin
 WhenFull = Literal["wait", "refuse", "replace"]
 """What happens to a run that would exceed the numbers of a limit."""
 
+_PAUSE_PREFIX = "paused:"
+"""No limit of a user can have a colon in its name."""
 _UNITS = {"d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1000, "ms": 1}
 _STARTS = re.compile(r"(\d{1,9})/(\d{0,9})(ms|s|m|h|d)")
 
@@ -40,3 +42,13 @@ def when_full(message: admin.Limit) -> WhenFull:
     """Returns what happens to a run that would exceed a limit."""
     name = admin.Limit.WhenFull.Name(message.when_full).lower()
     return next(known for known in get_args(WhenFull) if known == name)
+
+
+def pause_of(task: str) -> admin.Limit:
+    """Returns the limit that pauses a task (04/E-3200)."""
+    return admin.Limit(name=_PAUSE_PREFIX + task, task=task, running=0)
+
+
+def is_pause(limit_name: str) -> bool:
+    """Returns whether a limit is the pause of its task."""
+    return limit_name.startswith(_PAUSE_PREFIX)

@@ -37,8 +37,11 @@ _VARIABLES = Noun("variables", "read and correct the variables of runs", (
     Verb("search", "search variable", "find variables by their value", "order customer 4711"),
 ))
 
-_TASKS = Noun("tasks", "start jobs, and inspect the tasks that workers execute", (
+_TASKS = Noun("tasks", "start jobs, control queues, and inspect the tasks that workers execute", (
     Verb("start", "run-task", "start a job: one task without a workflow", "render --var name=poster --wait"),
+    Verb("pause", "pause-task", "give a task to no worker until it is resumed", "charge"),
+    Verb("resume", "resume-task", "end the pause of a task", "charge"),
+    Verb("purge", "purge-task", "cancel the waiting jobs of a task", "render --yes"),
     Verb("list", "list task-runs", "list the tasks of a run with their results", "order-1"),
     Verb("get", "get task-run", "show a task with its inputs and attempts", "order-1/0-2"),
     Verb("search", "search task-run", "find tasks by name in all runs", "charge --status failed"),

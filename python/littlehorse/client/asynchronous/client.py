@@ -16,6 +16,7 @@ from littlehorse.client.asynchronous.run_of_key import AsyncRunOfKey
 from littlehorse.client.asynchronous.schedule import AsyncSchedule, schedule_id, store_schedule
 from littlehorse.client.asynchronous.sending import send_to_key
 from littlehorse.client.asynchronous.starts import AsyncJobStarter, AsyncWorkflowStarter
+from littlehorse.client.asynchronous.task_queue import AsyncTaskQueue
 from littlehorse.client.asynchronous.user_task import AsyncForms, AsyncUserTask
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import Conflict, StartsFailed
@@ -37,6 +38,7 @@ from littlehorse.client.workflow_call import AnyWorkflow, require_clear_options,
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest
 from littlehorse.connection.admin.schedules import CatchUp, Overlap, set_dates
+from littlehorse.definitions.limit_numbers import is_pause
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.deploying.job_workflow import register_if_missing
 from littlehorse.durable.limit import Limit
@@ -500,6 +502,10 @@ class AsyncClient:
         """
         return await send_to_key(self._connection, name, key, content, record_type(content), event_id)
 
+    def queue(self, task: Task) -> AsyncTaskQueue:
+        """Returns the queue of a task, which is given as its function or its name. Sends no request."""
+        return AsyncTaskQueue(self._connection, JobCall(task, (), {}, {}, shares_keywords=False).name)
+
     async def put_limit(self, limit: Limit) -> None:
         """Stores a limit, or replaces the one with its name. It applies immediately, including to waiting work.
 
@@ -513,7 +519,7 @@ class AsyncClient:
     async def limits(self) -> list[Limit]:
         """Returns all limits by name."""
         found = await self._connection.call_admin("ListLimits", ListLimitsRequest())
-        return [Limit.from_message(limit) for limit in found.limits]
+        return [Limit.from_message(limit) for limit in found.limits if not is_pause(limit.name)]
 
     async def delete_limit(self, name: str) -> None:
         """Deletes a limit. Work that was waiting for it continues. Raises NotFound if there is none."""

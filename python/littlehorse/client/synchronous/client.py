@@ -29,6 +29,7 @@ from littlehorse.client.synchronous.run_of_key import RunOfKey
 from littlehorse.client.synchronous.schedule import Schedule, schedule_id, store_schedule
 from littlehorse.client.synchronous.sending import send_to_key
 from littlehorse.client.synchronous.starts import JobStarter, WorkflowStarter
+from littlehorse.client.synchronous.task_queue import TaskQueue
 from littlehorse.client.synchronous.user_task import Forms, UserTask
 from littlehorse.client.values import (
     timestamp,
@@ -40,6 +41,7 @@ from littlehorse.client.workflow_call import AnyWorkflow, require_clear_options,
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest
 from littlehorse.connection.admin.schedules import CatchUp, Overlap, set_dates
+from littlehorse.definitions.limit_numbers import is_pause
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.deploying.job_workflow import register_if_missing
 from littlehorse.durable.limit import Limit
@@ -495,6 +497,10 @@ class Client:
         """
         return send_to_key(self._connection, name, key, content, record_type(content), event_id)
 
+    def queue(self, task: Task) -> TaskQueue:
+        """Returns the queue of a task, which is given as its function or its name. Sends no request."""
+        return TaskQueue(self._connection, JobCall(task, (), {}, {}, shares_keywords=False).name)
+
     def put_limit(self, limit: Limit) -> None:
         """Stores a limit, or replaces the one with its name. It applies immediately, including to waiting work.
 
@@ -508,7 +514,7 @@ class Client:
     def limits(self) -> list[Limit]:
         """Returns all limits by name."""
         found = self._connection.call_admin("ListLimits", ListLimitsRequest())
-        return [Limit.from_message(limit) for limit in found.limits]
+        return [Limit.from_message(limit) for limit in found.limits if not is_pause(limit.name)]
 
     def delete_limit(self, name: str) -> None:
         """Deletes a limit. Work that was waiting for it continues. Raises NotFound if there is none."""

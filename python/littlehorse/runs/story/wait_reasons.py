@@ -8,6 +8,7 @@ from typing import Literal
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from littlehorse.definitions.limit_numbers import is_pause
 from littlehorse.runs.fallback.messages import OF_CHILD, awaited_worker
 from littlehorse.runs.fallback.tracebacks import reason_of, shortened
 from littlehorse.runs.story.model import (
@@ -173,6 +174,8 @@ def _of_task(task: Task) -> tuple[Kind, str, str, Timestamp | None] | None:
         return "retry", name, f"{name} failed {times}; the next attempt follows {when}", task.next_attempt
     if task.status != "TASK_SCHEDULED":
         return None
+    if task.turn is not None and is_pause(task.turn.limit):
+        return "turn", name, f"{name} is paused, and waits until an operator resumes it", None
     if task.turn is not None:
         return "turn", name, f"{name} waits for its turn: {_turn(task.turn, 'task')}", None
     if reason := _misfit(task):

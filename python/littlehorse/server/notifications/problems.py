@@ -14,6 +14,7 @@ from littlehorse.connection.admin.cluster_advice import advice, summary
 from littlehorse.connection.admin.cluster_view import ClusterView
 from littlehorse.connection.admin.scheduled_time import local_text
 from littlehorse.connection.admin.schedules import OUTCOMES, is_problem
+from littlehorse.definitions.limit_numbers import is_pause
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -164,7 +165,10 @@ def _unserved_queues(services: Services, tenant: str) -> Iterator[Problem]:
         if oldest is not None and now - oldest >= UNSERVED_MS:
             waiting[stored.name] = oldest
     limits = [Limit.FromString(stored.value) for stored in services.definitions.all(Kind.LIMIT, tenant)]
+    paused = {limit.task for limit in limits if is_pause(limit.name)}
     for name, since in waiting.items():
+        if name in paused:
+            continue
         # A limit of starts lets tasks wait for a whole period, although workers are idle.
         period_ms = max((limit.period_ms for limit in limits if limit.task == name), default=0)
         sums = task_sums(services, tenant, [name], now - UNSERVED_MS - period_ms, now)

@@ -1,4 +1,4 @@
-"""Implements PutLimit, GetLimit, ListLimits and DeleteLimit. The machine applies the limits.
+"""Implements PutLimit, GetLimit, ListLimits, DeleteLimit, PauseTask and ResumeTask. The machine applies the limits.
 
 They are administrative RPCs. The right to change a TaskDef or WfSpec includes the right to limit it.
 """
@@ -19,7 +19,8 @@ from littlehorse.connection.admin.admin_pb2 import (
     ListLimitsRequest,
     ListLimitsResponse,
 )
-from littlehorse.definitions.limit_numbers import has_numbers
+from littlehorse.connection.admin.task_queue_pb2 import PauseTaskRequest, ResumeTaskRequest
+from littlehorse.definitions.limit_numbers import has_numbers, pause_of
 from littlehorse.model import (
     BOOL,
     DOUBLE,
@@ -141,6 +142,46 @@ def delete(services: Services, call: Call, request: DeleteLimitRequest) -> Empty
     return deploy(services, evaluate)
 
 
+def pause_task(services: Services, call: Call, request: PauseTaskRequest) -> Empty:
+    """Stores a limit that admits no attempt (04/E-3200), or NOT_FOUND. Running attempts need not be counted for it."""
+    pause = pause_of(request.task)
+    pause.has_hashed_keys = True
+
+    def evaluate() -> MetadataChange[Empty]:
+        change = MetadataChange(Empty())
+        _expect_right(services, call, pause, change)
+        require_task(services, call, request.task)
+        if services.definitions.get(Kind.LIMIT, call.tenant, pause.name) is None:
+            key = services.definitions.key(Kind.LIMIT, call.tenant, pause.name)
+            change.put(key, pause.SerializeToString(deterministic=True), seen=None)
+        return change
+
+    return deploy(services, evaluate)
+
+
+def resume_task(services: Services, call: Call, request: ResumeTaskRequest) -> Empty:
+    """Deletes the pause of a task, if it has one. NOT_FOUND if there is neither a pause nor a task."""
+    pause = pause_of(request.task)
+
+    def evaluate() -> MetadataChange[Empty]:
+        change = MetadataChange(Empty())
+        _expect_right(services, call, pause, change)
+        stored = services.definitions.get(Kind.LIMIT, call.tenant, pause.name)
+        if stored is None:
+            require_task(services, call, request.task)
+        else:
+            change.delete(stored)
+        return change
+
+    return deploy(services, evaluate)
+
+
+def require_task(services: Services, call: Call, name: str) -> None:
+    """Raises NOT_FOUND unless a TaskDef has this name."""
+    stored = services.definitions.get(Kind.TASK_DEF, call.tenant, name)
+    required(stored, not_found(f"Couldn't find the task {name[:100]!r}."))
+
+
 def _stored(services: Services, call: Call, name: str) -> StoredDefinition:
     stored = services.definitions.get(Kind.LIMIT, call.tenant, name)
     return required(stored, not_found(f"Couldn't find the limit {name[:100]!r}."))
@@ -196,7 +237,7 @@ def _check(limit: Limit, values: dict[str, VariableDef]) -> None:
 def _check_numbers(limit: Limit) -> None:
     """Raises INVALID_ARGUMENT if nothing could ever start."""
     if limit.HasField("running") and not limit.running:
-        raise invalid("With running = 0, nothing could ever start.")
+        raise invalid("With running = 0, nothing could ever start. To hold a task back for a while, pause it.")
     if bool(limit.starts) != (limit.period_ms > 0) or limit.period_ms < 0:
         raise invalid("A number of starts and its period must be given together.")
     if limit.starts > STARTS_MAX or limit.period_ms > PERIOD_MS_MAX:

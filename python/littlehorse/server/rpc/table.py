@@ -17,6 +17,7 @@ from google.protobuf.unknown_fields import UnknownFieldSet
 
 from littlehorse import model
 from littlehorse.connection.admin import admin_pb2 as admin
+from littlehorse.connection.admin import task_queue_pb2 as task_queue
 from littlehorse.connection.admin import workflow_code_pb2 as code
 from littlehorse.connection.admin.struct_form import InvalidStruct, from_struct, has_struct_form, to_struct
 from littlehorse.connection.admin.task_schema_pb2 import PutTaskDefWithSchemaRequest
@@ -54,6 +55,7 @@ from littlehorse.server.rpc.definitions.unknown_fields import UnknownFields
 from littlehorse.server.rpc.runs import (
     inbox,
     node_run,
+    purge,
     scheduled_wf_run,
     search_event,
     search_task_run,
@@ -182,6 +184,8 @@ ADMIN_TABLE = {
     "ListWfRuns": RpcEntry(model.SearchWfRunRequest, wf_run.rows),
     "ListWfSpecCode": RpcEntry(code.ListWfSpecCodeRequest, wf_spec_code.list_all),
     "PieceOfCopy": RpcEntry(admin.PieceOfCopyRequest, cluster.piece_of_copy),
+    "PauseTask": RpcEntry(task_queue.PauseTaskRequest, limit.pause_task),
+    "PurgeTask": RpcEntry(task_queue.PurgeTaskRequest, purge.purge_task, is_strict=True),
     "PutLimit": RpcEntry(admin.Limit, limit.put, is_strict=True),
     "PutNotificationChannel": RpcEntry(admin.PutNotificationChannelRequest, notification_channel.put, is_strict=True),
     "PutSavedView": RpcEntry(admin.PutSavedViewRequest, saved_view.put, is_strict=True),
@@ -192,6 +196,7 @@ ADMIN_TABLE = {
     "PutWorkerTrust": RpcEntry(code.PutWorkerTrustRequest, wf_spec_code.put_worker_trust),
     "ReadChanges": RpcEntry(admin.ReadChangesRequest, changes.read, is_strict=True),
     "RemoveServer": RpcEntry(admin.RemoveServerRequest, cluster.remove_server),
+    "ResumeTask": RpcEntry(task_queue.ResumeTaskRequest, limit.resume_task),
     "SearchInbox": RpcEntry(admin.SearchInboxRequest, inbox.search, is_strict=True),
     "SetArchive": RpcEntry(admin.SetArchiveRequest, backup.set_archive, is_strict=True),
     "SetCopies": RpcEntry(admin.SetCopiesRequest, cluster.set_copies),

@@ -1,0 +1,47 @@
+"""A handle for the queue of a task, which operators pause, resume and purge.
+
+Made of `asynchronous/task_queue.py` by `python -m tests.client.make_twin`: change that file, not this one.
+"""
+
+from __future__ import annotations
+
+from littlehorse.client.connection import Connection
+from littlehorse.connection.admin import purges
+from littlehorse.connection.admin.admin_pb2 import ListLimitsRequest
+from littlehorse.connection.admin.task_queue_pb2 import PauseTaskRequest, ResumeTaskRequest
+from littlehorse.definitions.limit_numbers import is_pause
+
+
+class TaskQueue:
+    """The queue of one task. The methods that change it raise NotFound for an unknown task."""
+
+    def __init__(self, connection: Connection, task: str) -> None:
+        self._connection = connection
+        self.task = task
+        """Name of the task."""
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self.task}>"
+
+    def pause(self) -> None:
+        """Gives the task to no worker until `resume`. Its jobs and calls wait, and running attempts finish."""
+        self._connection.call_admin("PauseTask", PauseTaskRequest(task=self.task))
+
+    def resume(self) -> None:
+        """Ends a pause, if there is one."""
+        self._connection.call_admin("ResumeTask", ResumeTaskRequest(task=self.task))
+
+    def is_paused(self) -> bool:
+        """Returns whether the task is paused."""
+        found = self._connection.call_admin("ListLimits", ListLimitsRequest())
+        return any(limit.task == self.task and is_pause(limit.name) for limit in found.limits)
+
+    def purge(self, *, delayed: bool = False) -> int:
+        """Cancels the jobs that wait for a worker or a retry, and returns their number.
+
+        Running jobs, stopped jobs and the calls of workflows are not affected.
+
+        Args:
+            delayed: Whether to also cancel the jobs whose `delay` has not ended.
+        """
+        return self._connection.fetch_with(lambda call: purges.purge(call, self.task, delayed))
