@@ -48,9 +48,10 @@ LAYERS: dict[str, Sequence[str]] = {
         "mock_calls",
         "discovery",
         "definitions primitives",
+        "decorator_arguments",
         "declarations task_defaults",
         "options direct policy_settings",
-        "limit values format awaited_calls signatures debugging policies",
+        "limit schedule values format awaited_calls signatures debugging policies",
     ),
     "durable.compiler.": (
         "forms",

@@ -73,11 +73,15 @@ def _served_as(function: Callable[..., Any], name: str) -> Callable[..., Any]:
     return function.listed_as(name).implementation
 
 
+def _require_functions(option: str, names: Iterable[str], functions: Collection[str]) -> None:
+    if unknown := set(names).difference(functions):
+        raise ValueError(f"{option} names {sorted(unknown)}, for which there is no function")
+
+
 def _concurrency_limits(names: Collection[str], given: int | Mapping[str, int] | None) -> dict[str, int]:
     """Returns the limit of each function that has one. Raises ValueError."""
     limits = dict.fromkeys(names, given) if isinstance(given, int) else dict(given or {})
-    if unknown := limits.keys() - names:
-        raise ValueError(f"concurrency names {sorted(unknown)}, for which there is no function")
+    _require_functions("concurrency", limits, names)
     if invalid := {name: limit for name, limit in limits.items() if limit < 1}:
         raise ValueError(f"concurrency is {invalid}: give 1 or more")
     return limits
@@ -106,8 +110,7 @@ def _heartbeat_timeouts(
 ) -> dict[str, float]:
     """Returns the heartbeat timeout of each function. Raises TypeError or ValueError."""
     by_name, default = (given, None) if isinstance(given, Mapping) else ({}, given)
-    if unknown := by_name.keys() - functions.keys():
-        raise ValueError(f"heartbeat_timeout names {sorted(unknown)}, for which there is no function")
+    _require_functions("heartbeat_timeout", by_name, functions)
     default = None if default is None else checked_heartbeat_timeout(default)
     return {
         name: heartbeat_timeout_of(implementation_of(function), name in in_processes, default)
@@ -164,8 +167,7 @@ class Workers:
         require_real_threads()
         if not isinstance(functions, Mapping):
             functions = functions_of(functions)
-        if unknown := set(in_processes) - functions.keys():
-            raise ValueError(f"in_processes names {sorted(unknown)}, for which there is no function")
+        _require_functions("in_processes", in_processes, functions)
         limits = _concurrency_limits(functions, concurrency)
         timeouts = _heartbeat_timeouts(functions, in_processes, heartbeat_timeout)
         checked_hooks = check_hooks(hooks)
@@ -173,10 +175,9 @@ class Workers:
         self._resources: Any = None
         self._entering: asyncio.Task[Any] | None = None
         self._exits = AsyncExitStack()
-        self._own_config = LHConfig() if config is None else None
         self._processes = ProcessPool()
-        effective_config = config or self._own_config
-        assert effective_config is not None
+        effective_config = LHConfig() if config is None else config
+        self._own_config = effective_config if config is None else None
         _ = effective_config.code_keys  # an invalid one is reported now, and not by each activation
 
         def create(cls: type[RetryingWorker], name: str, function: Callable[..., Any], workflow: str) -> RetryingWorker:
