@@ -104,6 +104,7 @@ fn rescue_handlers(
         return Err(rejection);
     }
     let mut context = state.context_with_ancestors(tenant, &run.id(), stamp, effects);
+    history::interventions::record_rescue(&mut run, request.skip_current_node, &context);
     let run = advance::advance(run, &mut context);
     let shown = public_wf_run(&run, context.machine_version);
     let related_runs = context.related_runs;
@@ -282,6 +283,7 @@ fn rescue_copy(
         }
         let above = if is_alone { None } else { rescue_waiting_parent(run, ancestors, context)? };
         let mut rescued = Box::new(run.clone());
+        history::interventions::record_rescue(&mut rescued, skip, context);
         revive(&mut rescued, 0);
         supplied_result::keep(&mut rescued, request.supplied_result.clone());
         activation::rescue::rescue(&mut rescued, skip, context);
@@ -293,6 +295,7 @@ fn rescue_copy(
         failed_threads[1..].iter().try_for_each(|parent| check(run, *parent))?;
     }
     let mut rescued = Box::new(run.clone());
+    history::interventions::record_rescue(&mut rescued, skip, context);
     for number in &failed_threads {
         revive(&mut rescued, *number);
         let end = run.thread(*number).and_then(|thread| thread.end_time.as_ref());

@@ -111,6 +111,7 @@ fn public_history<'a>(
     let failure = history.activations.as_ref().and_then(|activations| activations.failure.as_ref());
     admin::WfRunHistory {
         corrections: corrections.collect(),
+        interventions: history.interventions.clone(),
         origin,
         reruns: history.reruns.clone(),
         has_masked_output: entrypoint.is_some_and(|thread| thread.has_masked_output),

@@ -218,6 +218,11 @@ fn apply(
     let corrected = |name: &str| run.history.activations.as_deref().and_then(|it| it.written.get(name)) == Some(&true);
     let variables = activation.variables.iter().map(|name| request::variable(run, name, corrected(name))).collect();
     if let Some(failure) = result.failure.take() {
+        if context.machine_version.traces_failed_activations()
+            && let Some(record) = run.nodes.get_mut(&node_ref).and_then(|record| record.activation.as_deref_mut())
+        {
+            record.call_trace = activation.call_trace;
+        }
         rescue::keep_variables(run, variables, context.machine_version);
         let activations = activations_mut(run);
         (activations.failure, activations.assignments) = (Some(failure), result.assignments);

@@ -12,7 +12,7 @@ use crate::{
     run::{
         NodeRunRef, Run, TaskRunRef,
         activation::{self, cancelled_children},
-        advance, failure, halt, handler, is_terminal,
+        advance, failure, halt, handler, history, is_terminal,
     },
     state::Context,
 };
@@ -160,6 +160,7 @@ fn has_awaited_work(run: &Run, context: &Context<'_>) -> bool {
 
 /// Has the waiting node of each thread fail once. Stopped threads resume for that, and queued ones never start.
 fn start_cleanup(run: &mut Run, failure: pb::Failure, context: &mut Context<'_>) {
+    history::interventions::record_cancellation(run, &failure, context);
     run.history.cancellation = Some(Box::new(failure));
     for number in run.wf_run.thread_run_queue.clone() {
         let parent_thread_run_number =

@@ -5,6 +5,7 @@
 //! a list of the run.
 
 pub mod inputs;
+pub(crate) mod interventions;
 pub mod moment;
 mod open_nodes;
 pub(super) mod outcome;

@@ -202,6 +202,7 @@ pub(super) fn switch_version(
         thread.thread_spec_name.clone_from(&name);
     }
     if number == 0 {
+        crate::run::history::interventions::record_migration(run, &destination.id, context);
         run.wf_run.old_wf_spec_versions.extend(old);
         run.wf_run.wf_spec_id = Some(destination.id.clone());
         crate::run::history::inputs::keep_defaults(run);
