@@ -8,7 +8,8 @@
 | `task_schemas.py` | registers one task with its schemas |
 | `job_workflow.py`, `job_options.py` | the workflow that executes a task as a job |
 | `schedules.py` | stores the schedules that decorators declare |
-| `check/`, `review.py` | find what a deployment would do to open runs |
+| `check/` | finds what a deployment would do to open runs |
+| `review/` | shows the stored code of a version as Python, before an operator signs it |
 """
 
 CALL_SECONDS = 30

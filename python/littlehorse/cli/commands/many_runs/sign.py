@@ -139,7 +139,7 @@ def _is_accepted(unsigned: _Unsigned, is_known: bool, is_confirmed: bool) -> boo
     heading = f"# {unsigned.title}, stored by {deployer} at {unsigned.version.spec.created_at.ToJsonString()}"
     try:
         lines = list(stored_values(unsigned.bundle) if is_known else listing(unsigned.bundle))
-    except (LookupError, TypeError, ValueError, AttributeError) as error:
+    except (LookupError, TypeError, ValueError, AttributeError, RecursionError) as error:
         raise CliError(f"The stored code of {unsigned.title} cannot be shown: {error!r}") from error
     for line in (heading, *lines, ""):
         print(visible(line), file=sys.stderr)

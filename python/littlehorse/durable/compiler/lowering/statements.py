@@ -35,7 +35,7 @@ _BRANCHING = (ast.If, ast.For, ast.While, ast.Try)
 """The statements that become blocks in any case if shortcuts are to execute the whole function."""
 
 # In both, MANAGER later says whether the body has ended without an exception.
-_WITH = """\
+WITH_TEMPLATE = """\
 MANAGER = E
 EXIT = _rt_.exit_method(MANAGER, '')
 VALUE = MANAGER.__enter__()
@@ -51,7 +51,7 @@ finally:
     if MANAGER:
         _rt_.leaving(EXIT)(None, None, None)
 """
-_ASYNC_WITH = """\
+ASYNC_WITH_TEMPLATE = """\
 MANAGER = E
 EXIT = _rt_.exit_method(MANAGER, 'a')
 VALUE = await MANAGER.__aenter__()
@@ -290,7 +290,12 @@ class Statements(Expressions):
         names = {hole: self._temporary() for hole in ("MANAGER", "EXIT", "VALUE")}
         if first.optional_vars:
             body = [statement("T = VALUE", node, T=first.optional_vars, **names), *body]
-        self._lower(_ASYNC_WITH if isinstance(node, ast.AsyncWith) else _WITH, E=first.context_expr, BODY=body, **names)
+        self._lower(
+            ASYNC_WITH_TEMPLATE if isinstance(node, ast.AsyncWith) else WITH_TEMPLATE,
+            E=first.context_expr,
+            BODY=body,
+            **names,
+        )
 
     def _match(self, node: ast.Match) -> None:
         """Lowers each case as a native `match` with only its pattern, which jumps to its guard and its body."""

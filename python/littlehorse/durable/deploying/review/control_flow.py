@@ -1,0 +1,276 @@
+"""Turns the numbered blocks of a lowered function back into `if`, `while`, `try` and `match`.
+
+`compiler/lowering/statements.py` numbers the blocks of each statement consecutively, which tells where to look for its
+parts. That is only a hint. A jump disappears only if the nested statements lead to the same block, and each block must
+be used exactly once, so the result does what the blocks do, whoever has written them.
+"""
+
+from __future__ import annotations
+
+import ast
+from collections import Counter
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+from littlehorse.durable.compiler.syntax.names import Definition, own_nodes
+from littlehorse.durable.compiler.syntax.templates import statement
+from littlehorse.durable.compiler.syntax.trees import Replacement, Transformer
+from littlehorse.durable.deploying.review.temporaries import Body, except_clause, folded, try_statement
+
+_SUSPENSIONS = {"await": "_v_ = await V", "yield": "_v_ = yield V", "yieldfrom": "_v_ = yield from V"}
+
+
+class UnknownShape(Exception):
+    """The compiler has not written these blocks."""
+
+
+class _Jump(NamedTuple):
+    block: int
+    depth: int
+    """The number of the `try` statements that stay open."""
+
+
+_RESUMPTION = _Jump(-1, -1)
+"""Stands for the end of a handler, which continues what the handler has interrupted."""
+
+
+@dataclass(frozen=True)
+class _Place:
+    """Where some statements are: inside how many `try` statements, and where their end, `continue` and `break` lead."""
+
+    depth: int = 0
+    end: _Jump | None = None
+    loop_start: _Jump | None = None
+    loop_end: _Jump | None = None
+
+    def until(self, block: int) -> _Place:
+        return replace(self, end=_Jump(block, self.depth))
+
+    def in_try(self, end: _Jump) -> _Place:
+        return replace(self, depth=self.depth + 1, end=end)
+
+
+def nested_statements(dispatch: Body) -> Body:
+    """Returns the body of a function, given the statements with which its step chooses a block. Raises UnknownShape."""
+    blocks: dict[int, Body] = {}
+    _collect_blocks(dispatch, range(1 << 30), blocks)
+    body = _Nesting(blocks).from_block(0, _Place())
+    # The state of a run could continue at a block that nothing leads to. A bare `except` leaves one without any code.
+    _require(all(_jump_in(*block) == _RESUMPTION for block in blocks.values()))
+    return body
+
+
+def _require(is_expected: bool) -> None:
+    if not is_expected:
+        raise UnknownShape
+
+
+def _collect_blocks(dispatch: Body, possible: range, blocks: dict[int, Body]) -> None:
+    for node in dispatch:
+        match node:
+            case ast.If(ast.Compare(ast.Attribute(ast.Name("_f_"), "pc"), [operator], [ast.Constant(int(number))])):
+                _require(number in possible and number not in blocks)
+                if isinstance(operator, ast.Lt):
+                    _collect_blocks(node.body, range(possible.start, number), blocks)
+                    _collect_blocks(node.orelse, range(number, possible.stop), blocks)
+                else:
+                    _require(isinstance(operator, ast.Eq) and not node.orelse)
+                    blocks[number] = node.body
+            case _:
+                _require(isinstance(node, ast.Pass))
+
+
+def _jump_in(*nodes: ast.AST) -> _Jump | None:
+    """Returns the jump that these statements consist of."""
+    match nodes:
+        case [ast.Return(ast.Tuple([ast.Constant("jump"), ast.Constant(int(block)), ast.Constant(int(depth))]))]:
+            _require(block >= 0)
+            return _Jump(block, depth)
+        case [ast.Return(ast.Call(ast.Attribute(ast.Name("_f_"), "resumed_action"), [], []))]:
+            return _RESUMPTION
+    return None
+
+
+def _negated(test: ast.expr) -> ast.expr:
+    match test:
+        case ast.UnaryOp(ast.Not(), operand):
+            return operand
+    return ast.UnaryOp(ast.Not(), test)
+
+
+class _Nesting:
+    """Takes the blocks out of a table as it finds their places."""
+
+    def __init__(self, blocks: dict[int, Body]) -> None:
+        self._blocks = blocks
+        nodes = own_nodes(*(node for block in blocks.values() for node in block))
+        self._arrivals = Counter(jump.block for jump in map(_jump_in, nodes) if jump)
+
+    def from_block(self, number: int, place: _Place) -> Body:
+        return self._sequence(self._take(number), place)
+
+    def _take(self, number: int) -> Body:
+        _require(number in self._blocks)
+        return self._blocks.pop(number)
+
+    def _sequence(self, pending: Body, place: _Place) -> Body:
+        """Returns the rest of a block, and all that follows it up to the end of the place."""
+        body: Body = []
+        while pending:
+            if place.end is not None and _jump_in(*pending) == place.end:
+                return folded(body)
+            match pending:
+                case [ast.If(test, leaving, []), *rest] if (
+                    place.end is not None and _jump_in(*leaving) == place.end != place.loop_start
+                ):
+                    return folded([*body, ast.If(_negated(test), self._sequence(rest, place), [])])
+            pending = self._move_statement(pending, body, place)
+        _require(bool(body) and isinstance(body[-1], (ast.Return, ast.Break, ast.Continue)))
+        return folded(body)
+
+    def _move_statement(self, pending: Body, body: Body, place: _Place) -> Body:
+        """Appends the next statement to a body, and returns what follows it in the block in which it ends."""
+        compound = self._compound(pending, place)
+        if compound is None:
+            body.append(_Exits(place).rewrite(pending[0]))
+            return pending[1:]
+        statements, following = compound
+        body += statements
+        return self._take(following)
+
+    def _compound(self, rest: Body, place: _Place) -> tuple[Body, int] | None:
+        """Returns the statement that begins with the rest of a block and leaves it, and the block after that."""
+
+        def is_inner(jump: _Jump) -> bool:
+            return jump not in (place.loop_start, place.loop_end) and jump.depth == place.depth
+
+        match rest:
+            case [ast.Return(ast.Tuple([ast.Constant(str(kind)), value, ast.Constant(int(following))]))] if (
+                kind in _SUSPENSIONS
+            ):
+                return [statement(_SUSPENSIONS[kind], value, V=value)], following
+            case [only] if (jump := _jump_in(only)) and is_inner(jump):
+                return ([], jump.block) if self._arrivals[jump.block] == 1 else self._loop(jump, place)
+            case [ast.If(test, body, []), *others] if (jump := _jump_in(*body)) and is_inner(jump):
+                return self._condition(test, jump, others, place)
+            case [ast.Match(subject, [case]), _] if (jump := _jump_in(*case.body)) and is_inner(jump):
+                return self._match(subject, rest, jump.block - 1, place)
+            case [ast.AugAssign(ast.Attribute(ast.Name("_f_"), "blocks"), ast.Add(), ast.Tuple([opened])), *others]:
+                return self._try(opened, others, place)
+        return None
+
+    def _loop(self, start: _Jump, place: _Place) -> tuple[Body, int]:
+        end = _Jump(start.block + 2, place.depth)
+        exhausted = _Jump(start.block + 1, place.depth)
+        inside = _Place(place.depth, start, start, end)
+        head: Body = []
+        pending = self._take(start.block)
+        while pending:
+            match pending[0]:
+                case ast.If(test, leaving, []) if _jump_in(*leaving) == exhausted:
+                    body = self._sequence(pending[1:], inside)
+                    orelse = self.from_block(exhausted.block, place.until(end.block))
+                    return [_while(head, test, body, orelse)], end.block
+            pending = self._move_statement(pending, head, inside)
+        raise UnknownShape
+
+    def _condition(self, skips: ast.expr, jump: _Jump, rest: Body, place: _Place) -> tuple[Body, int]:
+        has_else = self._arrivals[jump.block] == 1  # otherwise it is an `and` or an `or`
+        end = jump.block + has_else
+        body = self._sequence(rest, place.until(end))
+        orelse = self.from_block(jump.block, place.until(end)) if has_else else []
+        return [ast.If(_negated(skips), body, orelse)], end
+
+    def _match(self, subject: ast.expr, pending: Body, end: int, place: _Place) -> tuple[Body, int]:
+        _require(isinstance(subject, (ast.Name, ast.Constant)))
+        cases = []
+        while _jump_in(*pending) != (end, place.depth):
+            match pending:
+                case [ast.Match(same, [ast.match_case(pattern, None, [matched])]), unmatched]:
+                    _require(ast.dump(same) == ast.dump(subject))
+                case _:
+                    raise UnknownShape
+            body = self._follow(matched, place.depth)
+            guard = None
+            match body:
+                case [ast.If(test, leaving, []), *guarded] if _jump_in(*leaving) == _jump_in(unmatched):
+                    guard = _negated(test)
+                    body = guarded
+            cases.append(ast.match_case(pattern, guard, self._sequence(body, place.until(end))))
+            pending = self._follow(unmatched, place.depth)
+        return [ast.Match(subject, cases)], end
+
+    def _follow(self, node: ast.stmt, depth: int) -> Body:
+        """Takes the block to which a statement jumps."""
+        jump = _jump_in(node)
+        if jump is None or jump.depth != depth:
+            raise UnknownShape
+        return self._take(jump.block)
+
+    def _try(self, opened: ast.expr, rest: Body, place: _Place) -> tuple[Body, int]:
+        match opened:
+            case ast.Tuple([ast.Constant("except" | "finally" as kind), ast.Constant(int(handler))]):
+                succeeded = _Jump(handler + 1, place.depth)
+                end = _Jump(handler + 2, place.depth)
+            case _:
+                raise UnknownShape
+        body = self._sequence(rest, place.in_try(succeeded))
+        orelse = self.from_block(succeeded.block, place.until(end.block))
+        if kind == "except":
+            return [try_statement(body, self._clauses(handler, place.in_try(end)), orelse)], end.block
+        cleanup = self.from_block(handler, place.in_try(_RESUMPTION))
+        match body:
+            case [ast.Try(finalbody=[]) | ast.TryStar(finalbody=[]) as whole]:
+                pass
+            case _:
+                whole = ast.Try(body, [], [], [])
+        whole.finalbody = cleanup or [ast.Pass()]
+        return [whole, *orelse], end.block
+
+    def _clauses(self, first: int, place: _Place) -> list[ast.ExceptHandler]:
+        clauses = []
+        pending = self._take(first)
+        while _jump_in(*pending) != _RESUMPTION:
+            match pending[0]:
+                case ast.If(
+                    ast.UnaryOp(ast.Not(), ast.Call(ast.Attribute(ast.Name("_rt_"), "is_caught"), [caught], [])),
+                    [other],
+                    [],
+                ):
+                    clauses.append(except_clause(caught, self._sequence(pending[1:], place)))
+                    pending = self._follow(other, place.depth)
+                case _:
+                    return [*clauses, except_clause(None, self._sequence(pending, place))]
+        return clauses
+
+
+def _while(head: Body, is_over: ast.expr, body: Body, orelse: Body) -> ast.While:
+    """Returns a loop whose test needs the statements of the `head`."""
+    test = ast.Expr(_negated(is_over))
+    match folded([*head, test]):
+        case [ast.Expr(whole_test)]:
+            return ast.While(whole_test, body, orelse)
+    raise UnknownShape
+
+
+class _Exits(Transformer):
+    """Restores `return`, `break` and `continue` in a statement that was not cut into blocks."""
+
+    def __init__(self, place: _Place) -> None:
+        self._place = place
+
+    def visit(self, node: ast.AST) -> Replacement:
+        if isinstance(node, (Definition, ast.expr)):
+            return node
+        match node:
+            case ast.For() | ast.While():
+                _Exits(_Place()).visit_fields(node, ["body"])
+                self.visit_fields(node, ["orelse"])
+                return node
+            case ast.Return(ast.Tuple([ast.Constant("return"), value])):
+                return ast.Return(value)
+            case ast.Return():
+                jump = _jump_in(node)
+                _require(jump is not None and jump in (self._place.loop_start, self._place.loop_end))
+                return ast.Continue() if jump == self._place.loop_start else ast.Break()
+        return self.generic_visit(node)
