@@ -12,6 +12,7 @@ import logging
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, nullcontext
+from dataclasses import replace
 from functools import partial
 from types import ModuleType
 from typing import TYPE_CHECKING, Any
@@ -33,7 +34,7 @@ from littlehorse.model import (
     WfSpec,
     WfSpecIdList,
 )
-from littlehorse.runs.display.spelling import word
+from littlehorse.runs.display.spelling import is_current, spelled, word
 
 if TYPE_CHECKING:
     from littlehorse.durable.deploying.check.findings import Findings
@@ -162,14 +163,32 @@ def deploy_module(
     runs is a warning if the deployment `is_forced`, and otherwise raises CliError. If it `is_dev`, it replaces
     any definition.
     """
+    logging.getLogger("littlehorse.workflow").setLevel(logging.WARNING)  # mistakes that are no errors
+    workflows, decorated = _definitions(source, module, only)
+    # Scripts may parse the contract's words for the workflows of the builder.
+    with spelled(is_current=is_current() or not workflows):
+        result = _register(connection, source, module, workflows, decorated, is_forced=is_forced, is_dev=is_dev)
+    next_step = "Next: lh tasks start TASK" if has_workers else f"Next: lh work {source}"
+    return replace(result, note=result.note or next_step)
+
+
+def _register(
+    connection: Connection,
+    source: str,
+    module: ModuleType,
+    workflows: list[Any],
+    decorated: Deployment,
+    *,
+    is_forced: bool,
+    is_dev: bool,
+) -> CommandResult:
+    """Registers the definitions. The note of the result has the command that starts a workflow, if there is one."""
     from littlehorse import create_task_def, create_workflow_spec
     from littlehorse.cli.access.command_config import CommandConfig
     from littlehorse.cli.commands.tasks.redefinition import Redefinition
     from littlehorse.durable.limit import Limit
     from littlehorse.worker.task_definition import put_task_def_request
 
-    logging.getLogger("littlehorse.workflow").setLevel(logging.WARNING)  # mistakes that are no errors
-    workflows, decorated = _definitions(source, module, only)
     functions = {name: it for task in decorated.tasks.values() for name, it in task.task_functions().items()}
     for name, function in {**functions, **listed_tasks(module)}.items():
         with with_user_location(f"The function of task {name}", module.__file__):
@@ -219,8 +238,7 @@ def deploy_module(
             continue  # a decorator has completed it
         connection.call_admin("PutLimit", limit.to_message())
         table.rows.append(["limit", limit.name, ""])
-    next_steps.append("Next: lh tasks start TASK" if has_workers else f"Next: lh work {source}")
-    return CommandResult(registered, [table], next_steps[0])
+    return CommandResult(registered, [table], next_steps[0] if next_steps else "")
 
 
 def _refuse_or_warn(findings: Findings, is_forced: bool, is_dev: bool) -> None:
