@@ -208,7 +208,43 @@ async def sign_in(token, at: datetime) -> None:  # type: ignore[no-untyped-def] 
     await work(1)
 
 
+async def import_row(price: str) -> int:
+    cents = await work(int(price))
+    return 100 // cents
+
+
+@workflow
+async def import_rows(prices: list[str], at_once: int = 1) -> None:
+    await each(map(import_row, prices), at_once=at_once)
+
+
+@workflow(masked="prices")
+async def import_secrets(prices: list[str]) -> None:
+    await each((import_row(price) for price in prices), at_once=1)
+
+
+@workflow
+async def import_some(prices: list[str]) -> None:
+    await asyncio.gather(*map(import_row, prices), return_exceptions=True)
+
+
+@workflow
+async def reserve(number: int) -> None:
+    await work(number)
+    with suppress(TimeoutError):
+        async with asyncio.timeout(0.1):
+            await receive("never", int)
+    try:
+        await receive("go", int)
+    finally:
+        await ask(Upgrade, group="returns")
+
+
 WORKFLOWS = (
+    import_rows,
+    import_secrets,
+    import_some,
+    reserve,
     sign_in,
     paged,
     book,

@@ -79,7 +79,7 @@ def test_rows_say_what_has_failed_and_what_waits(client: Client) -> None:
     assert states() == [("careless", "ERROR", False), *handled, ("work", "ERROR", False)]
     run.rescue()
     ended(run)
-    assert [outline(row) for row in tree_of(client, run).children[-2:]] == ["work(-1)", "work(-1)"]
+    assert [outline(row) for row in tree_of(client, run).children[-3:]] == ["work(-1)", "rescue[]", "work(-1)"]
 
 
 def test_a_folded_fan_out_keeps_its_failure_visible(client: Client, browser: Browser) -> None:

@@ -3,25 +3,39 @@
 from __future__ import annotations
 
 from littlehorse.connection.admin.workflow_activation_pb2 import CallTrace
+from littlehorse.durable.activation.failures import is_own
+from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.steps import frames_of
 from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.futures import Task
 from littlehorse.durable.machine.scope import scope
+from littlehorse.durable.machine.starts import FailedCall, is_library
+from littlehorse.durable.state import tracebacks
+from littlehorse.worker.calling.exception_data import text_of
 
-_LIBRARY = "<littlehorse"
-"""Begins the names of the files of frozen code that is not the user's."""
+_FAILED_CALLS_MAX = 500
+"""Number of failed calls that one activation reports. With their texts, they fit into the trace that is stored."""
+_ERROR_LENGTH_MAX = 1_000
+"""Number of the characters of such a text."""
 
 
-def call_trace(program: Program) -> bytes:
+def call_trace(program: Program, masks: Masks) -> bytes:
     """Returns the serialized CallTrace of the current activation. It counts only the calls of the user's functions."""
     trace = CallTrace()
     places = program.await_places
-    for starter, positions, kept, line, started in scope.starts:
+    failed_calls = 0
+    for noted in scope.starts:
+        if isinstance(noted, FailedCall):
+            if failed_calls < _FAILED_CALLS_MAX and is_own(noted.error):
+                failed_calls += 1
+                _add_failed_call(trace, noted, masks)
+            continue
+        starter, positions, kept, line, started = noted
         event = trace.events.add(branch=starter, started=started)
         for depth, (code, pc) in enumerate(positions, 1):
             if line and depth == len(positions):
-                if code.co_filename.startswith(_LIBRARY):
+                if is_library(code):
                     break
                 event.function = code.co_name
                 event.line = line
@@ -36,6 +50,25 @@ def call_trace(program: Program) -> bytes:
         if isinstance(task, Task) and isinstance(task.coroutine, Frame) and id(task.coroutine) not in begun:
             _add_return(trace, branch, frames_of(task), program)
     return trace.SerializeToString()
+
+
+def has_failed_call() -> bool:
+    """Returns whether the trace would show a failure that no step has."""
+    return any(isinstance(noted, FailedCall) and is_own(noted.error) for noted in scope.starts)
+
+
+def _add_failed_call(trace: CallTrace, call: FailedCall, masks: Masks) -> None:
+    function = call.code.co_name
+    lines = (line for _, line, name in tracebacks.entries_of(call.error.__traceback__) if name == function)
+    text = "*****" if masks.hides_error(call.error) else text_of(call.error)[:_ERROR_LENGTH_MAX]
+    raised = f"{type(call.error).__name__}: {text}".removesuffix(": ")
+    trace.events.add(
+        branch=call.branch,
+        kept_calls=0 if call.is_new else 1,
+        function=function,
+        line=next(lines, 0),
+        raised=raised.encode(errors="backslashreplace").decode(),
+    )
 
 
 def _add_return(trace: CallTrace, branch: int, frames: list[Frame], program: Program) -> None:

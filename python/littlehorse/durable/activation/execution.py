@@ -26,7 +26,7 @@ from littlehorse.connection.admin.workflow_activation_pb2 import ActivationReque
 from littlehorse.definitions.spec_extensions import RAISE, RETURN_NODE
 from littlehorse.durable.activation import failures
 from littlehorse.durable.activation.borders import raise_conversion_fault, validate_inputs
-from littlehorse.durable.activation.call_trace import call_trace
+from littlehorse.durable.activation.call_trace import call_trace, has_failed_call
 from littlehorse.durable.activation.failed_handlers import NO_HOLDS, Holds
 from littlehorse.durable.activation.host import RunHost
 from littlehorse.durable.activation.live import MissingVariable
@@ -235,7 +235,7 @@ class _Activation:
             self._variables.add_all(result)
         else:
             self._variables.add_changed(result, is_last=True)
-        result.call_trace = call_trace(self._program) if scope.starts or scope.begun else b""
+        result.call_trace = call_trace(self._program, self._masks) if scope.starts or scope.begun else b""
         if result.ByteSize() > RESULT_BYTES_MAX:
             raise Fault(
                 "The compressed variables of this run and the arguments of the calls that start here take more than "
@@ -368,6 +368,8 @@ class _Activation:
         result.failure.arguments, operations = self._raising(error)
         result.failure.operations.extend(operations)
         result.failure.call_path.extend(call_path(scope.task, self._program))
+        if has_failed_call():
+            result.call_trace = call_trace(self._program, self._masks)
         scope.fault = None
         self._state.write()
         if isinstance(error, Fault) or self._request.is_rescued:  # a Fault may come after an earlier write

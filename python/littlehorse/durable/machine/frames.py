@@ -21,6 +21,7 @@ from types import CellType, CoroutineType, FunctionType, GeneratorType
 from typing import Any, NoReturn, Self
 
 from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.durable.machine.starts import note_failure
 from littlehorse.durable.machine.tracking import Tracked, touch
 
 Action = tuple[Any, ...]
@@ -247,6 +248,7 @@ def _run(stack: list[Frame], value: Any, error: BaseException | None) -> tuple[s
                 value = action[1]
             else:
                 error = _leaving(frame, action[1])
+                note_failure(error)
             if len(stack) == 1:
                 return ("return", value) if error is None else throw(error)
             stack.pop().is_running = False

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from littlehorse.durable.machine.futures import Task
     from littlehorse.durable.machine.loop import Loop
     from littlehorse.durable.machine.operations import Call, Definition, Operation
-    from littlehorse.durable.machine.starts import Start
+    from littlehorse.durable.machine.starts import FailedCall, Start
 
 
 class Fault(BaseException):
@@ -132,7 +132,7 @@ class Scope(threading.local):
     """The running frames. Each call of `Frame.resume` that has not returned has a list."""
     begun: set[int]
     """Ids of the frames that were called, or resumed after a `yield`, and that no entry of `starts` has yet."""
-    starts: list[Start]
+    starts: list[Start | FailedCall]
 
     edited: dict[int, list[Any]]
     """See `tracking.Reads`."""

@@ -1,9 +1,10 @@
-"""Notes where branches start, so that people can see them under the calls that have started them (03/E-2601)."""
+"""Notes where branches start and fail, so that people see them under the calls that have started them (03/E-2601)."""
 
 from __future__ import annotations
 
 import sys
 from types import CodeType, FrameType
+from typing import NamedTuple
 
 from littlehorse.durable.machine.scope import scope
 
@@ -14,6 +15,32 @@ Start = tuple[int, list[Position], int, int, list[int]]
 """Branches that one line has started: the branch that was running, or 0 in a callback; the positions of its frames,
 outermost first; how many of these frames are not in `scope.begun`; the line that the last one executes, or 0 if it
 awaits; and the new branches."""
+
+
+class FailedCall(NamedTuple):
+    """The outermost call of the user's code in a branch, such as an item of `each`, and its exception."""
+
+    branch: int
+    code: CodeType
+    is_new: bool
+    """Whether its frame is in `scope.begun`, so that no step has shown it yet."""
+    error: Exception
+
+
+def is_library(code: CodeType) -> bool:
+    """Returns whether frozen code is not the user's."""
+    return code.co_filename.startswith("<littlehorse")
+
+
+def note_failure(error: BaseException) -> None:
+    """Notes that the running frame ends with an exception, if it is the outermost call of a branch (03/E-3401)."""
+    task = scope.task
+    if task is None or task is scope.loop.main or not isinstance(error, Exception):
+        return
+    frames = (frame for stack in scope.stacks for frame in stack)
+    outermost = next((frame for frame in frames if not is_library(frame.step.__code__)), None)
+    if outermost is scope.stacks[-1][-1] and outermost is not None:
+        scope.starts.append(FailedCall(task.branch, outermost.step.__code__, id(outermost) in scope.begun, error))
 
 
 def note_start(branch: int) -> None:
@@ -35,7 +62,8 @@ def note_start(branch: int) -> None:
     line = 0 if running is None else running.f_lineno
     starter = 0 if scope.task is None else scope.task.branch
     starts = scope.starts
-    if kept < 0 and starts and starts[-1][0] == starter and starts[-1][3] == line and starts[-1][1] == positions:
-        starts[-1][4].append(branch)
+    last = starts[-1] if starts and kept < 0 else None
+    if last and not isinstance(last, FailedCall) and last[0] == starter and last[3] == line and last[1] == positions:
+        last[4].append(branch)
     else:
         starts.append((starter, positions, len(positions) if kept < 0 else kept, line, [branch]))

@@ -11,6 +11,8 @@
 | `inference.py` | finds the callers of steps that no call trace covers |
 | `thread_runs.py`, `graph_loops.py` | nest the steps of a builder's workflow by its threads and loops |
 | `step_rows.py` | gives each step its row |
+| `interventions.py` | adds the rescues, migrations, corrections and cancellations |
+| `long_waits.py` | finds the waits that a time axis shortens |
 | `folding.py` | chooses the rows that people see |
 | `log.py` | merges what the workflow and its tasks have logged |
 """

@@ -8,6 +8,7 @@ from functools import cache
 from littlehorse.connection.reads import ABSENT_CODES, Call, find
 from littlehorse.definitions.spec_extensions import ACTIVATION_NODE, EXCEPTION, is_resumable
 from littlehorse.model import LHStatus, WfRun, WfSpec, WfSpecId
+from littlehorse.runs.calls.interventions import add_interventions
 from littlehorse.runs.calls.model import FAILED, CallNode, CallTree
 from littlehorse.runs.calls.python_runs import PythonRun, Source
 from littlehorse.runs.calls.records import RunRecords, Version, milliseconds, short_text
@@ -50,6 +51,7 @@ def call_tree(records: RunRecords, definition_of: Callable[[WfSpecId], Definitio
         ThreadedRun(tree, records, definition).build()
     _sum_up(tree, is_over=run.HasField("end_time"))
     _describe_end(tree, run)
+    add_interventions(tree, records)
     return tree
 
 
@@ -66,7 +68,7 @@ def _sum_up(tree: CallTree, *, is_over: bool) -> None:
             row.failed = int(row.status in FAILED)
             row.open = int(row.ended is None)
         elif row.kind != "attempt":
-            row.children = sorted((child for child in row.children if child.steps), key=lambda child: child.started)
+            row.children = sorted((child for child in row.children if child.steps), key=_order)
             if row.children:
                 _sum_up_children(row, is_over=is_over)
     depths = {tree.root: 0}
@@ -78,6 +80,11 @@ def _sum_up(tree: CallTree, *, is_over: bool) -> None:
     tree.by_step = {key: row for key, row in tree.by_step.items() if row in depths}
 
 
+def _order(row: CallNode) -> tuple[int, bool]:
+    """Sorts by time. A call that has failed without a step comes last, because `each` starts no further ones."""
+    return row.started, row.kind == "helper" and not row.children
+
+
 def _sum_up_children(row: CallNode, *, is_over: bool) -> None:
     children = row.children
     row.steps = sum(child.steps for child in children)
@@ -85,7 +92,8 @@ def _sum_up_children(row: CallNode, *, is_over: bool) -> None:
     row.failed = sum(child.failed for child in children) or int(row.status in FAILED)
     row.open = sum(child.open for child in children)
     row.started = children[0].started
-    row.id = row.id or children[0].id
+    if row.parent is not None:
+        row.id = children[0].id
     is_open = any(child.ended is None for child in children) or (row.is_current and not is_over)
     if is_open:
         is_stopped = row.open and all(child.status == "HALTED" for child in children if child.open)

@@ -72,6 +72,7 @@ def _children(parent: ShownRow, limits: Mapping[CallNode, int], needed: set[Call
     visible.update(islice((child for child in children if child.failed), NOTABLE_MAX))
     visible.update(islice((child for child in children if child.open), NOTABLE_MAX))
     if parent.limit:
+        visible.update([child for child in children if child.kind == "intervention"][-WHOLE_MAX:])
         visible.update(children[: parent.limit], children[-LAST:])
     if not visible:
         return
@@ -91,8 +92,8 @@ def _children(parent: ShownRow, limits: Mapping[CallNode, int], needed: set[Call
 
 def summary(row: CallNode) -> str:
     """Returns what is in a row, e.g. `5 × fetch-page, 40 × sync-item, 2 failed`; nothing if that is evident."""
-    if row.is_supplied:
-        return "result supplied by a rescue"
+    if row.note:
+        return row.note
     if row.kind == "step":
         return f"{len(row.children):,} attempts" if row.children else ""
     if row.kind in ("loop", "group"):

@@ -5,22 +5,29 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import Literal, NamedTuple
 
 from littlehorse.runs.calls.records import StepKey, StepRecord
 from littlehorse.runs.story.program import Frame
 
-Kind = Literal["workflow", "helper", "thread", "loop", "group", "step", "attempt"]
+Kind = Literal["workflow", "helper", "thread", "loop", "group", "step", "attempt", "intervention"]
 
 FAILED = ("ERROR", "EXCEPTION")
+
+
+class Period(NamedTuple):
+    """Two times in milliseconds since the epoch. `ended` is None while the period lasts."""
+
+    started: int
+    ended: int | None
 
 
 @dataclass(eq=False, slots=True)
 class CallNode:
     """One row of the tree. Times are in milliseconds since the epoch.
 
-    `status` is one of the contract for a run or a task, or else WAITING or CANCELLED. A row that is no step gets its
-    times, its status and its counts from the rows below it.
+    `status` is one of the contract for a run or a task, or else WAITING, CANCELLED, EXPIRED or PENDING. A row that is
+    no step gets its times, its status and its counts from the rows below it.
     """
 
     kind: Kind
@@ -41,8 +48,8 @@ class CallNode:
     error: str = ""
     is_handled: bool = True
     """False if its failure has ended the run."""
-    is_supplied: bool = False
-    """Whether its result comes from a rescue instead of a worker."""
+    note: str = ""
+    """What a person has done here, such as answering its form or supplying its result."""
     is_branch: bool = False
     """Whether it runs beside its caller."""
     is_current: bool = False
@@ -94,6 +101,8 @@ class CallTree:
     by_step: dict[StepKey, CallNode] = field(default_factory=dict)
     """The row of each step, also of the waits and starts that have none of their own."""
     by_id: dict[str, CallNode] = field(default_factory=dict)
+    work: list[Period] = field(default_factory=list)
+    """When workers have executed the attempts of its tasks."""
 
     def find(self, id: str) -> CallNode | None:
         """Returns the row with an id, or the one that stands for the step THREAD-POSITION, or for the thread THREAD."""

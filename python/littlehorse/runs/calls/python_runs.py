@@ -20,6 +20,7 @@ from littlehorse.runs.calls.records import RunRecords, StepRecord, Version
 from littlehorse.runs.calls.stacks import Batch, Branch, OpenCall, Site
 from littlehorse.runs.calls.statements import Statements
 from littlehorse.runs.calls.step_rows import StepRows, set_failure
+from littlehorse.runs.fallback.tracebacks import reason_of
 from littlehorse.runs.story.outcome import outcome_of
 from littlehorse.runs.story.program import Frame, Program, StepInfo, step_info
 
@@ -92,6 +93,8 @@ class PythonRun:
         """The operations that a rescue may begin again, by branch and number, with the calls that have made them."""
         self._fan_outs: dict[int, int] = {}
         """For each thread that a shortcut has started, a number that those of the same `gather` share."""
+        self._failed_calls: dict[str, CallNode] = {}
+        """The first call that has ended with each error since the run has last failed."""
 
     def build(self) -> None:
         """Adds all rows."""
@@ -112,8 +115,24 @@ class PythonRun:
         source = self._source_of(step.version)
         if step.ended is None:
             self._rows.add(self._tree.root, step, "workflow code", None)
-        for event in () if source.is_standalone else events:
+        for number, event in enumerate(() if source.is_standalone else events):
             self._apply(event, source, batch)
+            if event.raised:
+                self._add_failed_call(event, f"{step.thread}-{step.position}.{number}", source, batch)
+
+    def _add_failed_call(self, event: CallEvent, id: str, source: Source, batch: Batch) -> None:
+        """Marks the outermost call of a branch as failed. If it has had no step, it counts as one (03/E-3401)."""
+        branch = self._branches.get(event.branch) or Branch(self._tree.root)
+        row = branch.calls[0].row if branch.calls else branch.base.add("helper", event.function)
+        row.frame = source.statements.frame_in(event.function, event.line)
+        row.status = "ERROR"
+        row.error = reason_of(event.raised)
+        row.is_branch = True
+        row.id = id
+        row.steps = row.failed = 1
+        row.started = row.ended = batch.time
+        branch.failed_call = row
+        self._failed_calls.setdefault(row.error, row)
 
     def _apply(self, event: CallEvent, source: Source, batch: Batch) -> None:
         branch = self._branches.get(event.branch)
@@ -250,6 +269,8 @@ class PythonRun:
         name = f"on {info.title}" if info.role == "handler" else info.title
         parent = self._tree.root if info.role == "handler" else branch.base
         row = self._rows.add(parent, step, name, written[-1].frame if written else None)
+        if info.role == "deadline":
+            row.status = "EXPIRED"
         row.started = step.ended
         row.is_branch = True
 
@@ -277,6 +298,10 @@ class PythonRun:
     def _add_exception(self, step: StepRecord, branch: Branch) -> None:
         """Marks the call with which a branch has ended. If it has had no step, its end stands for it."""
         assert step.raised is not None
+        if branch.failed_call is not None and not branch.calls:
+            branch.failed_call.step = step
+            self._tree.by_step[step.key] = branch.failed_call
+            return
         if branch.calls:
             row = branch.calls[0].row
             row.step = step
@@ -295,8 +320,11 @@ class PythonRun:
         is_last = bool(outcome.path) and outcome.path[0].position == step.position
         origin = outcome.path[-1] if is_last and not outcome.original.earlier_step else None
         row = None if origin is None else self._tree.by_step.get((origin.thread_run_number, origin.position))
+        row = row or self._failed_calls.get(step.failure.text)
+        self._failed_calls.clear()
         if row is not None:
             self._tree.by_step[step.key] = row
+            row.step = row.step or step
         elif step.failure.name != "cancelled" and (is_last or self._is_own_exception(step)):
             original = outcome.original
             frame = source.statements.frame_in(original.function, original.line) if is_last and original.line else None

@@ -8,8 +8,8 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
-from littlehorse.connection.reads import PERMISSION_DENIED, Call, ignoring
-from littlehorse.model import ListNodeRunsRequest, ListTaskRunsRequest, NodeRun, WfRun, WfRunId
+from littlehorse.connection.reads import ABSENT_CODES, PERMISSION_DENIED, Call, find, ignoring
+from littlehorse.model import COMPLETED, ERROR, ListNodeRunsRequest, ListTaskRunsRequest, NodeRun, WfRun, WfRunId
 from littlehorse.runs.calls.records import RunRecords, StepKey, key_of_task
 from littlehorse.runs.story.run_data import PAGE_SIZE
 
@@ -78,6 +78,9 @@ class RunReader:
         if _generation_of(run) != _generation_of(self.records.run):
             self._begin(run)
         self.records.run = run
+        # The variables of a failed run can be corrected, which does not change its WfRun.
+        if run.status == ERROR or run != self._read_run or not run.HasField("end_time"):
+            self._read_history(call)
         if self._pass is None and run.HasField("end_time") and run == self._read_run and not self._has_open_task():
             return
         self.changes += 1
@@ -89,11 +92,28 @@ class RunReader:
                 self._pass = current
                 return
 
+    def _read_history(self, call: Call) -> None:
+        history = find(call, "GetWfRunHistory", self.records.run.id, *ABSENT_CODES)
+        if history is not None and history != self.records.history:
+            self.records.history = history
+            self.changes += 1
+
+    def _read_answers(self, call: Call, nodes: Sequence[NodeRun]) -> Iterator[None]:
+        """Fetches each completed user task once, and yields after each."""
+        with ignoring(PERMISSION_DENIED):
+            for node in nodes:
+                is_answered = node.status == COMPLETED and node.user_task.HasField("user_task_run_id")
+                if is_answered and _key_of_node(node) not in self.records.forms:
+                    if (user_task := find(call, "GetUserTaskRun", node.user_task.user_task_run_id)) is not None:
+                        self.records.add(user_tasks=[user_task])
+                    yield
+
     def _read(self, call: Call, run: WfRun) -> Iterator[None]:
         """Makes one pass over both lists, and yields between pages."""
         changing = self._changing
         for number, nodes in enumerate(self._nodes.pages(call, changing)):
             self.records.add(nodes=nodes)
+            yield from self._read_answers(call, nodes)
             if number or len(nodes) == PAGE_SIZE:
                 yield
         with ignoring(PERMISSION_DENIED):

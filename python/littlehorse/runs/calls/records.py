@@ -9,7 +9,19 @@ from dataclasses import dataclass, field
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.model import COMPLETED, LHStatus, NodeRun, TaskAttempt, TaskRun, TaskStatus, VariableValue, WfRun
+from littlehorse.connection.admin.admin_pb2 import WfRunHistory
+from littlehorse.model import (
+    COMPLETED,
+    LHStatus,
+    NodeRun,
+    TaskAttempt,
+    TaskRun,
+    TaskStatus,
+    UserTaskRun,
+    UserTaskRunStatus,
+    VariableValue,
+    WfRun,
+)
 from littlehorse.runs.fallback.messages import own_error, titled
 from littlehorse.runs.fallback.tracebacks import reason_of
 from littlehorse.runs.story.build import threads_of
@@ -102,6 +114,14 @@ class TaskRecord:
     """Whether a rescue has given it its result, so that no worker has executed it."""
 
 
+@dataclass(frozen=True, slots=True)
+class FormRecord:
+    """Who has completed a user task, and the beginnings of the answers."""
+
+    user: str
+    answers: str
+
+
 @dataclass(slots=True)
 class RunRecords:
     """The steps of one run, as far as they have been read."""
@@ -109,8 +129,12 @@ class RunRecords:
     run: WfRun
     steps: dict[StepKey, StepRecord] = field(default_factory=dict)
     tasks: dict[StepKey, TaskRecord] = field(default_factory=dict)
+    forms: dict[StepKey, FormRecord] = field(default_factory=dict)
+    history: WfRunHistory = field(default_factory=WfRunHistory)
 
-    def add(self, nodes: Iterable[NodeRun] = (), tasks: Iterable[TaskRun] = ()) -> RunRecords:
+    def add(
+        self, nodes: Iterable[NodeRun] = (), tasks: Iterable[TaskRun] = (), user_tasks: Iterable[UserTaskRun] = ()
+    ) -> RunRecords:
         """Adds or replaces the records of these messages, and returns itself."""
         for node in nodes:
             step = step_record(node)
@@ -119,6 +143,11 @@ class RunRecords:
             # The other TaskRuns are the reminders of user tasks.
             if task.source.HasField("task_node"):
                 self.tasks[key_of_task(task)] = task_record(task)
+        for user_task in user_tasks:
+            if user_task.status == UserTaskRunStatus.DONE:
+                id = user_task.node_run_id
+                answers = arguments_text(sorted(user_task.results.items()))
+                self.forms[id.thread_run_number, id.position] = FormRecord(user_task.user_id, answers)
         return self
 
     def in_order(self) -> list[StepRecord]:

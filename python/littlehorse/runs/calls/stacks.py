@@ -131,6 +131,8 @@ class Branch:
     has_thread: bool = False
     started_at: Frame | None = None
     """The line that has started it."""
+    failed_call: CallNode | None = None
+    """The latest of its outermost calls that has raised an exception."""
 
     def keep(self, count: int) -> None:
         """Ends all calls but the outermost ones."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from littlehorse.runs.calls.model import FAILED, CallNode, CallTree
+from littlehorse.runs.calls.model import FAILED, CallNode, CallTree, Period
 from littlehorse.runs.calls.records import AttemptRecord, RunRecords, StepFailure, StepRecord, TaskRecord, milliseconds
 from littlehorse.runs.story.program import Frame
 
@@ -16,6 +16,7 @@ class StepRows:
     def __init__(self, tree: CallTree, records: RunRecords) -> None:
         self._tree = tree
         self._tasks = records.tasks
+        self._forms = records.forms
         run = records.run
         self._run_ended = milliseconds(run.end_time) if run.HasField("end_time") else None
 
@@ -28,6 +29,14 @@ class StepRows:
         self.continue_with(row, step)
         if (task := self._tasks.get(step.key)) is not None:
             _add_task(row, task)
+            for attempt in task.attempts:
+                if attempt.started is not None:
+                    # The end of an attempt is by the clock of its worker, and that of a step by the server's.
+                    ended = row.ended if attempt is task.attempts[-1] else attempt.ended or attempt.started
+                    self._tree.work.append(Period(attempt.started, ended))
+        if (form := self._forms.get(step.key)) is not None:
+            row.result = form.answers
+            row.note = f"answered by {form.user}" if form.user else ""
         return row
 
     def continue_with(self, row: CallNode, step: StepRecord) -> None:
@@ -58,7 +67,8 @@ def set_failure(row: CallNode, failure: StepFailure, status: str = "") -> None:
 def _add_task(row: CallNode, task: TaskRecord) -> None:
     row.arguments = task.arguments
     row.result = task.result
-    row.is_supplied = task.is_supplied
+    if task.is_supplied:
+        row.note = "result supplied by a rescue"
     if row.status == "RUNNING" and task.status in ("TASK_SCHEDULED", "TASK_PENDING"):
         row.status = task.status
     if row.ended is None:

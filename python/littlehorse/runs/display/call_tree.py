@@ -46,7 +46,9 @@ def _line(row: CallNode) -> str:
     if row.status != "COMPLETED":
         parts.append(status(row.status))
     notes = [summary(row) if row.kind != "workflow" else ""]
-    if row.ended is not None:
+    if row.kind == "intervention":
+        notes.append(time_text(from_milliseconds(row.started)))
+    elif row.ended is not None:
         notes.append(duration_text((row.ended - row.started) / 1000))
     if row.step is not None and row.step.child_run:
         notes.append(f"run {row.step.child_run}")

@@ -24,6 +24,8 @@ STATUS_WORDS = {
     "DONE": "done",
     "CANCELLED": "cancelled",
     "WAITING": "waiting",
+    "EXPIRED": "expired",
+    "PENDING": "pending",
 }
 """The dashboard's word for each status of the contract, and of a row in the tree of calls."""
 

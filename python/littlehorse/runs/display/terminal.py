@@ -31,7 +31,7 @@ _STATUS_COLOURS = {
     **dict.fromkeys(("ERROR", "EXCEPTION", "TASK_FAILED", "TASK_TIMEOUT", "TASK_EXCEPTION"), _BAD),
     **dict.fromkeys(("TASK_OUTPUT_SERDE_ERROR", "TASK_INPUT_VAR_SUB_ERROR"), _BAD),
     **dict.fromkeys(("STARTING", "RUNNING", "HALTING", "HALTED", "UNASSIGNED", "ASSIGNED", "CANCELLED"), _BUSY),
-    "WAITING": _BUSY,
+    **dict.fromkeys(("WAITING", "PENDING", "EXPIRED"), _BUSY),
     **dict.fromkeys(("TASK_SCHEDULED", "TASK_RUNNING", "TASK_PENDING"), _BUSY),
 }
 

@@ -70,7 +70,11 @@ def kind_of(run: WfRun) -> RunOutcome.Kind:
 
 def cancellation_details(run: WfRun) -> str:
     """Returns who has cancelled or replaced a run and why, as the rest of a sentence."""
-    message = run.thread_runs[0].error_message
+    return details_in_cancellation(run.thread_runs[0].error_message)
+
+
+def details_in_cancellation(message: str) -> str:
+    """Does the same for the message with which a run is cancelled or replaced."""
     if message.startswith(_REPLACED):
         return f" by a newer run: {message.removeprefix(_REPLACED).removesuffix('.')}"
     details = message.removeprefix(_CANCELLED)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import cache, partial
-from typing import Any, TypeVar
+from typing import Any, TypeVar, get_args
 
 from starlette.responses import Response
 
@@ -13,7 +13,7 @@ from littlehorse.connection import reads
 from littlehorse.model import WfRunId, WfSpecId
 from littlehorse.runs.calls.build import call_tree, fetch_definition
 from littlehorse.runs.calls.log import run_log
-from littlehorse.runs.calls.model import CallNode
+from littlehorse.runs.calls.model import CallNode, Kind
 from littlehorse.runs.calls.reader import read_run
 from littlehorse.runs.story.inputs import RunInputs, fetch_inputs
 from littlehorse.values.readers.timestamps import from_milliseconds
@@ -31,9 +31,9 @@ _BOOKMARK = {"bookmark": schemas.PAGE["bookmark"]}
 _ROW = schemas.object_of(
     {
         "id": schemas.described(schemas.TEXT, "THREAD-POSITION for a step"),
-        "kind": {"type": "string", "enum": ["workflow", "helper", "thread", "loop", "group", "step", "attempt"]},
+        "kind": {"type": "string", "enum": list(get_args(Kind))},
         "name": schemas.TEXT,
-        "status": schemas.described(schemas.TEXT, "One of a run or a task, WAITING or CANCELLED"),
+        "status": schemas.described(schemas.TEXT, "One of a run or a task, WAITING, CANCELLED, EXPIRED or PENDING"),
         "started": schemas.TIME,
     },
     {
@@ -41,6 +41,7 @@ _ROW = schemas.object_of(
         "ended": schemas.TIME,
         "arguments": schemas.described(schemas.TEXT, "The beginnings of its arguments, for people"),
         "result": schemas.described(schemas.TEXT, "The beginning of its result, for people"),
+        "note": schemas.described(schemas.TEXT, "What a person has done here, such as answering a form"),
         "error": schemas.TEXT,
         "child_run": schemas.TEXT,
         "file": schemas.TEXT,
@@ -99,6 +100,7 @@ def _row(row: CallNode) -> dict[str, Any]:
         "ended": row.ended and from_milliseconds(row.ended).ToJsonString(),
         "arguments": row.arguments,
         "result": row.result,
+        "note": row.note,
         "error": row.error,
         "child_run": row.step and row.step.child_run,
         "file": row.frame and row.frame.file,

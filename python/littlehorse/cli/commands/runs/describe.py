@@ -88,7 +88,7 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
     if is_current() and story.program is not None:
         wf_spec = find(connection.call, "GetWfSpec", story.wf_spec, *ABSENT_CODES) or WfSpec()
         head.pairs += _input_and_result(story, fetch_inputs(connection.call, story.id, wf_spec))
-        steps = _calls(data, story, wf_spec, has_all_rows=arguments.all)
+        steps = _calls(data, history, story, wf_spec, has_all_rows=arguments.all)
         notes: list[str] = []
     else:
         steps, notes = _threads(data, story, has_all_steps=arguments.all)
@@ -112,9 +112,9 @@ def _input_and_result(story: Story, inputs: RunInputs) -> list[tuple[str, str]]:
     return [("Input", given), ("Result", _in_python(output) if output and output.WhichOneof("value") else "")]
 
 
-def _calls(data: RunData, story: Story, wf_spec: WfSpec, *, has_all_rows: bool) -> list[Block]:
+def _calls(data: RunData, history: WfRunHistory, story: Story, wf_spec: WfSpec, *, has_all_rows: bool) -> list[Block]:
     """Returns the tree of calls, the variables and the end of the log."""
-    records = RunRecords(data.run).add(data.nodes, data.tasks)
+    records = RunRecords(data.run, history=history).add(data.nodes, data.tasks, data.user_tasks)
     root = call_tree(records, lambda id: (wf_spec, data.program(id))).root
     blocks: list[Block] = [whole_tree(root, story) if has_all_rows else folded_tree(root, "  (--all shows them)")]
     blocks += unclaimed_events(story)

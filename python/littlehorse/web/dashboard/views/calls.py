@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator
 from itertools import islice
 from typing import Any
@@ -9,7 +10,8 @@ from typing import Any
 from littlehorse.connection.reads import NOT_FOUND, PERMISSION_DENIED, ignoring
 from littlehorse.runs.calls.folding import Gap, ShownRow, gap_summary, shown_rows, summary
 from littlehorse.runs.calls.log import LogEntry, run_log
-from littlehorse.runs.calls.model import CallNode, CallTree
+from littlehorse.runs.calls.long_waits import long_waits
+from littlehorse.runs.calls.model import CallNode, CallTree, Period
 from littlehorse.text.run_ids import run_id_of, run_name
 from littlehorse.web.dashboard.gaps import first_of, note_gap
 from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, truncate
@@ -46,7 +48,12 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     if len(rows) > ROWS_MAX:
         note_gap(f"Only the first {ROWS_MAX:,} rows are shown. Close some, or search for a call.")
     slowest = max((row for row in tree.root.walk() if row.kind == "step" and row.ended), key=_duration, default=None)
+    moments = {moment for row in rows for moment in (row["started"], row["ended"]) if moment is not None}
+    now = max(time.time_ns() // 1_000_000, *moments)  # the clock of the server may be ahead of this one
+    busy = [*page.work, *(Period(moment, moment) for moment in moments)]  # no bar begins or ends inside a wait
+    waits = long_waits(Period(tree.root.started, tree.root.ended), busy, now) if is_complete else []
     return {
+        "longWaits": [wait._asdict() for wait in waits],
         "rows": rows[:ROWS_MAX],
         "chosen": page.chosen,
         "steps": tree.root.steps,
@@ -66,9 +73,12 @@ class _Page:
         self._limits = dict(_limit(text, run) for text in query.names("fold"))
         self._child_runs = 0
         self.chosen: dict[str, Any] | None = None
+        self.work: list[Period] = []
+        """The work of the run and of its open child runs."""
 
     def rows(self, run: str, tree: CallTree, depth: int, matches: list[CallNode]) -> Iterator[dict[str, Any]]:
         """Yields the visible rows of a run. A child run has no row besides the step that has started it."""
+        self.work += tree.work
         wanted = list(matches)
         if run == self._step_run and (chosen := tree.find(self._step) if self._step else _most_urgent(tree.root)):
             self.chosen = _row(run, chosen)
@@ -128,7 +138,7 @@ def _most_urgent(root: CallNode) -> CallNode:
 
 
 def _searched_text(row: CallNode) -> str:
-    return f"{row.name}({row.arguments}) {row.result} {row.error}".casefold()
+    return f"{row.name}({row.arguments}) {row.result} {row.note} {row.error}".casefold()
 
 
 def _duration(row: CallNode) -> int:

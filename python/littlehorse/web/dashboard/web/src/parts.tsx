@@ -18,6 +18,8 @@ const STATUS: Record<string, [word: string, tone: string]> = {
   HALTED: ["stopped", "wait"],
   ERROR: ["failed", "bad"],
   EXCEPTION: ["exception", "wait"],
+  EXPIRED: ["expired", "wait"],
+  PENDING: ["pending", "busy"],
   TASK_SCHEDULED: ["in the queue", "wait"],
   TASK_PENDING: ["retry soon", "wait"],
   TASK_RUNNING: ["running", "busy"],

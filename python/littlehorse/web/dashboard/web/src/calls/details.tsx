@@ -9,18 +9,19 @@ import { duration } from "../text";
 import { LogOfRow } from "./log";
 import type { Call } from "./shapes";
 
-const KINDS: Record<string, string> = { helper: "function", group: "calls that run side by side" };
+const KINDS: Record<string, string> = { helper: "function", group: "calls that run side by side", intervention: "from outside the run" };
 
 export function CallDetails({ run, call }: { run: Run; call: Call }) {
   // The end of a branch stands for a helper that has raised an exception before its first step.
-  if ((call.kind === "step" || call.kind === "attempt") && call.step && (call.step.kind !== "exit" || !call.step.thread)) {
+  // The end of the run has the details of the call whose exception has caused it.
+  if (call.step && (call.step.kind === "exit" ? !call.step.thread : call.kind === "step" || call.kind === "attempt")) {
     return <StepDetails run={run} of={call.run} thread={call.step.thread} position={call.step.position} source={call.source} />;
   }
   return (
     <>
       <header class="row"><h2><bdi>{call.name}</bdi></h2><Status of={call.status} /></header>
       <p class="soft">
-        {KINDS[call.kind] ?? call.kind}, <Moment at={call.started} />{call.ended !== null && `, took ${duration(call.ended - call.started)}`}
+        {KINDS[call.kind] ?? call.kind}, <Moment at={call.started} />{call.ended !== null && call.ended > call.started && `, took ${duration(call.ended - call.started)}`}
         {call.summary && <><br /><bdi>{call.summary}</bdi></>}
       </p>
       <SourceLineOf source={call.source} />

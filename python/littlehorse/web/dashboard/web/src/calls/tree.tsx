@@ -9,6 +9,7 @@ import { statusWord, tone, Trouble, Waiting } from "../parts";
 import { useView } from "../server";
 import type { Run, StepStatistics } from "../shapes";
 import { count, duration } from "../text";
+import { type Axis, axisOf } from "./axis";
 import "./calls.css";
 import { CallDetails } from "./details";
 import { usePortions, useSearchText } from "./reading";
@@ -20,9 +21,7 @@ const PAGE = 100;
 const INDENT_MAX = 14;
 // A step that took less than this is not worth a remark, however quick it usually is.
 const SLOW_MS_MIN = 500;
-const ICONS: Partial<Record<Call["kind"], IconName>> = { workflow: "workflows", loop: "loop", group: "parallel", helper: "function", thread: "function" };
-
-interface Span { from: number; to: number }
+const ICONS: Partial<Record<Call["kind"], IconName>> = { workflow: "workflows", loop: "loop", group: "parallel", helper: "function", thread: "function", intervention: "inbox" };
 
 export function CallsView({ run, fields, tabs }: { run: Run; fields: URLSearchParams; tabs: ComponentChildren }) {
   const [typed, type, find] = useSearchText();
@@ -48,6 +47,7 @@ export function CallsView({ run, fields, tabs }: { run: Run; fields: URLSearchPa
           <p class="soft calls-note" role="status">
             {!data.isComplete ? `${count(data.steps, "step")} read, more follow…` : find ? count(data.matches, "match", "matches") : count(data.steps, "step")}
             {slowest && <> · slowest: <button type="button" onClick={() => select(slowest)}><bdi>{slowest.name}</bdi></button>, {duration(slowest.ended! - slowest.started)}</>}
+            {data.longWaits.length > 0 && " · long waits are striped, and drawn shorter"}
           </p>
         )}
       </div>
@@ -60,11 +60,12 @@ export function CallsView({ run, fields, tabs }: { run: Run; fields: URLSearchPa
 
 interface RowsProps { run: Run; data: Calls; select: (call: Call) => void; setLimit: (run: string, id: string, limit: number) => void }
 
-function Rows({ run, data: { rows, chosen }, select, setLimit }: RowsProps) {
+function Rows({ run, data: { rows, chosen, longWaits }, select, setLimit }: RowsProps) {
   const box = useRef<HTMLDivElement>(null);
   const { data: usual } = useView<StepStatistics>(run.workflow.threads.length ? "steps" : "", { name: run.workflow.name, version: run.workflow.version }, 300);
   const medians = new Map(usual?.steps.map(({ thread, node, median }) => [`${thread} ${node}`, median]));
-  const span = { from: run.started, to: Math.max(run.ended ?? Date.now(), run.started + 1) };
+  // The clock of the server may be ahead of the browser's.
+  const axis = axisOf(rows[0] ?? run, longWaits, Math.max(Date.now(), ...rows.map((row) => row.ended ?? row.started)));
   const chosenKey = chosen && `${chosen.run} ${chosen.id}`;
   useEffect(() => {
     const view = box.current;
@@ -104,14 +105,14 @@ function Rows({ run, data: { rows, chosen }, select, setLimit }: RowsProps) {
           return (
             <div key={`${row.run} ${row.id}`} class="call gap" {...shared}>
               <span class="what"><span class="twist" /><span class="words">Show <bdi>{row.summary}</bdi></span></span>
-              <Bar row={row} span={span} />
+              <Bar row={row} axis={axis} />
             </div>
           );
         }
         return (
           <div key={`${row.run} ${row.id}`} class={`call ${row.kind} ${toneOf(row)}${row.isMatch ? " match" : ""}`} aria-expanded={isOpenable(row) ? row.limit > 0 : undefined} {...shared}>
             <Words row={row} usual={row.run === run.id && row.kind === "step" ? medians.get(row.step!.node) : null} toggle={() => toggle(row)} />
-            <Bar row={row} span={span} />
+            <Bar row={row} axis={axis} />
           </div>
         );
       })}
@@ -123,7 +124,7 @@ function isOpenable(row: CallRow): boolean {
   return row.children > 0 || Boolean(row.step?.childRun);
 }
 
-/** Returns the colour of a call. A failure that the workflow has handled is amber. */
+/** Returns the colour of a call. A failure that has not ended the run is amber. */
 export function toneOf({ status, isHandled }: Call): string {
   return ["ERROR", "EXCEPTION"].includes(status) ? (isHandled ? "wait" : "bad") : tone(status);
 }
@@ -154,13 +155,15 @@ function Words({ row, usual, toggle }: { row: CallRow; usual: number | null | un
   );
 }
 
-function Bar({ row: { started, ended }, span: { from, to } }: { row: CallRow | Gap; span: Span }) {
-  const end = ended ?? Math.max(to, started);
-  const share = (ms: number) => `${Math.max(0, Math.min(100, (100 * ms) / (to - from)))}%`;
+function Bar({ row, axis }: { row: CallRow | Gap; axis: Axis }) {
+  const took = Math.max(0, (row.ended ?? axis.now) - row.started);
   return (
     <>
-      <span class="took">{duration(end - started)}</span>
-      <span class="when" aria-hidden="true"><span style={{ left: share(started - from), width: share(end - started) }} /></span>
+      <span class="took">{(took > 0 || row.kind !== "intervention") && duration(took)}</span>
+      <span class="when" aria-hidden="true">
+        <span style={axis.place(row)} />
+        {axis.waits.filter((wait) => row.started < (wait.ended ?? axis.now) && wait.started < (row.ended ?? axis.now)).map((wait) => <i key={wait.started} style={axis.place(wait)} />)}
+      </span>
     </>
   );
 }

@@ -1,0 +1,48 @@
+"""`lh` describes a deployment and a repair in the words of the program."""
+
+import re
+
+import pytest
+
+from tests.durable.changes.company import Company, result_of
+
+pytestmark = pytest.mark.anyio
+
+IMPORT = """
+from littlehorse.durable import each
+
+@task
+async def save_N(cents: int) -> int:
+    return cents
+
+async def import_row(price: str) -> int:
+    return await save_N(int(price))
+
+@workflow
+async def main_N(prices: list[str]) -> int:
+    return sum(await each((import_row(price) for price in prices), at_once=1))
+"""
+FIX = {"int(price)": "int(price.strip('$'))"}
+
+
+async def test_a_deployment_speaks_python_into_a_pipe(company: Company) -> None:
+    company.program = IMPORT
+    printed = await company.deploy()
+    assert f"VERSION task {company.name('save')} workflow {company.workflow} 0.0" in printed
+    assert """--var prices='["STR"]'""" in printed
+
+
+async def test_a_rescue_with_a_fix_keeps_the_failed_item_and_shows_the_migration(company: Company) -> None:
+    """03/E-3400, E-3401"""
+    company.program = IMPORT
+    await company.deploy()
+    async with company.workers():
+        run = await company.failed_run(prices=["1", "$2", "3"])
+    await company.deploy(FIX)
+    async with company.workers(FIX):
+        await run.rescue(migrate=True)
+        assert await result_of(run) == 6
+    printed = await company.lh("runs", "describe", run.id)
+    assert sorted(re.findall(r"─ (each|migration|rescue|raise)", printed)) == ["each", "migration", "rescue"]
+    assert "each 4 × import_row, 1 failed" in printed
+    assert "migration from version 0.0 to 0.1" in printed
