@@ -52,7 +52,7 @@ REFUSED = {
         {"    cents: int\n": "    cents: int\n    note: str\n", "Order(cents)": 'Order(cents, "")'},
         "order.note is required",
     ),
-    "Let a task set a new field of a record that goes to another task": (
+    "Add a field to a task's result that the workflow passes on": (
         CURRENCY | {"replace(order)": 'replace(order, currency="JPY")'},
         "would get its default instead",
     ),
@@ -151,7 +151,7 @@ REFUSED_OF_PARCELS = {
     "Reorder the fields of a named tuple": [
         ({"lat: float\n    lon": "lon: float\n    lat"}, "to.lat has another position"),
     ],
-    "Let a task set a new field of a record that goes to another task": [
+    "Add a field to a task's result that the workflow passes on": [
         (CURRENCY | {"Price(500)": 'Price(500, "JPY")'}, "so the reader of its result would get its default"),
         ({"grams: int": "grams: int\n    tare: int = 0", "(20)": "(20, 1)"}, "so the receiver of the event weight-"),
     ],
@@ -166,7 +166,7 @@ REFUSED_OF_PARCELS = {
     ],
 }
 TESTED_IN_CHANGES = (
-    "Remove such a parameter again, as a rollback does",
+    "Remove such a parameter again, if no open run passes it",
     "Add a member to an enum",
     "Add a handler",
     "Change the type of a parameter of a workflow",

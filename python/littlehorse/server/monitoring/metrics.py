@@ -152,7 +152,9 @@ def _family(sample: str) -> str:
 def markdown() -> str:
     """Returns the table of metrics as Markdown."""
     lines = ["| Metric | Type | Meaning |", "|---|---|---|"]
-    lines += [f"| `{name}` | {kind} | {meaning} |" for name, (kind, meaning) in METRICS.items()]
+    for name, (kind, meaning) in METRICS.items():
+        exported = f"{name}_total" if kind == "counter" else name
+        lines.append(f"| `{exported}` | {kind} | {meaning} |")
     return "\n".join(lines)
 
 
