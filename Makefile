@@ -1,7 +1,7 @@
-# All tasks of this repository; `make` alone lists them. Stamp files in .venv/ make repeated calls fast.
+# All tasks of this repository; `make` alone lists the main ones. Stamp files in .venv/ make repeated calls fast.
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
-.PHONY: help build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python downloads test-rust test-python test-wire test-durable test-sdk test-cli test-web test-server test-rust-slow test-python-slow test-wheel test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds repair-seeds edit-seeds kill-walk kill-soak limit-soak worker-soak ledger-soak cluster-soak cluster-flood growth-soak nemesis-soak backups docs status clean
+.PHONY: help help-all build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python downloads test-rust test-python test-wire test-durable test-sdk test-cli test-web test-server test-rust-slow test-python-slow test-wheel test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds repair-seeds edit-seeds kill-walk kill-soak limit-soak worker-soak ledger-soak cluster-soak cluster-flood growth-soak nemesis-soak backups docs status clean
 
 # Python stores its compiled code even if the environment disables that. Otherwise each test server compiles all of it.
 unexport PYTHONDONTWRITEBYTECODE
@@ -60,8 +60,15 @@ LOCUST_ARGS ?= --profile steady
 TARGET ?= machine
 SECONDS ?= 60
 
-help: ## list these targets
-	@awk -F ':.*## ' '/^##@ / { printf "\n%s:\n", substr($$0, 5) } /^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+# What a newcomer needs.
+MAIN_TARGETS := run build check test fix docs release wheel clean help-all
+
+help: ## list the main targets
+	@for target in $(MAIN_TARGETS); do \
+		awk -F ':.*## ' -v target=$$target '$$1 == target { printf "  make %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST); done
+
+help-all: ## list all targets: also benchmarks, fault tests and fuzzing
+	@awk -F ':.*## ' '/^##@ / { printf "\n%s:\n", substr($$0, 5) } /^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 ##@ Build and run
 build: $(STAMPS)/$(EXTENSION) ## build everything, quickly; leaves .venv/bin/lh

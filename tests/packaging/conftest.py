@@ -41,6 +41,12 @@ def clone(repository: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="session")
+def commit(clone: Path) -> str:
+    """The first digits of the clone's commit."""
+    return subprocess.check_output(["git", "rev-parse", "HEAD"], cwd=clone, text=True)[:8]
+
+
+@pytest.fixture(scope="session")
 def sdist(clone: Path, outside: dict[str, str], tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The source distribution of the clone."""
     folder = tmp_path_factory.mktemp("sdist")

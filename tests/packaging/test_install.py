@@ -44,7 +44,7 @@ def files_of(wheel: Path) -> dict[str, bytes]:
         }
 
 
-def test_an_sdist_is_the_commit(sdist: Path, clone: Path) -> None:
+def test_an_sdist_is_the_commit(sdist: Path, clone: Path, commit: str) -> None:
     """Its files equal those of the commit, so that building it gives the same result as building the git URL."""
     tracked = subprocess.run(["git", "ls-files", "-z"], cwd=clone, check=True, capture_output=True, text=True).stdout
     expected = {name: (clone / name).read_bytes() for name in tracked.split("\0") if name}
@@ -54,6 +54,7 @@ def test_an_sdist_is_the_commit(sdist: Path, clone: Path) -> None:
             if (file := archive.extractfile(member)) is not None:
                 packed[member.name.partition("/")[2]] = file.read()
     assert packed.pop("PKG-INFO")
+    assert packed.pop("python/littlehorse/commit.txt").decode() == commit
     assert packed.keys() == expected.keys()
     assert [name for name, content in expected.items() if packed[name] != content] == []
 
@@ -90,22 +91,24 @@ def test_the_sdk_is_the_package_without_the_server(wheel: Path, sdk_wheel: Path)
     assert {name for name in ours if ours.get_all(name) != theirs.get_all(name)} - {"Description-Content-Type"} == own
 
 
-def test_one_package_replaces_the_other(installed: Environment, wheel: Path, sdk_wheel: Path) -> None:
+def test_one_package_replaces_the_other(installed: Environment, wheel: Path, sdk_wheel: Path, commit: str) -> None:
     """No file of the replaced one stays behind, and neither needs --force-reinstall."""
     installed.pip("install", "--no-compile", str(sdk_wheel))
-    assert installed.run("lh", "--version") == "lh 0.2.0+sdk\n"
+    assert installed.run("lh", "--version") == f"lh 0.2.0+sdk (commit {commit})\n"
     assert "only the SDK" in installed.run("lh", "server", "start", "--help", exit_code=1)
     assert list(installed.folder.glob("lib/*/site-packages/littlehorse/_core*.so")) == []
 
     installed.pip("install", "--no-compile", str(wheel))
-    assert installed.run("lh", "--version") == "lh 0.2.0\n"
+    assert installed.run("lh", "--version") == f"lh 0.2.0 (commit {commit})\n"
     assert "--data-dir" in installed.run("lh", "server", "start", "--help")
 
 
-def test_the_published_client_in_the_same_environment(installed: Environment, wheel: Path, repository: Path) -> None:
+def test_the_published_client_in_the_same_environment(
+    installed: Environment, wheel: Path, repository: Path, commit: str
+) -> None:
     """Both have a folder `littlehorse`: the last installation wins; removing it removes the folder. `lh` reports it."""
     environment = installed
-    assert environment.run("lh", "--version") == "lh 0.2.0\n"
+    assert environment.run("lh", "--version") == f"lh 0.2.0 (commit {commit})\n"
 
     locked = (repository / "requirements" / "wire.txt").read_text("utf-8")
     published = next(line for line in locked.splitlines() if line.startswith("littlehorse-client=="))
@@ -118,4 +121,4 @@ def test_the_published_client_in_the_same_environment(installed: Environment, wh
     assert environment.run("lh", "get", "wf-run", "--help", exit_code=1) == explanation
 
     environment.pip("install", "--no-deps", "--no-compile", "--force-reinstall", str(wheel))
-    assert environment.run("lh", "--version") == "lh 0.2.0\n"
+    assert environment.run("lh", "--version") == f"lh 0.2.0 (commit {commit})\n"

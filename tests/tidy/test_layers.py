@@ -34,7 +34,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "values+utils+lh_struct",
         "connection+config+client_interceptors",
         "text",
-        "logs exceptions compat cgroups startup",
+        "logs exceptions compat cgroups startup own_version",
         "model",
     ),
     "durable.": (

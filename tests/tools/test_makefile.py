@@ -31,9 +31,18 @@ TARGETS = {
 }
 
 
+def test_make_alone_lists_the_main_targets(repository: Path) -> None:
+    """Its last line leads to the other targets."""
+    lines = subprocess.check_output(["make", "--no-print-directory"], cwd=repository, text=True).splitlines()
+    names = [line.split()[1] for line in lines]
+    assert (len(names), names[0], names[-1]) == (10, "run", "help-all")
+
+
 def test_help_names_every_target(repository: Path) -> None:
-    """`make` alone lists the targets in groups, one line each, and builds nothing."""
-    done = subprocess.run(["make", "--no-print-directory"], cwd=repository, capture_output=True, text=True, check=True)
+    """`make help-all` lists the targets in groups, one line each, and builds nothing."""
+    done = subprocess.run(
+        ["make", "--no-print-directory", "help-all"], cwd=repository, capture_output=True, text=True, check=True
+    )
     lines = [line for line in done.stdout.splitlines() if line]
     assert [line for line in lines if not line.startswith(" ")][:2] == ["Build and run:", "Check:"]
     rows = [line.split(maxsplit=2) for line in lines if line.startswith(" ")]

@@ -5,6 +5,7 @@ pyproject.toml lists under `build-system`. The messages are git-ignored, so a cl
 """
 
 import os
+import runpy
 import shlex
 import shutil
 import subprocess
@@ -17,7 +18,6 @@ from typing import Any
 
 import maturin
 from maturin import (
-    build_sdist,
     get_requires_for_build_editable,
     get_requires_for_build_sdist,
     get_requires_for_build_wheel,
@@ -55,6 +55,26 @@ def _explaining_missing_rust() -> Iterator[None]:
         raise SystemExit(f"{cause}\n{NO_RUST}") from error
 
 
+@contextmanager
+def _with_commit_file() -> Iterator[None]:
+    """Puts the commit into the package for the time of a build. An unpacked sdist keeps its own file."""
+    module = runpy.run_path(str(ROOT / "python" / "littlehorse" / "own_version.py"))
+    file: Path = module["COMMIT_FILE"]
+    was_present = file.exists()
+    file.write_text(module["own_commit"](), "ascii")
+    try:
+        yield
+    finally:
+        if not was_present:
+            file.unlink()
+
+
+def build_sdist(sdist_directory: str, config_settings: Settings = None) -> str:
+    """Builds the source distribution; returns its file name."""
+    with _with_commit_file():
+        return str(maturin.build_sdist(sdist_directory, config_settings))
+
+
 def prepare_metadata_for_build_wheel(metadata_directory: str, config_settings: Settings = None) -> str:
     """Writes the metadata; returns the name of its folder. This is the first step in which pip needs Rust."""
     with _explaining_missing_rust():
@@ -68,7 +88,8 @@ def build_wheel(wheel_directory: str, config_settings: Settings = None, metadata
     """Builds the wheel; returns its file name."""
     # Function names stay for backtraces. Line numbers would make the wheel five times as large.
     os.environ["CARGO_PROFILE_RELEASE_DEBUG"] = "none"
-    return _build(maturin.build_wheel, wheel_directory, config_settings, metadata_directory)
+    with _with_commit_file():
+        return _build(maturin.build_wheel, wheel_directory, config_settings, metadata_directory)
 
 
 def build_editable(

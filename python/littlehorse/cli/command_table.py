@@ -94,9 +94,9 @@ class _ShowVersion(argparse.Action):
     """Prints the version. The module that reads it is imported only when the flag is used."""
 
     def __call__(self, parser: argparse.ArgumentParser, *_: str | Sequence[Any] | argparse.Namespace | None) -> None:
-        from littlehorse.cli.own_version import own_version
+        from littlehorse.own_version import version_with_commit
 
-        print(f"lh {own_version()}")
+        print(f"lh {version_with_commit()}")
         parser.exit()
 
 

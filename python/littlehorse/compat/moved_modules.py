@@ -27,6 +27,7 @@ MOVED = {
     "cli.input.numbers": "values.readers.numbers",
     "cli.input.statuses": "runs.display.statuses",
     "cli.input.timestamps": "values.readers.timestamps",
+    "cli.own_version": "own_version",
     "client.job_workflow": "durable.deploying.job_workflow",
     "client_settings": "connection.client_settings",
     "connection_trouble": "connection.trouble",

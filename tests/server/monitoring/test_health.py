@@ -120,6 +120,7 @@ def test_status_reports_the_progress_of_recovery(lifecycle: ServerLifecycle, url
     assert (status, kind) == (200, "application/json")
     assert (content["host"], content["port"], content["coreState"]) == ("127.0.0.1", 2023, "STARTING")
     assert content["version"]
+    assert len(content["commit"]) == 8
     assert content["openToAll"] == []
     lifecycle.set_listening(["0.0.0.0:2023"])
     assert json.loads(fetch(url, "/status")[2])["openToAll"] == ["0.0.0.0:2023"]

@@ -43,6 +43,8 @@ UNANSWERED = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, gr
 # Maximum time that a command waits until the requested change is complete.
 CHANGE_TIMEOUT = 60.0
 POLL_SECONDS = 0.2
+_UNREPORTED_RELEASE = "0.1.0"
+"""The only version whose servers do not report it."""
 
 
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
@@ -281,8 +283,22 @@ def _result(cluster: ClusterView, note: str = "") -> CommandResult:
     blocks: list[Block] = [servers, shards] if cluster.servers else [shards]
     sentences = [summary(cluster), *advice(cluster)]
     texts = [note, *(sentence.text for sentence in sentences), f"Copies of each shard: {copies}." if copies else ""]
+    releases = _servers_by_release(cluster)
+    reply["releases"] = releases
+    for release, numbers in () if note else releases.items():
+        where = f" on server {', '.join(map(str, numbers))}" if len(releases) > 1 else ""
+        texts.append(f"Version{where}: {release}.")
     lines = [" ".join(filter(None, texts)), *(problem.text for problem in reported_problems(cluster))]
     return CommandResult(struct_of(reply), blocks, "\n".join(lines))
+
+
+def _servers_by_release(cluster: ClusterView) -> dict[str, list[int]]:
+    """Returns the numbers of the servers that have described themselves, by their versions and commits."""
+    servers: dict[str, list[int]] = {}
+    for number, report in sorted(cluster.reports.items()):
+        if number not in cluster.servers_without_details:
+            servers.setdefault(report.release or _UNREPORTED_RELEASE, []).append(number)
+    return servers
 
 
 def _describe_move(move: ReplicaMove) -> str:

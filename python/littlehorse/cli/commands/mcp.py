@@ -17,8 +17,8 @@ from urllib.parse import urlsplit
 from littlehorse.cli.access.command_config import CommandConfig
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.own_version import own_version
 from littlehorse.config import LHConfig
+from littlehorse.own_version import own_version
 from littlehorse.runs.display.terminal import Screen, visible
 from littlehorse.text.properties_file import decode_text
 

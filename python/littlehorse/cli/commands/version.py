@@ -8,8 +8,8 @@ from google.protobuf.empty_pb2 import Empty
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display.output import CommandResult, FieldList
-from littlehorse.cli.own_version import own_version
 from littlehorse.model import LittleHorseVersion
+from littlehorse.own_version import version_with_commit
 
 
 def show_version(connection: Connection, _arguments: argparse.Namespace) -> CommandResult:
@@ -19,5 +19,6 @@ def show_version(connection: Connection, _arguments: argparse.Namespace) -> Comm
     api += f".{reply.patch_version}" if reply.HasField("patch_version") else ""
     api += f"-{reply.pre_release_identifier}" if reply.HasField("pre_release_identifier") else ""
     return CommandResult(
-        reply, [FieldList([("lh", own_version()), ("Server API", api), ("Server", connection.settings.address)])]
+        reply,
+        [FieldList([("lh", version_with_commit()), ("Server API", api), ("Server", connection.settings.address)])],
     )

@@ -18,6 +18,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 
 from littlehorse.connection.admin.admin_pb2 import JoinRequest
+from littlehorse.own_version import version_with_commit
 from littlehorse.server import engine
 from littlehorse.server.cluster.membership.discovery import (
     ANSWER_TIMEOUT,
@@ -32,7 +33,6 @@ from littlehorse.server.cluster.membership.peer_address import local_host_toward
 from littlehorse.server.cluster.membership.waiting_listener import WaitingListener
 from littlehorse.server.cluster.transfer.copy_client import CopyInterrupted
 from littlehorse.server.cluster.transfer.join import discard_unfinished, is_new, join
-from littlehorse.server.monitoring.health import installed_version
 from littlehorse.server.settings.config import ServerConfig
 from littlehorse.server.settings.listeners import Listener
 
@@ -91,7 +91,7 @@ def _join_request(config: ServerConfig, listeners: Sequence[Listener], member: s
     addresses = [listener.advertise or listener.address for listener in listeners if listener.address[-2:] != ":0"]
     return JoinRequest(
         contacted_address=member,
-        release=installed_version(),
+        release=version_with_commit(),
         machine_version=engine.machine_version(),
         protocol_version=PROTOCOL_VERSION,
         zone=config.zone,

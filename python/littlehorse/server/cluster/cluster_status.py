@@ -11,6 +11,7 @@ from littlehorse.connection.admin.admin_pb2 import (
     ServerHealth,
     ShardStatus,
 )
+from littlehorse.own_version import version_with_commit
 from littlehorse.server.cluster.local_member import Membership
 from littlehorse.server.cluster.membership.group_plan import PlannedReplicas
 from littlehorse.server.cluster.membership.groups import GroupStatus, shard_name
@@ -48,6 +49,7 @@ def server_status(cluster: Membership, groups: Iterable[GroupStatus]) -> Cluster
         server=this.number,
         cluster=this.cluster.hex(),
         shards=_shard_statuses(groups, cluster.plan(), cluster.slots()),
+        release=version_with_commit(),
         threads=cluster.threads,
         clock_ahead_seconds=samples.total("lh_clock_ahead_seconds"),
         disk_space=int(samples.total("lh_disk_space")),

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from littlehorse.connection.admin.admin_pb2 import ArchiveStatus
 from littlehorse.connection.http_server import TEXT_TYPE
+from littlehorse.own_version import own_commit, own_version
 from littlehorse.server.monitoring.metrics import Exposition
 from littlehorse.server.monitoring.server_status import Status
 
@@ -67,7 +68,8 @@ class Health:
             "host": host,
             "port": int(port or 0),
             "instanceId": os.getpid(),
-            "version": installed_version(),
+            "version": own_version(),
+            "commit": own_commit() or None,
             "coreState": status.state,
             "problems": status.problems,
             "openToAll": status.open_to_all,
@@ -117,16 +119,6 @@ def _archive_content(archive: ArchiveStatus) -> dict[str, object] | None:
 
 def _utc_text(ms: int) -> str | None:
     return datetime.fromtimestamp(ms / 1000, UTC).isoformat(timespec="milliseconds") if ms else None
-
-
-def installed_version() -> str:
-    """Returns the version of this program; `unknown` in a source folder that is not installed."""
-    from importlib.metadata import PackageNotFoundError, version
-
-    try:
-        return version("littlehorse-engine")
-    except PackageNotFoundError:
-        return "unknown"
 
 
 def _bytes_below(folder: Path) -> int:
