@@ -161,6 +161,11 @@ CASES: dict[str, Case] = {
     "order_workers": Case(python.three_workers, (Figure("worker_cpu_ratio_to_one", ""), *RUNS)),
     "agent": Case(partial(python.workflow, "agent"), AGAINST_PEERS),
     "batch": Case(partial(python.workflow, "batch"), AGAINST_PEERS),
+    "fan_out": Case(partial(python.workflow, "fan_out"), AGAINST_PEERS),
+    "order_replicated": Case(
+        python.replicated,
+        (*AGAINST_RESTATE, Figure("syncs_per_run", ""), Figure("server_cpu_ratio_to_one", ""), *DELAY),
+    ),
     "order_secured": Case(production.secured, AGAINST_PLAIN),
     "order_cluster": Case(production.cluster, AGAINST_PLAIN),
     "order_alone": Case(partial(python.alone, "order"), RUNS, is_quick=False),

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -31,6 +32,7 @@ class Server:
     shards: int
     ready_s: float = 0.0
     """Time from starting the process until the server was ready."""
+    metrics_url: str | None = None
 
 
 @contextlib.contextmanager
@@ -80,7 +82,7 @@ def running_server(
             raise BenchError(f"{program} is missing: run `make build` first") from None
         try:
             address = _address(process, log, ready_timeout_s)
-            yield Server(address, process.pid, shards, time.monotonic() - start)
+            yield Server(address, process.pid, shards, time.monotonic() - start, _metrics_url(log))
         finally:
             code = _stop(process, signal.SIGKILL if ends_by_kill else signal.SIGTERM)
     if code != (-signal.SIGKILL if ends_by_kill else 0):
@@ -102,6 +104,13 @@ def _address(process: subprocess.Popen[str], log: Path, timeout_s: float) -> str
     if word != "ready" or not address:
         raise BenchError(f"the server said {line.strip()!r} instead of 'ready HOST:PORT':\n{_tail(log)}")
     return address
+
+
+def _metrics_url(log: Path) -> str | None:
+    found = re.search(
+        r"probes and metrics are at (http://[\w.]+:\d+)", log.read_text(encoding="utf-8", errors="replace")
+    )
+    return f"{found[1]}/metrics" if found else None
 
 
 def _stop(process: subprocess.Popen[str], ending: signal.Signals) -> int:

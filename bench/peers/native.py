@@ -2,6 +2,7 @@
 
 `restate` has these keys:
 
+* `partitions`: the number with which Restate was fastest, and which the other keys refer to.
 * `steps_ratio`: steps per second here ÷ there; `contract_steps_ratio`: the same with the RPCs of the contract.
 * `cpu_ratio`, `p50_ratio`: processor time per step, and time from a start to its first step, there ÷ here.
 """
@@ -11,11 +12,13 @@ import statistics
 import subprocess
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from bench.cases.throughput import IN_FLIGHT, LATENCY_RATE_PER_S, drive_case, progress
 from bench.driver import ROOT, Drive, drive
 from bench.peers.servers import RESTATE_VERSION, RestateServer, run, running_restate
+from bench.peers.tuning import RESTATE_PARTITIONS, best_value
 from bench.process import cpu_seconds, wait_until_idle
 from bench.server import BenchError, Server, running_server
 from bench.setting import LENGTH, Setting
@@ -37,11 +40,18 @@ class RoundResult:
 def peers(setting: Setting) -> Summary:
     """Drives both servers alternately; each starts every other round. The idle one uses hardly any processor time."""
     driver = _driver()
+    partitions = best_value(
+        "partitions of Restate",
+        RESTATE_PARTITIONS,
+        partial(running_restate, setting.out),
+        lambda restate: _drive_restate(driver, restate, setting).steps_per_s,
+        setting.effort,
+    )
     chains: list[Drive] = []
     contract_rates: list[float] = []
     with (
         running_server(setting.out / "peers-data", setting.shards, setting.out / "peers.log", setting.lh) as server,
-        running_restate(setting.out) as restate,
+        running_restate(setting.out, partitions) as restate,
     ):
         results: dict[str, list[RoundResult]] = {"own": [], "Restate": []}
         sides: list[tuple[str, Callable[[], RoundResult]]] = [
@@ -58,6 +68,7 @@ def peers(setting: Setting) -> Summary:
     return summarize(chains, single_server(setting.shards)) | {
         "restate": {
             "version": RESTATE_VERSION,
+            "partitions": partitions,
             "steps_ratio": _median(own.steps_per_s / theirs.steps_per_s for own, theirs in pairs),
             "contract_steps_ratio": _median(
                 own / theirs.steps_per_s for own, theirs in zip(contract_rates, results["Restate"], strict=True)
@@ -99,7 +110,8 @@ def _drive_restate(driver: Path, restate: RestateServer, setting: Setting) -> Ro
 
 def _load_restate(driver: Path, restate: RestateServer, options: dict[str, float]) -> Drive:
     """Runs one load. The driver prints a line when its window starts and when it ends."""
-    wait_until_idle(restate.process_id)
+    (process_id,) = restate.process_ids
+    wait_until_idle(process_id)
     argv = [f"--ingress={restate.ingress}", f"--admin={restate.admin}", *(f"--{k}={v}" for k, v in options.items())]
     with subprocess.Popen([str(driver), *argv], stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
@@ -107,7 +119,7 @@ def _load_restate(driver: Path, restate: RestateServer, options: dict[str, float
         for word in ("begin", "end"):
             if process.stdout.readline().strip() != word:
                 raise BenchError("restate_load ended before it had measured anything")
-            cpu_times.append(cpu_seconds(restate.process_id) or 0.0)
+            cpu_times.append(cpu_seconds(process_id) or 0.0)
         result: Drive = json.loads(process.stdout.readline())
     if result["errors"] or not result["steps"]:
         raise BenchError(f"Restate refused {result['errors']} runs and took {result['steps']} steps")

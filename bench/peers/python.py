@@ -1,8 +1,9 @@
 """Runs the cases with one Python client process and one worker process, here and on other systems.
 
 Each has the medians of the figures that `programs/load.py` prints. A side that it is compared with adds the same under
-its name, such as `restate_runs_per_s`, and for rates, latencies and the workers' time the median of ours ÷ theirs
-within each round, such as `runs_ratio_to_restate` and `p99_ratio_to_dbos`.
+its name, such as `restate_runs_per_s`, and for rates, latencies and processor times the median of ours ÷ theirs
+within each round, such as `runs_ratio_to_restate` and `p99_ratio_to_dbos`. `restate_partitions` and `dbos_connections`
+are the settings that `tuning.py` has chosen.
 """
 
 import contextlib
@@ -15,9 +16,11 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
+from bench.cases.cluster import SERVERS, SHARDS, three_servers
 from bench.cases.throughput import alternate
 from bench.peers.programs import variant
 from bench.peers.servers import await_line, peers_python, run, running, running_postgres, running_redis, running_restate
+from bench.peers.tuning import DBOS_CONNECTIONS, RESTATE_PARTITIONS, best_value
 from bench.process import wait_until_idle
 from bench.server import Server, running_server
 from bench.setting import Setting
@@ -35,12 +38,16 @@ class Application:
     server_process_ids: tuple[int, ...] = ()
     environment: Mapping[str, str] = field(default_factory=dict)
     worker_processes: int = 1
+    tuning: Mapping[str, int] = field(default_factory=dict)
+    """The settings that were chosen for it, which are reported with its figures."""
+    metrics_urls: tuple[str, ...] = ()
 
     def measure(self, load: str, setting: Setting, *, with_single_runs: bool = False) -> dict[str, float]:
         """Runs a load beside new workers, and returns its figures once the server is idle. The load checks results."""
         program = [str(self.python), "-m", f"bench.peers.programs.{self.program}_app"]
         options = [f"--server={self.server}", f"--warmup={setting.effort.warmup_s}"]
         options += [f"--seconds={setting.effort.window_s}", *(["--single-runs"] if with_single_runs else [])]
+        options += [f"--metrics={url}" for url in self.metrics_urls]
         processes = {"server": self.server_process_ids}
         with contextlib.ExitStack() as stack:
             for number in range(self.worker_processes if self.worker_server else 0):
@@ -52,27 +59,36 @@ class Application:
             output = run([*program, load, *options, f"--processes={json.dumps(processes)}"], self.environment)
         for process_id in self.server_process_ids:
             wait_until_idle(process_id)
-        return dict(json.loads(output))
+        return {**json.loads(output), **self.tuning}
 
 
 def workflow(load: str, setting: Setting) -> Summary:
     """Compares a realistic workflow with Restate and with DBOS."""
-    python = peers_python(setting.out)
     with (
-        _restate_application(python, setting) as restate,
+        _tuned_dbos(load, setting) as dbos,
+        _tuned_restate(load, setting) as restate,
         own_application(setting) as own,
-        running_postgres(setting.out) as (postgres, process_id),
     ):
-        dbos = Application("dbos", python, postgres, None, (process_id,))
         return compare(load, {"restate": restate, "own": own, "dbos": dbos}, setting, with_single_runs=True)
 
 
 def order_variant(name: str, setting: Setting) -> Summary:
     """Compares a variant of the order (`programs/variant.py`) with Restate."""
-    with _restate_application(peers_python(setting.out), setting) as restate, own_application(setting) as own:
-        sides = {"own": own, "restate": restate}
-        environment = {variant.VARIABLE: name}
-        return compare("order", {side: replace(it, environment=environment) for side, it in sides.items()}, setting)
+    environment = {variant.VARIABLE: name}
+    with _tuned_restate("order", setting, environment) as restate, own_application(setting) as own:
+        return compare("order", {"own": replace(own, environment=environment), "restate": restate}, setting)
+
+
+def replicated(setting: Setting) -> Summary:
+    """Compares the order on three servers with three nodes of Restate, and with one server."""
+    setting = replace(setting, shards=SHARDS)
+    with (
+        _tuned_restate("order", setting, nodes=SERVERS) as restate,
+        three_servers(setting) as servers,
+        own_application(setting) as one,
+    ):
+        sides = {"restate": restate, "own": application_on(servers, setting), "one": one}
+        return compare("order", sides, setting, with_single_runs=True) | {"replication_factor": SERVERS}
 
 
 def three_workers(setting: Setting) -> Summary:
@@ -89,7 +105,7 @@ def alone(load: str, setting: Setting) -> Summary:
 
 def steps(setting: Setting) -> Summary:
     """Compares chains of ten steps with Restate."""
-    with _restate_application(peers_python(setting.out), setting) as restate, own_application(setting) as own:
+    with _tuned_restate("steps", setting) as restate, own_application(setting) as own:
         return compare("steps", {"own": own, "restate": restate}, setting)
 
 
@@ -118,13 +134,47 @@ def application_on(servers: list[Server], setting: Setting, environment: Mapping
     """Returns our application, which connects to the first server. The SDK is that of the servers' build."""
     python = setting.lh.with_name("python") if setting.lh else Path(sys.executable)
     address = servers[0].address
-    return Application("own", python, address, address, tuple(it.process_id for it in servers), environment)
+    process_ids = tuple(server.process_id for server in servers)
+    urls = tuple(server.metrics_url for server in servers if server.metrics_url)
+    return Application("own", python, address, address, process_ids, environment, metrics_urls=urls)
 
 
-@contextlib.contextmanager
-def _restate_application(python: Path, setting: Setting) -> Iterator[Application]:
-    with running_restate(setting.out) as restate:
-        yield Application("restate", python, restate.ingress, restate.admin, (restate.process_id,))
+def _tuned_restate(
+    load: str, setting: Setting, environment: Mapping[str, str] = {}, nodes: int = 1
+) -> contextlib.AbstractContextManager[Application]:
+    python = peers_python(setting.out)
+
+    @contextlib.contextmanager
+    def start(partitions: int) -> Iterator[Application]:
+        with running_restate(setting.out, partitions, nodes) as restate:
+            addresses = restate.ingress, restate.admin
+            tuning = {"partitions": partitions}
+            yield Application("restate", python, *addresses, restate.process_ids, environment, tuning=tuning)
+
+    values = sorted({nodes, *RESTATE_PARTITIONS})
+    return start(best_value("partitions of Restate", values, start, partial(_rate, load, setting), setting.effort))
+
+
+def _tuned_dbos(load: str, setting: Setting) -> contextlib.AbstractContextManager[Application]:
+    python = peers_python(setting.out)
+
+    @contextlib.contextmanager
+    def start(connections: int) -> Iterator[Application]:
+        with running_postgres(setting.out) as (postgres, process_id):
+            environment = {variant.CONNECTIONS_VARIABLE: str(connections)}
+            tuning = {"connections": connections}
+            yield Application("dbos", python, postgres, None, (process_id,), environment, tuning=tuning)
+
+    rate_of = partial(_rate, load, setting)
+    return start(best_value("connections of DBOS", DBOS_CONNECTIONS, start, rate_of, setting.effort))
+
+
+def _rate(load: str, setting: Setting, application: Application) -> float:
+    return application.measure(load, setting)[f"{_unit_of(load)}_per_s"]
+
+
+def _unit_of(load: str) -> str:
+    return {"steps": "steps", "jobs": "done"}.get(load, "runs")
 
 
 def compare(
@@ -132,13 +182,13 @@ def compare(
 ) -> Summary:
     """Measures the sides alternately, and compares `own` with the others. Of three, it should be the second."""
     drives = {name: partial(it.measure, load, setting, with_single_runs=with_single_runs) for name, it in sides.items()}
-    rounds = alternate(drives, setting, {"steps": "steps", "jobs": "done"}.get(load, "runs"))
+    rounds = alternate(drives, setting, _unit_of(load))
     summary: Summary = {}
     for name in sorted(rounds, key=lambda it: it != "own"):
         for key in rounds[name][0]:
             median = round(statistics.median(it[key] for it in rounds[name]), 2)
             summary[key if name == "own" else f"{name}_{key}"] = median
-            compared = re.fullmatch(r"(\w+)_per_s|(p\d+|worker_cpu)_ms", key)
+            compared = re.fullmatch(r"(\w+)_per_s|(p\d+|worker_cpu|server_cpu)_ms", key)
             if name != "own" and compared and key in rounds["own"][0]:
                 ratios = [ours[key] / theirs[key] for ours, theirs in zip(rounds["own"], rounds[name], strict=True)]
                 summary[f"{compared[1] or compared[2]}_ratio_to_{name}"] = round(statistics.median(ratios), 2)

@@ -28,24 +28,41 @@ READY_SECONDS = 60.0
 
 @dataclass(frozen=True)
 class RestateServer:
-    """A running Restate server."""
+    """The addresses of the first node of a running Restate, and the processes of all nodes."""
 
     ingress: str
     admin: str
-    process_id: int
+    process_ids: tuple[int, ...]
 
 
 @contextlib.contextmanager
-def running_restate(out: Path) -> Iterator[RestateServer]:
-    """Starts Restate with an empty directory, on free ports that it writes to its log."""
+def running_restate(out: Path, partitions: int, nodes: int = 1) -> Iterator[RestateServer]:
+    """Starts Restate with empty directories, on free ports that it writes to its log.
+
+    A cluster writes each record to a majority of its nodes, so that it survives as many failures as ours.
+    """
     command = [str(_restate_binary(out)), "--no-logo", f"--config-file={FOLDER / 'restate.toml'}"]
-    log = out / "restate.log"
-    with _empty(out / "restate-data") as folder, running([*command, f"--base-dir={folder}"], log) as process:
-        ingress, admin = (
-            ":".join(await_line(process, log, rf'server_name={name} server.address="(\S+)" server.port=(\d+)').groups())
-            for name in ("http-ingress-server", "admin-api-server")
-        )
-        yield RestateServer(ingress, admin, process.pid)
+    command.append(f"--default-num-partitions={partitions}")
+    environment = {"RESTATE_DEFAULT_REPLICATION": str(nodes // 2 + 1)}
+    with contextlib.ExitStack() as stack:
+        folder = stack.enter_context(_empty(out / "restate-data"))
+        started: list[tuple[subprocess.Popen[bytes], Path]] = []
+        for number in range(1, nodes + 1):
+            if started:
+                first = _restate_address(*started[0], "message-fabric-server")
+                environment["RESTATE_METADATA_CLIENT__ADDRESSES"] = f'["http://{first}"]'
+                environment["RESTATE_AUTO_PROVISION"] = "false"
+            log = out / f"restate-{number}.log"
+            node = running([*command, f"--base-dir={folder}", f"--node-name=n{number}"], log, environment)
+            started.append((stack.enter_context(node), log))
+            stack.callback(started[-1][0].kill)  # without its majority, the last node would take a minute to stop
+        ingresses = [_restate_address(process, log, "http-ingress-server") for process, log in started]
+        admin = _restate_address(*started[0], "admin-api-server")
+        yield RestateServer(ingresses[0], admin, tuple(process.pid for process, _ in started))
+
+
+def _restate_address(process: subprocess.Popen[bytes], log: Path, name: str) -> str:
+    return ":".join(await_line(process, log, rf'server_name={name} server.address="(\S+)" server.port=(\d+)').groups())
 
 
 @contextlib.contextmanager

@@ -5,6 +5,7 @@ import os
 import sys
 import venv
 from argparse import Namespace
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -14,6 +15,7 @@ import pytest
 
 from bench.peers.programs.load import measure_jobs, measure_runs
 from bench.peers.python import compare, own_application
+from bench.peers.tuning import best_value
 from bench.registry import CASES
 from bench.setting import FULL, QUICK, Setting
 
@@ -30,13 +32,14 @@ def test_both_loads_run_on_this_server(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("load", ["agent", "batch"])
+@pytest.mark.parametrize("load", ["agent", "batch", "fan_out"])
 def test_a_realistic_workflow_runs_on_this_server(load: str, tmp_path: Path) -> None:
     """Under load and one run at a time, with the results that the load expects of every system."""
     setting = Setting(effort=QUICK, out=tmp_path)
     with own_application(setting) as own:
         figures = own.measure(load, setting, with_single_runs=True)
     assert figures["runs_per_s"] > 0
+    assert figures["syncs_per_run"] > 0
     assert 0 < figures["p50_ms"] <= figures["p99_ms"]
 
 
@@ -80,9 +83,16 @@ def test_sides_alternate_and_are_compared_within_each_round(tmp_path: Path) -> N
     assert "dbos_worker_cpu_ms" not in case
 
 
+def test_another_system_gets_the_setting_of_its_best_trial() -> None:
+    """One slow trial does not rule a value out."""
+    rates = {1: [300.0, 310.0], 2: [400.0, 100.0], 24: [200.0, 210.0]}
+    assert best_value("partitions", rates, nullcontext, lambda value: rates[value].pop(0), FULL) == 2
+    assert not any(rates.values())
+
+
 def test_a_wrong_result_ends_a_load() -> None:
     """Also that of a job before the last one."""
-    arguments = Namespace(role="steps", processes={}, warmup=0, seconds=0.01)
+    arguments = Namespace(role="steps", processes={}, metrics=[], warmup=0, seconds=0.01)
     with pytest.raises(ValueError, match="a result is 0 instead of 10"):
         asyncio.run(measure_runs(lambda number: asyncio.sleep(0, number), arguments))
     results = iter([1])

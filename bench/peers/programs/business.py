@@ -12,6 +12,7 @@ AGENT_TURNS = 10
 """An agent calls this many tools, and its model once more."""
 BATCH_RECORDS = 1_000
 BATCH_AT_ONCE = 50
+FAN_OUT_HELPERS = 100
 
 
 class Line(BaseModel):
@@ -121,6 +122,11 @@ async def read_page(first: int) -> Page:
     """Returns the records of a batch."""
     numbers = range(first, first + BATCH_RECORDS)
     return Page(records=[Record(number=it, email=f"user-{it}@example.com", cents=100) for it in numbers])
+
+
+async def read_record(number: int) -> Record:
+    """Returns a single record."""
+    return Record(number=number, email=f"user-{number}@example.com", cents=100)
 
 
 async def import_record(record: Record) -> int:

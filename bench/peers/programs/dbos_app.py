@@ -1,4 +1,4 @@
-"""The application for DBOS on PostgreSQL, with its default settings.
+"""The application for DBOS on PostgreSQL, with the connections that `tuning.py` tries.
 
 DBOS is a library, so the client calls the workflows in its own process, without a worker. This is its fastest way:
 a queue between two processes would add polling for work and for results.
@@ -7,13 +7,15 @@ a queue between two processes would add polling for work and for results.
 import argparse
 import asyncio
 import logging
+import os
 from decimal import Decimal
 
 from dbos import DBOS
 
 from bench.peers.programs import business
-from bench.peers.programs.business import BATCH_AT_ONCE, Message, Order
+from bench.peers.programs.business import BATCH_AT_ONCE, FAN_OUT_HELPERS, Message, Order
 from bench.peers.programs.load import measure_runs, parse_arguments
+from bench.peers.programs.variant import CONNECTIONS_VARIABLE
 
 log = logging.getLogger("shop")
 
@@ -26,6 +28,7 @@ book = DBOS.step()(business.book)
 ask_model = DBOS.step()(business.ask_model)
 call_tool = DBOS.step()(business.call_tool)
 read_page = DBOS.step()(business.read_page)
+read_record = DBOS.step()(business.read_record)
 import_record = DBOS.step()(business.import_record)
 
 
@@ -65,12 +68,26 @@ async def batch(first: int) -> int:
     return total
 
 
-WORKFLOWS = {"order": checkout, "agent": agent, "batch": batch}
+@DBOS.workflow()
+async def fan_out(first: int) -> int:
+    """Executes the first steps of all helpers, and then their second steps, which keeps their order fixed."""
+    records = await asyncio.gather(*map(read_record, range(first, first + FAN_OUT_HELPERS)))
+    return sum(await asyncio.gather(*map(import_record, records)))
+
+
+WORKFLOWS = {"order": checkout, "agent": agent, "batch": batch, "fan_out": fan_out}
 
 
 def main(arguments: argparse.Namespace) -> None:
     """Executes the load that the command line names."""
-    DBOS(config={"name": "bench", "system_database_url": f"postgresql://bench@{arguments.server}/bench"})
+    DBOS(
+        config={
+            "name": "bench",
+            "system_database_url": f"postgresql://bench@{arguments.server}/bench",
+            "sys_db_pool_size": int(os.environ[CONNECTIONS_VARIABLE]),
+            "db_engine_kwargs": {"pool_pre_ping": False},  # saves a round trip in each transaction
+        }
+    )
     DBOS.launch()
     try:
         asyncio.run(measure_runs(WORKFLOWS[arguments.role], arguments))

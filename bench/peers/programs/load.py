@@ -6,12 +6,14 @@ import itertools
 import json
 import logging
 import os
+import re
 import time
+import urllib.request
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
-from bench.peers.programs.business import AGENT_TURNS, BATCH_RECORDS, new_order
+from bench.peers.programs.business import AGENT_TURNS, BATCH_RECORDS, FAN_OUT_HELPERS, new_order
 from bench.peers.programs.variant import HAS_WAITING_TASKS, WAITING_IN_FLIGHT
 from bench.percentile import percentile
 from bench.process import family_cpu_seconds, wait_until_idle
@@ -42,6 +44,7 @@ LOADS = {
     "order": Load(new_order, lambda it: f"order {it}: 90.00 EUR, parcel-{it}, entry-{it}"),
     "agent": Load(lambda it: f"task {it}", lambda it: f"task {it}: answered after {2 * AGENT_TURNS + 1} messages"),
     "batch": Load(lambda it: it * BATCH_RECORDS, lambda _: 100 * BATCH_RECORDS, in_flight=2),
+    "fan_out": Load(lambda it: it * FAN_OUT_HELPERS, lambda _: 100 * FAN_OUT_HELPERS, in_flight=4),
 }
 
 
@@ -60,6 +63,7 @@ def parse_arguments(*roles: str) -> argparse.Namespace:
     parser.add_argument("--seconds", type=float, default=5.0)
     parser.add_argument("--single-runs", action="store_true", help="then measure single runs for as long")
     parser.add_argument("--processes", type=json.loads, default={}, help='whose time to report: {"worker": [PID]}')
+    parser.add_argument("--metrics", action="append", default=[], metavar="URL", help="whose syncs to report")
     show_log_lines()
     return parser.parse_args()
 
@@ -69,6 +73,7 @@ async def measure_runs(run: Callable[[Any], Awaitable[object]], arguments: argpa
 
     * `runs_per_s`, and for the chain `steps_per_s` instead: up to the end of the last run that began in the window.
     * `client_cpu_ms`, and the same for each name in `--processes`: processor time per run, child processes included.
+    * `syncs_per_run`: the writes to the logs of all servers in `--metrics`.
     * `p50_ms`, `p99_ms`: from the start of a single run on the idle system to its result; `single_runs`: their number.
     """
     load, numbers = LOADS[arguments.role], itertools.count()
@@ -86,6 +91,7 @@ async def measure_runs(run: Callable[[Any], Awaitable[object]], arguments: argpa
         return durations
 
     for seconds in (arguments.warmup, arguments.seconds):
+        syncs_before = sum(map(_syncs, arguments.metrics))
         before = {name: family_cpu_seconds(ids) for name, ids in processes.items()}
         start = time.perf_counter()
         runs = sum(map(len, await asyncio.gather(*(repeat(start + seconds) for _ in range(load.in_flight)))))
@@ -95,6 +101,8 @@ async def measure_runs(run: Callable[[Any], Awaitable[object]], arguments: argpa
     )
     for name, ids in processes.items():
         figures[f"{name}_cpu_ms"] = (family_cpu_seconds(ids) - before[name]) / runs * 1e3
+    if arguments.metrics:
+        figures["syncs_per_run"] = (sum(map(_syncs, arguments.metrics)) - syncs_before) / runs
     if arguments.single_runs:
         for process_id in processes.get("server", ()):
             await asyncio.to_thread(wait_until_idle, process_id)
@@ -116,6 +124,12 @@ def measure_jobs(submit: Callable[[int], Job], result: Callable[[Job], int], arg
     for number in range(0, len(jobs), len(jobs) // CHECKED_JOBS + 1):
         _check(result(jobs[number]), number + 1)
     print(json.dumps({"submitted_per_s": len(jobs) / (submitted - start), "done_per_s": len(jobs) / (done - start)}))
+
+
+def _syncs(metrics_url: str) -> float:
+    with urllib.request.urlopen(metrics_url, timeout=RESULT_SECONDS_MAX) as response:
+        (count,) = re.findall(r"^lh_log_write_seconds_count\S* (\S+)", response.read().decode(), re.MULTILINE)
+    return float(count)
 
 
 def _check(found: object, expected: object) -> None:

@@ -7,7 +7,7 @@ import sys
 from typing import Any, NoReturn
 
 from bench.peers.programs.load import LENGTH, RESULT_SECONDS_MAX, measure_jobs, measure_runs, parse_arguments
-from bench.peers.programs.own_workflows import agent, batch, checkout
+from bench.peers.programs.own_workflows import agent, batch, checkout, fan_out
 from bench.peers.programs.variant import HAS_WAITING_TASKS, WAITING_CONCURRENCY
 from littlehorse.client import AsyncClient, Client
 from littlehorse.durable import deploy, task, workflow
@@ -27,7 +27,7 @@ async def chain(number: int) -> int:
     return number
 
 
-WORKFLOWS: dict[str, Any] = {"steps": chain, "order": checkout, "agent": agent, "batch": batch}
+WORKFLOWS: dict[str, Any] = {"steps": chain, "order": checkout, "agent": agent, "batch": batch, "fan_out": fan_out}
 
 
 def work() -> NoReturn:

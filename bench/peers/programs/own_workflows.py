@@ -5,7 +5,7 @@ import logging
 from decimal import Decimal
 
 from bench.peers.programs import business
-from bench.peers.programs.business import BATCH_AT_ONCE, Message, Order
+from bench.peers.programs.business import BATCH_AT_ONCE, FAN_OUT_HELPERS, Message, Order
 from littlehorse.durable import each, task, workflow
 
 log = logging.getLogger("shop")
@@ -19,6 +19,7 @@ book = task(business.book)
 ask_model = task(business.ask_model)
 call_tool = task(business.call_tool)
 read_page = task(business.read_page)
+read_record = task(business.read_record)
 import_record = task(business.import_record)
 
 
@@ -54,3 +55,14 @@ async def batch(first: int) -> int:
     """Executes a task for each record."""
     page = await read_page(first)
     return sum(await each((import_record(record) for record in page.records), at_once=BATCH_AT_ONCE))
+
+
+async def copy_record(number: int) -> int:
+    """Is a helper with two tasks."""
+    return await import_record(await read_record(number))
+
+
+@workflow
+async def fan_out(first: int) -> int:
+    """Executes all helpers at once."""
+    return sum(await asyncio.gather(*(copy_record(first + offset) for offset in range(FAN_OUT_HELPERS))))

@@ -9,7 +9,7 @@ import httpx2
 import restate
 
 from bench.peers.programs import business
-from bench.peers.programs.business import BATCH_AT_ONCE, Message, Order
+from bench.peers.programs.business import BATCH_AT_ONCE, FAN_OUT_HELPERS, Message, Order
 from bench.peers.programs.load import LENGTH, measure_runs, parse_arguments
 
 log = restate.getLogger("shop")
@@ -71,7 +71,17 @@ async def batch(context: restate.Context, first: int) -> int:
     return total
 
 
-WORKFLOWS = {"steps": chain, "order": checkout, "agent": agent, "batch": batch}
+@service.handler()
+async def fan_out(context: restate.Context, first: int) -> int:
+    """Executes the first steps of all helpers, and then their second steps. Steps must begin in a fixed order."""
+    numbers = range(first, first + FAN_OUT_HELPERS)
+    reads = [context.run_typed("read_record", business.read_record, number=number) for number in numbers]
+    records = [await read for read in await restate.gather(*reads)]
+    steps = [context.run_typed("import_record", business.import_record, record=record) for record in records]
+    return sum([await step for step in await restate.gather(*steps)])
+
+
+WORKFLOWS = {"steps": chain, "order": checkout, "agent": agent, "batch": batch, "fan_out": fan_out}
 
 
 async def work(admin: str) -> None:

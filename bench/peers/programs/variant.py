@@ -4,6 +4,8 @@ import os
 
 VARIABLE = "BENCH_ORDER_VARIANT"
 
+CONNECTIONS_VARIABLE = "BENCH_DBOS_CONNECTIONS"
+
 HAS_RICH_MODELS = os.environ.get(VARIABLE) == "rich"
 """Whether the order has the classes of `rich_models.py`."""
 
