@@ -221,6 +221,7 @@ impl Leader {
         let replies = Vec::with_capacity(batch.commands.len());
         let mut batch_effects = BatchEffects { replies, ..BatchEffects::default() };
         let (watched, mut changed_runs) = (core.parts.effector.watched_commands(), Vec::new());
+        let is_replicated = !core.parts.consensus.is_sole_voter();
         for command in &batch.commands {
             if matches!(watched, WatchedCommands::Stops | WatchedCommands::All) {
                 changed_runs.extend(changed_by(&core.parts.state, command, watched));
@@ -243,6 +244,9 @@ impl Leader {
             if !effects.looping_specs.is_empty() {
                 let now_ns = core.parts.clock.monotonic_ns();
                 effects.looping_specs.iter().for_each(|wf_spec| self.heavy.on_run_looped(wf_spec.clone(), now_ns));
+            }
+            if is_replicated {
+                self.expected_reports.on_applied(command, &effects.tasks);
             }
             batch_effects.add(effects);
             core.share_thread().await;

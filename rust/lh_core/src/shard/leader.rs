@@ -31,6 +31,7 @@ use crate::shard::{
         admission::{CALLER_DISCONNECTED, PendingCommand, QueueLoad, admission_class, check_admission},
         batch_pacer::BatchPacer,
         claims::{ClaimPlanner, QueueKey},
+        expected_reports::ExpectedReports,
         heavy_commands::HeavyCommands,
         missed_definitions::MissedDefinitions,
         overload::OverloadDetector,
@@ -79,6 +80,9 @@ pub struct Leader {
     pub(super) remote_polls: RemotePolls,
     pub(super) heartbeats: Heartbeats,
     pub(super) pacer: BatchPacer,
+    pub(super) expected_reports: ExpectedReports,
+    /// Whether the next batch has been kept open for them.
+    pub(super) has_awaited_reports: bool,
     pub(super) overload: OverloadDetector,
     /// Commands whose records are in memory, but which would delay others.
     pub(super) heavy: HeavyCommands,
@@ -117,6 +121,8 @@ impl Leader {
             claim_pins: Vec::new(),
             remote_polls: RemotePolls::default(),
             pacer: BatchPacer::default(),
+            expected_reports: ExpectedReports::default(),
+            has_awaited_reports: false,
             overload: OverloadDetector::default(),
             heavy: HeavyCommands::new(parts.chunk_bytes),
             ahead_clock_ms: 0,

@@ -64,6 +64,20 @@ pub const SPIN_NS: u64 = 1_000_000;
 /// costs throughput, no interval costs 60 % more fsyncs.
 pub const BATCH_WINDOW_NS: u64 = 500_000;
 
+/// Longest interval between two batches of a replicated shard that waits for reports, in ns. Three replicas then sync
+/// 600 times per second together, and a call waits half of this time on average.
+pub const REPORTS_WINDOW_NS: u64 = 5_000_000;
+
+/// Number of expected reports from which a batch waits for them. With fewer tasks, a worker could become idle.
+pub const EXPECTED_REPORTS_MIN: usize = 16;
+
+/// Number of batches among which the expected reports are divided. While one batch commits and the next one fills, the
+/// workers still have half of their tasks.
+pub const BATCHES_PER_ROUND_OF_TASKS: usize = 4;
+
+/// The report of a task is expected for one to two such periods, in ns. A busy worker holds a quick task for less.
+pub const REPORT_PERIOD_NS: u64 = 50_000_000;
+
 /// Time in ns after an election in which commands wait for definitions that the shard has missed. They normally arrive
 /// within a second; the limit keeps a shard working while the metadata group has no majority.
 pub const MISSED_DEFINITIONS_WAIT_NS: u64 = 10_000_000_000;

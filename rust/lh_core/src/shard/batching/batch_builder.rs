@@ -47,7 +47,9 @@ impl Leader {
                 return;
             }
         }
-        let wait_ns = self.pacer.wait_ns(now_ns);
+        let wanted_commands = self.expected_reports.wanted_commands(now_ns);
+        let wait_ns = self.pacer.wait_ns(now_ns, self.ready.len() < wanted_commands);
+        self.has_awaited_reports |= wait_ns > self.pacer.wait_ns(now_ns, false);
         if wait_ns > 0 && self.ready.len() < limits::BATCH_COMMANDS {
             self.window_end_ns = Some(now_ns + wait_ns);
             return;
@@ -61,6 +63,8 @@ impl Leader {
         }
         draft.replies.resize_with(draft.commands.len(), || None);
         self.pacer.on_batch_closed(now_ns, count, &core.parts.latest_batch_ns);
+        // While the workers set the pace, another entry follows soon, and followers have time to apply this one then.
+        core.parts.consensus.skip_commit_broadcast(std::mem::take(&mut self.has_awaited_reports));
         self.propose(core, draft, now_ns);
     }
 

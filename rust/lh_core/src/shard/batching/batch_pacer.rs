@@ -39,12 +39,14 @@ pub struct BatchPacer {
 }
 
 impl BatchPacer {
-    /// Returns how long to wait until a batch may close, in ns; 0 = it may close now.
-    pub fn wait_ns(&self, now_ns: u64) -> u64 {
-        if self.commands.per_ms < limits::BUSY_COMMANDS_PER_MS {
+    /// Returns how long to wait until a batch may close, in ns; 0 = it may close now. A batch that `awaits_reports`
+    /// has fewer commands than [`super::expected_reports`] wants.
+    pub fn wait_ns(&self, now_ns: u64, awaits_reports: bool) -> u64 {
+        if !awaits_reports && self.commands.per_ms < limits::BUSY_COMMANDS_PER_MS {
             return 0;
         }
-        (self.commands.last_ns + limits::BATCH_WINDOW_NS).saturating_sub(now_ns)
+        let window_ns = if awaits_reports { limits::REPORTS_WINDOW_NS } else { limits::BATCH_WINDOW_NS };
+        (self.commands.last_ns + window_ns).saturating_sub(now_ns)
     }
 
     /// Returns whether to spin until the sync ends: the whole server has few commands, and the batch in flight is
@@ -93,16 +95,16 @@ mod tests {
     fn an_idle_shard_closes_at_once_and_a_busy_one_waits() {
         let (mut pacer, latest) = (BatchPacer::default(), AtomicU64::new(0));
         let mut now_ns = 1_000_000_000;
-        assert_eq!(pacer.wait_ns(now_ns), 0);
+        assert_eq!(pacer.wait_ns(now_ns, false), 0);
         for _ in 0..100 {
             now_ns += 250_000;
             pacer.on_batch_closed(now_ns, 4, &latest);
         }
-        assert_eq!(pacer.wait_ns(now_ns + 100_000), limits::BATCH_WINDOW_NS - 100_000);
-        assert_eq!(pacer.wait_ns(now_ns + limits::BATCH_WINDOW_NS), 0);
+        assert_eq!(pacer.wait_ns(now_ns + 100_000, false), limits::BATCH_WINDOW_NS - 100_000);
+        assert_eq!(pacer.wait_ns(now_ns + limits::BATCH_WINDOW_NS, false), 0);
         now_ns += 1_000_000_000;
         pacer.on_batch_closed(now_ns, 1, &latest);
-        assert_eq!(pacer.wait_ns(now_ns), 0);
+        assert_eq!(pacer.wait_ns(now_ns, false), 0);
     }
 
     /// 03/E-1841
@@ -167,7 +169,7 @@ mod tests {
         let (mut pacer, latest) = (BatchPacer::default(), AtomicU64::new(0));
         for step in 1..50 {
             pacer.on_batch_closed(step * 10_000_000, 1, &latest);
-            assert_eq!(pacer.wait_ns(step * 10_000_000), 0);
+            assert_eq!(pacer.wait_ns(step * 10_000_000, false), 0);
         }
     }
 }

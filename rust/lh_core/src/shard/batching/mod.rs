@@ -5,6 +5,7 @@ pub(super) mod batch_builder;
 pub(super) mod batch_pacer;
 pub mod chunks;
 pub(super) mod claims;
+pub(super) mod expected_reports;
 pub(super) mod heavy_commands;
 pub(super) mod missed_definitions;
 pub(super) mod overload;

@@ -103,6 +103,8 @@ pub trait Consensus {
     fn campaign(&mut self) -> Result<(), ConsensusError>;
     /// Appends an entry. It is committed when [`Ready::committed_entries`] contains an entry with the returned id.
     fn propose(&mut self, payload: Vec<u8>) -> Result<EntryId, ConsensusError>;
+    /// Sets whether followers learn of a commit only with the next entry, heartbeat or read, which halves the messages.
+    fn skip_commit_broadcast(&mut self, skips: bool);
     /// Handles a message of another peer.
     fn step(&mut self, message: &[u8]) -> Result<(), ConsensusError>;
     /// Reports that the connection from a server was lost. If it was the leader, an election starts without the usual

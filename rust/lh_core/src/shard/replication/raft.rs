@@ -270,6 +270,10 @@ impl Consensus for Raft {
         Ok(self.last())
     }
 
+    fn skip_commit_broadcast(&mut self, skips: bool) {
+        self.node.skip_bcast_commit(skips);
+    }
+
     fn step(&mut self, message: &[u8]) -> Result<(), ConsensusError> {
         let message = Message::decode(message).map_err(|error| ConsensusError::Refused(error.to_string()))?;
         let log = &self.node.raft.raft_log;

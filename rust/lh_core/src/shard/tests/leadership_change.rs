@@ -75,6 +75,10 @@ impl Consensus for SwitchableRaft {
         self.raft.propose(payload)
     }
 
+    fn skip_commit_broadcast(&mut self, skips: bool) {
+        self.raft.skip_commit_broadcast(skips);
+    }
+
     fn step(&mut self, message: &[u8]) -> Result<(), ConsensusError> {
         self.raft.step(message)
     }
