@@ -6,8 +6,10 @@ from rocksdict import BlockBasedOptions, Cache, DBCompressionType, Options
 
 # A bloom filter of this size has about one per cent false positives.
 BLOOM_BITS_PER_KEY = 10
-# Size of a compressed block: a few finished runs. Blocks of 4 KiB would need a fifth more disk space.
-BLOCK_BYTES = 8 << 10
+# Size of a block before its compression, which is as far as LZ4 looks back. Runs of a Python workflow have most of
+# their 10 KiB or more in common, so blocks of 8 KiB need twice the disk space. In return, a read that misses the cache
+# decompresses a whole block.
+BLOCK_BYTES = 64 << 10
 # Eight flushed tables at a time are compacted into a first level of this size. RocksDB's defaults of four tables and
 # 256 MiB rewrite the whole level for every 24 MiB of new data, which costs up to 22 µs of processor time per task
 # instead of 5.
