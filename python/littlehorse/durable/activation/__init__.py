@@ -11,6 +11,7 @@ Nothing here talks to a server; `serving/` does that. Open `execution.py` first.
 | `run_state.py` | the heap of one run, and the bytes in which the server stores its changes |
 | `host.py`, `requests.py` | serve the machine: turn each kind of call into the arguments of its node |
 | `steps.py` | tells the threads of the branches where to go |
+| `joins/` | names the results of a `gather` or an `each` that need no activation of their own |
 | `borders.py`, `failures.py`, `exceptions.py` | convert the values and exceptions that enter and leave a run |
 | `variables.py`, `rendering.py` | show the locals of the workflow function as Variables, and apply corrections |
 | `shortcuts.py` | allows the server to continue by itself, and catches up with it |

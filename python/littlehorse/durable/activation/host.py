@@ -66,6 +66,8 @@ class RunHost:
 
     def request(self, call: Call) -> Request:
         """See `Host`."""
+        if self._request.repeats_calls:
+            return self.plan.call(call.kind, call.target, call.place).node, b""
         return REQUESTS[call.kind](call, self)
 
     def read_content(self, content: Any, annotation: Any, what: str) -> Any:

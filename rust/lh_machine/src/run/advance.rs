@@ -43,13 +43,19 @@ pub fn advance(mut run: Box<Run>, context: &mut Context<'_>) -> Box<Run> {
     context.related_runs.take(&own_key).unwrap_or_else(|| unreachable!("a run leaves its family only here"))
 }
 
-/// Does the same after the report of a task. While an activation is under way, the outcome of another branch can only
+/// Does the same after the report of a task. While an activation is under way or a join waits, the outcome can only
 /// go to the inbox, so the other threads are not visited: a run may have thousands.
 pub fn advance_after_task(mut run: Box<Run>, at: TaskRunRef, context: &mut Context<'_>) -> Box<Run> {
     let index = run.thread_index(at.node_run.thread).filter(|_| activation::only_fills_inbox(&run, at));
     let Some(index) = index else { return advance(run, context) };
     if step(&mut run, index, context) {
         run.advanced_ms = run.advanced_ms.max(context.now_ms);
+    }
+    if activation::joins::are_open(&run) {
+        activation::joins::take_results(&mut run, context);
+        if !activation::joins::are_open(&run) {
+            return advance(run, context);
+        }
     }
     super::deadline::update_timer(&mut run, context);
     run

@@ -6,6 +6,7 @@
 
 mod history;
 mod housekeeping;
+mod joins;
 mod up_to_9;
 
 use crate::Stamp;

@@ -4,8 +4,8 @@ use prost::Message;
 
 use super::{
     MAIN_BRANCH, SPARE_BRANCH, activations_mut, arguments, cancelled_children, failed_handlers,
-    forced::passed_savepoints, has_timed_out, migration, outcomes, position_of, request, rerun, rescue, retries, steps,
-    unfinished_events,
+    forced::passed_savepoints, has_timed_out, joins, migration, outcomes, position_of, request, rerun, rescue, retries,
+    steps, unfinished_events,
 };
 use crate::{
     MachineVersion,
@@ -51,7 +51,15 @@ pub fn accept(
     };
     let mut result = decoded.ok_or("The worker is of an earlier release, and cannot execute this version.")?;
     add_staged_fields(run, node_ref, &mut result).ok_or("The staged result of the activation is invalid.")?;
-    check(run, node_ref, &result).map_err(|reason| format!("The result of the activation is invalid: {reason}."))?;
+    result.joins.take_if(|_| !version.has_joins());
+    result.steps.iter_mut().for_each(|step| step.predecessor = 0);
+    let invalid = |reason| format!("The result of the activation is invalid: {reason}.");
+    check(run, node_ref, &result).map_err(invalid)?;
+    if result.failure.is_none() {
+        let activation = run.nodes.get(&node_ref).and_then(|record| record.activation.as_deref());
+        let delivered = activation.map_or(0, |activation| activation.outcomes as usize);
+        joins::catch_up::drop_repeated_steps(run, delivered, &mut result.steps).map_err(invalid)?;
+    }
     if let Some(failure) = &mut result.failure {
         failure.has_rivals &= version.rescues_spare_other_work(); // an older replica would not store it
         if !version.limits_retries_with_rivals() {
@@ -108,6 +116,7 @@ fn check(run: &Run, node_ref: NodeRunRef, result: &ActivationResult) -> Result<(
             variable.value.as_ref().unwrap_or(&Default::default()),
         )?;
     }
+    result.joins.iter().try_for_each(|declared| joins::check(run, declared))?;
     let failing = result.failure.as_ref().map(raise_step);
     result.steps.iter().chain(&failing).filter(|step| step.action() == Action::Enter).try_for_each(|step| {
         let node = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, &step.node_name);
@@ -237,6 +246,7 @@ fn apply(
     retries::forget_moved(run, &result.steps);
     result.steps.into_iter().for_each(|step| steps::apply(run, step, context));
     passed_savepoints::trim(activations_mut(run));
+    joins::open(run, result.joins);
     true
 }
 

@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Maximum number of the branches of a run with previews. With more, one activation for many outcomes costs less.
-const BRANCHES_MAX: usize = 9;
+pub(super) const BRANCHES_MAX: usize = 9;
 
 /// Maximum size of the request in a preview, in bytes. The worker may not use it.
 const PREVIEW_BYTES_MAX: usize = 32 << 10;

@@ -37,7 +37,10 @@ pub(super) fn is_due(run: &Run) -> bool {
                     || !matches!(node_type(run, NodeRunRef::current(thread)), Some(NodeType::WaitForThreads(_)))
             })
     };
-    whole::pending(run).is_some() && run.history.cancellation.is_none() && run.wf_run.thread_runs.iter().all(is_known)
+    whole::pending(run).is_some()
+        && !super::joins::catch_up::precedes_migration(run)
+        && run.history.cancellation.is_none()
+        && run.wf_run.thread_runs.iter().all(is_known)
 }
 
 /// Ends a pending migration if another version has been deployed since, which may have withdrawn its destination

@@ -11,6 +11,7 @@
 //! `renewal` continues a run as new · `node_request` executes what a run requests of another one ·
 //! `early` takes an activation together with the report that causes it · `prediction` names the tasks that follow one ·
 //! `forced` rescues a run that has reacted to its failure ·
+//! `joins` waits for a whole `gather`, and feeds an `each` ·
 //! `shortcuts` continues without a worker · `order` lets retries precede other outcomes ·
 //! `cancelled_children` lets a rescue continue child runs · `later_nodes` records what a refused rescue names ·
 //! `supplied_result` lets a rescue give a task its result ·
@@ -24,6 +25,7 @@ pub mod control;
 pub mod early;
 pub(crate) mod failed_handlers;
 pub mod forced;
+pub(super) mod joins;
 pub(crate) mod later_nodes;
 pub mod migration;
 pub(crate) mod node_request;
@@ -183,6 +185,7 @@ pub(super) fn schedule(run: &mut Run, context: &mut Context<'_>) -> bool {
     migration::drop_if_superseded(run, context);
     if !migration::is_due(run) && (retries::retry_void(run, context) || shortcuts::repeat(run, context))
         || migration::move_if_not_begun(run, context)
+        || joins::take_results(run, context)
     {
         return true;
     }
@@ -193,7 +196,8 @@ pub(super) fn schedule(run: &mut Run, context: &mut Context<'_>) -> bool {
             branch(run, thread).is_some_and(|it| it.is_idle) || is_parked(run, NodeRunRef::current(it))
         })
     };
-    let is_due = (activations.is_due || !activations.inbox.is_empty()) && (is_free(0) || !control::is_in_shortcut(run));
+    let has_news = !activations.inbox.is_empty() && activations.joins.is_none();
+    let is_due = (activations.is_due || has_news) && (is_free(0) || !control::is_in_shortcut(run));
     let spare = activations.threads.get(&SPARE_BRANCH).copied();
     if !is_due && !migration::is_due(run) {
         steps::end(run, SPARE_BRANCH, context);
@@ -212,15 +216,16 @@ pub(super) fn schedule(run: &mut Run, context: &mut Context<'_>) -> bool {
     let next = run.current_node_ref(thread).map(|at| NodeRunRef::new(thread, at.position + 1));
     activations_mut(run).current = next.map(position_of);
     activations_mut(run).retries_first = None;
+    activations_mut(run).joins = None;
     advance::activate(run, thread, ACTIVATION_NODE, context);
     true
 }
 
-/// Returns whether the end of a task changes nothing but its own thread and the inbox.
+/// Returns whether the end of a task changes nothing but its own thread, the inbox and its join.
 pub(super) fn only_fills_inbox(run: &Run, at: TaskRunRef) -> bool {
     let activation = run.history.activations.as_deref().and_then(|activations| activations.current).map(node_ref_of);
     let is_running = |thread: &pb::ThreadRun| thread.status() == LhStatus::Running;
-    activation.is_some_and(|activation| activation != at.node_run)
+    activation.map_or_else(|| joins::of_node(run, at.node_run).is_some(), |activation| activation != at.node_run)
         && at.reminder.is_none()
         && run.history.renewal.is_none()
         && run.thread(0).is_some_and(is_running)

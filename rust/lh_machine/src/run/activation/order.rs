@@ -57,5 +57,8 @@ pub(super) fn insert(run: &mut Run, node_ref: NodeRunRef, pending: PendingOutcom
         place = place.min(first.place as usize);
         first.place += 1;
     }
+    if place < activations.inbox.len() {
+        place = place.max(super::joins::fixed_outcomes(activations));
+    }
     activations.inbox.insert(place, pending);
 }

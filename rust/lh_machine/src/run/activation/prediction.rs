@@ -2,8 +2,9 @@
 
 use prost::Message;
 
-use super::only_fills_inbox;
+use super::{joins, only_fills_inbox};
 use crate::{
+    admin::Join,
     extensions::ACTIVATION_NODE,
     next_tasks,
     pb::{self, report_task_run, variable_value::Value},
@@ -31,6 +32,14 @@ struct StepOutline {
     node_name: String,
 }
 
+/// Returns the node that follows the next result of a join, if any does.
+fn next_node(join: &Join) -> Option<String> {
+    match join.calls.last() {
+        Some(call) => Some(call.node_name.clone()),
+        None => (join.has_more_calls || join.operations.len() == 1).then(|| ACTIVATION_NODE.to_owned()),
+    }
+}
+
 /// Returns the queues that a report feeds; `None` if the edges of its node say that.
 pub fn fed_queues<'a>(run: &'a Run, at: TaskRunRef, report: &pb::ReportTaskRun) -> Option<Vec<(&'a str, &'a str)>> {
     let inbox = &run.history.activations.as_deref()?.inbox;
@@ -43,7 +52,7 @@ pub fn fed_queues<'a>(run: &'a Run, at: TaskRunRef, report: &pb::ReportTaskRun) 
             let next = (inbox.len() > record.outcomes as usize).then(|| ACTIVATION_NODE.to_owned());
             steps.into_iter().map(|step| step.node_name).chain(next).collect()
         }
-        _ if only_fills_inbox(run, at) => Vec::new(),
+        _ if only_fills_inbox(run, at) => joins::of_node(run, at.node_run).and_then(next_node).into_iter().collect(),
         _ => {
             let steps = EarlyOutline::decode(report.early_activation.as_slice()).ok()?.result?.steps;
             steps.into_iter().map(|step| step.node_name).collect::<Vec<_>>()

@@ -2,7 +2,7 @@
 
 use prost::Message;
 
-use super::{branch, node_ref_of};
+use super::{branch, joins, node_ref_of};
 use crate::{
     admin::{ActivationRequest, ActivationVariable, StateChange, StateCursor, operation_outcome::Kind},
     internal::{ActivationRecord, Activations, StoredState},
@@ -30,6 +30,8 @@ pub fn add_to(task: &mut pb::ScheduledTask, run: &mut Run, node_ref: NodeRunRef,
         request.holdable = super::failed_handlers::free_places(&run.history);
     }
     super::migration::add_to(&mut request, run);
+    request.accepts_calls = crate::MachineVersion::from_stamp(stamp).has_joins() && joins::may_begin_calls(run);
+    request.repeats_calls = !request.is_rescued && request.outcomes.iter().any(|outcome| outcome.successor != 0);
     add_changes(&mut request, run, activations.state.as_ref());
     record_delivery(run, node_ref, &request);
     request.key.clone_from(&run.history.key);
@@ -113,7 +115,11 @@ fn add_values(request: &mut ActivationRequest, run: &Run, activations: &Activati
         }
         request.variables.push(variable);
     }
-    for outcome in activations.inbox.iter().filter_map(|pending| pending.outcome.as_ref()) {
+    let offered = match joins::catch_up::outcomes(activations) {
+        0 => &activations.inbox[..],
+        count => &activations.inbox[..count],
+    };
+    for outcome in offered.iter().filter_map(|pending| pending.outcome.as_ref()) {
         let follows_others = request.outcomes.first().is_some_and(|first| first.kind() != Kind::Failed);
         if outcome.kind() == Kind::Failed && follows_others || !fits(outcome.encoded_len()) {
             return;

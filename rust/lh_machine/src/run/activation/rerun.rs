@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    MAIN_BRANCH, activations_mut, branch, has_mark, is_awaited, is_parked, node_type, operation_mut, order, outcomes,
-    retries,
+    MAIN_BRANCH, activations_mut, branch, has_mark, is_awaited, is_parked, joins::catch_up, node_type, operation_mut,
+    order, outcomes, retries,
 };
 use crate::{
     admin::{BranchStep, OperationOutcome, operation_outcome::Kind},
@@ -288,7 +288,9 @@ impl Past<'_> {
     /// Returns the step and the later ones of the decision that has chosen it. A timer has no retry, so that a worker
     /// starts it with its whole duration.
     fn chosen_steps(&self) -> Vec<PendingOutcome> {
-        let is_chosen = |at: &NodeRunRef| (self.arrival..=self.decision.arrivals_after).contains(&self.arrival_of(*at));
+        let is_of_join = self.run.nodes[&self.step].step.as_ref().is_some_and(|step| step.predecessor != 0);
+        let last = self.decision.arrivals_after.max(if is_of_join { self.arrival } else { 0 });
+        let is_chosen = |at: &NodeRunRef| (self.arrival..=last).contains(&self.arrival_of(*at));
         let mut chosen: Vec<_> = self.run.nodes.keys().copied().filter(|at| at.position > 0 && is_chosen(at)).collect();
         chosen.sort_by_key(|at| self.arrival_of(*at));
         let pending = |at: NodeRunRef| PendingOutcome {
@@ -405,6 +407,11 @@ impl Past<'_> {
         let orders = self.run.nodes.keys().map(|at| (self.operation(*at).outcome_order, *at));
         let later: BTreeSet<_> = orders.filter(is_delivered).collect();
         activations.inbox.extend(later.into_iter().filter_map(|(_, at)| self.outcome_of(at)));
+        let outcomes = activations.inbox.iter_mut().flat_map(|pending| &mut pending.outcome);
+        for outcome in outcomes.filter(|outcome| outcome.successor == 0) {
+            let at = NodeRunRef::new(outcome.thread_run_number, outcome.position);
+            outcome.successor = catch_up::successor_until(self.run, at, outcome.operation, self.arrival);
+        }
     }
 
     fn outcome_of(&self, at: NodeRunRef) -> Option<PendingOutcome> {

@@ -1,0 +1,105 @@
+"""Tells the server which results need no activation of their own (03/E-2700, decision 078).
+
+In `await asyncio.gather(*(quote(item) for item in items))`, only the last result lets any of the user's code continue.
+The operations of such a fan-out form a *join*. The server keeps their results until it has all of them, or until
+anything else happens, and then delivers them in their order. `each.py` adds the calls that an `each` will make next.
+
+Joins are read from the futures of the run, because each version has frozen its own copy of `library/`.
+"""
+
+from __future__ import annotations
+
+from asyncio import FIRST_COMPLETED
+from collections import defaultdict
+from types import FunctionType, MethodType
+
+from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult
+from littlehorse.durable.activation.host import RunHost
+from littlehorse.durable.activation.joins.each import Announcer, is_lane_in_call, is_of_library
+from littlehorse.durable.activation.steps import OPEN_TASKS_MAX
+from littlehorse.durable.machine.futures import PENDING, Task
+from littlehorse.durable.machine.operations import CHILD, TASK, Call, Operation
+from littlehorse.durable.machine.scope import scope
+
+JOINED_OPERATIONS_MIN = 9
+"""Number of open operations from which a run has joins. With fewer, each result brings its early activation along."""
+
+_INSPECTED_PER_CHANGE = 128
+"""Number of open operations that an activation may look at for each of its outcomes and steps. Otherwise, a fan-out
+whose results all need activations would take quadratic time."""
+
+_CALLS_PER_OUTCOME = 8
+"""Number of calls that an activation announces for each of its outcomes. If something else keeps waking the run, they
+are converted in vain."""
+
+_CALLS_MAX = 512
+"""Maximum number of those calls. The run's record holds them, and one activation gets all their results."""
+
+_COLLECTORS = frozenset(("_Gathering._on_done", "TaskGroup._on_done", "_Counter.on_done"))
+"""The callbacks of `gather`, `TaskGroup` and `wait`."""
+
+
+def add_joins(result: ActivationResult, request: ActivationRequest, host: RunHost) -> None:
+    """Adds the joins to a result that has its steps."""
+    loop = scope.loop
+    # The condition of an `until` may read any future. Queued operations and postponed failures wait for any result.
+    if loop.conditions or loop.queued or result.postponed or loop.main is None or loop.main.state != PENDING:
+        return
+    if len(loop.operations) > _INSPECTED_PER_CHANGE * (len(request.outcomes) + len(result.steps)):
+        return
+    pools = []
+    has_plain_results = True
+    for operations in _operations_by_collector().values():
+        join = result.joins.joins.add(operations=[operation.number for operation in operations])
+        has_plain_results &= all(_has_plain_result(operation, host) for operation in operations)
+        if is_lane_in_call(task := loop.tasks[operations[0].branch]):
+            pools.append((join, task))
+    if not pools:
+        return
+    calls_max = 0
+    if request.accepts_calls and has_plain_results and len(loop.operations) <= OPEN_TASKS_MAX:
+        calls_max = min(_CALLS_MAX, _CALLS_PER_OUTCOME * len(request.outcomes))
+    announcer = Announcer(host, calls_max // len(pools))
+    for join, lane in pools:
+        announcer.add_calls(join, lane)
+    result.joins.latest_operation = loop.count
+
+
+def _operations_by_collector() -> dict[object, list[Operation]]:
+    """Returns the operations after whose results none of the user's code runs, by the object that collects them."""
+    found: dict[object, list[Operation]] = defaultdict(list)
+    for task in scope.loop.tasks.values():
+        operation = task.waiter
+        if not isinstance(operation, Operation) or operation.kind not in (TASK, CHILD):
+            continue
+        has_no_code = type(task.coroutine) is Call or is_lane_in_call(task)
+        if has_no_code and _is_undisturbed(task, operation) and (collector := _collector_of(task)) is not None:
+            found[collector].append(operation)
+    return found
+
+
+def _has_plain_result(operation: Operation, host: RunHost) -> bool:
+    """Returns whether a result cannot affect the calls that begin after it.
+
+    A masked result masks later arguments, and saved database rows change objects that they may contain. A rescue
+    retries an external task whose result is unreadable, so its branch must not have moved on.
+    """
+    is_external = operation.target.name in host.program.facts["external"]
+    return not (host.masks.is_active or operation.detail or is_external)
+
+
+def _is_undisturbed(task: Task, operation: Operation) -> bool:
+    """Returns whether a task will simply take the result of its operation."""
+    is_cancelled = task.cancels or task.must_cancel or task.deferral is not None or operation.is_stopping
+    return not is_cancelled and len(operation.callbacks) == 1
+
+
+def _collector_of(task: Task) -> object | None:
+    """Returns the only object that waits for a task, if it also waits for the results of all its other tasks."""
+    if len(task.callbacks) != 1 or not isinstance(callback := task.callbacks[0], MethodType):
+        return None
+    function = callback.__func__
+    if not isinstance(function, FunctionType) or not is_of_library(function.__code__):
+        return None
+    is_race = getattr(callback.__self__, "return_when", None) == FIRST_COMPLETED
+    return callback.__self__ if function.__qualname__ in _COLLECTORS and not is_race else None

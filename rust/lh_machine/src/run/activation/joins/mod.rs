@@ -1,0 +1,186 @@
+//! Waits for a whole `gather`, and begins the next calls of an `each`, without activations (03/E-2700 to E-2703).
+//!
+//! A *join* is a set of open operations whose results the workflow only collects. Such a result is *quiet*: it stays in
+//! the inbox and causes no activation. The last result of a join, or any other outcome, ends all joins, and the next
+//! activation gets the whole inbox in its order. For the workflow, that is the same as a worker that comes late. The
+//! thread of a quiet result ends at once, so that people see which branches are left.
+//!
+//! The join of an `each` also has the calls that come next. After a result, the server begins the first of them in the
+//! same branch, as that result's *successor*. `catch_up` lets the state of the workflow follow.
+
+pub(super) mod catch_up;
+
+use std::collections::BTreeSet;
+
+use prost::Message;
+
+use super::{activations_mut, arguments, branch, early, steps};
+use crate::{
+    admin::{BranchStep, Join, Joins, OperationOutcome, operation_outcome::Kind},
+    extensions::{ACTIVATION_NODE, END_NODE},
+    internal::{Activations, OpenJoins},
+    pb::{LhStatus, node::Node},
+    run::{NodeRunRef, Run, advance, migration::whole},
+    state::Context,
+};
+
+/// Maximum size of the quiet outcomes of a run, in bytes. Each flush writes them again, and one request should take all.
+const QUIET_BYTES_MAX: u64 = 256 << 10;
+
+/// What a result in the inbox leads to.
+enum Reaction {
+    /// Its branch begins the next call, or ends while the join waits for other operations.
+    Step(BranchStep),
+    /// The workflow must get it now.
+    Activate,
+}
+
+/// Checks the calls of joins.
+///
+/// # Errors
+/// Which of them is no task of the WfSpec.
+pub(super) fn check(run: &Run, declared: &Joins) -> Result<(), String> {
+    for call in declared.joins.iter().flat_map(|join| &join.calls) {
+        let node = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, &call.node_name);
+        let chosen = node.and_then(|node| arguments::combine(node, &call.arguments));
+        if call.node_name == ACTIVATION_NODE || !matches!(chosen, Some(Node::Task(_))) {
+            return Err(format!("the WfSpec has no such task as {}", call.node_name));
+        }
+    }
+    Ok(())
+}
+
+/// Adopts the joins of an activation whose steps have been executed.
+pub(super) fn open(run: &mut Run, declared: Option<Joins>) {
+    let (Some(mut declared), Some(activations)) = (declared, run.history.activations.as_deref()) else { return };
+    if activations.allows_shortcuts || catch_up::outcomes(activations) > 0 {
+        return;
+    }
+    // A join with an operation that gets no outcome would wait for ever.
+    let steps = activations.threads.values().filter_map(|thread| branch(run, *thread)?.step.as_ref());
+    let ended = activations.inbox.iter().flat_map(|pending| &pending.outcome).map(|outcome| outcome.operation);
+    let mut expected: BTreeSet<u64> = steps.map(|step| step.operation).chain(ended).collect();
+    expected.remove(&0);
+    declared.joins.retain(|join| join.operations.iter().all(|operation| expected.remove(operation)));
+    activations_mut(run).joins = Some(OpenJoins { remaining: Some(declared), ..Default::default() });
+}
+
+/// Returns whether the run has joins. After [`take_results`], all outcomes in its inbox are then quiet.
+pub(in crate::run) fn are_open(run: &Run) -> bool {
+    run.history.activations.as_deref().is_some_and(|activations| activations.joins.is_some())
+}
+
+/// Returns the join that has the operation of a NodeRun.
+pub(in crate::run) fn of_node(run: &Run, node_ref: NodeRunRef) -> Option<&Join> {
+    let remaining = run.history.activations.as_deref()?.joins.as_ref()?.remaining.as_ref()?;
+    let operation = run.nodes.get(&node_ref)?.operation.as_deref()?.number;
+    remaining.joins.iter().find(|join| join.operations.contains(&operation))
+}
+
+/// Returns the number of the first outcomes in the inbox that no other may precede, because the server has acted on them.
+pub(super) fn fixed_outcomes(activations: &Activations) -> usize {
+    activations.joins.as_ref().map_or_else(|| catch_up::outcomes(activations), |joins| joins.quiet_outcomes as usize)
+}
+
+/// Returns whether the server may begin calls by itself. A rescue must know every step since its savepoint from a
+/// worker, and a run with few branches has early activations instead.
+pub(super) fn may_begin_calls(run: &Run) -> bool {
+    let Some(activations) = run.history.activations.as_deref() else { return false };
+    activations.threads.len() > early::BRANCHES_MAX
+        && activations.savepoint.is_none()
+        && activations.passed_savepoints.is_empty()
+        && activations.kept_steps.is_empty()
+        && activations.postponed.is_empty()
+        && activations.written.is_empty()
+        && run.history.cancellation.is_none()
+        && whole::pending(run).is_none()
+}
+
+/// Gives the new outcomes in the inbox to their joins, or ends all joins. Returns whether a thread has moved.
+pub(in crate::run) fn take_results(run: &mut Run, context: &mut Context<'_>) -> bool {
+    let activations = activations_mut(run);
+    let Some(joins) = &activations.joins else { return false };
+    let mut new = activations.inbox.iter().skip(joins.quiet_outcomes as usize).flat_map(|pending| &pending.outcome);
+    if activations.is_due || new.any(|outcome| outcome.kind() != Kind::Finished) {
+        activations.joins = None;
+    }
+    let mut has_moved = false;
+    while let Some(reaction) = take_next(run) {
+        match reaction {
+            Reaction::Step(step) => has_moved |= take_step(run, step, context),
+            Reaction::Activate => activations_mut(run).joins = None,
+        }
+    }
+    has_moved
+}
+
+/// Takes the first new outcome; `None` if there is none, or no join.
+fn take_next(run: &mut Run) -> Option<Reaction> {
+    let activations = run.history.activations.as_deref()?;
+    let place = activations.joins.as_ref()?.quiet_outcomes as usize;
+    let outcome = activations.inbox.get(place)?.outcome.as_ref()?;
+    let thread = activations.threads.get(&outcome.branch).copied();
+    if thread.is_some_and(|thread| !is_free_branch(run, thread)) {
+        return Some(Reaction::Activate);
+    }
+    // The worker would also mask the text of a masked result in the arguments of later calls.
+    let may_begin = thread.is_some() && !outcome.is_masked && may_begin_calls(run);
+
+    let Activations { joins: Some(joins), inbox, .. } = activations_mut(run) else { return None };
+    let outcome = inbox.get_mut(place)?.outcome.as_mut()?;
+    joins.quiet_outcomes += 1;
+    joins.quiet_bytes += outcome.encoded_len() as u64;
+    if outcome.kind() != Kind::Finished || joins.quiet_bytes > QUIET_BYTES_MAX {
+        return Some(Reaction::Activate);
+    }
+    Some(react(joins.remaining.as_mut()?, outcome, may_begin))
+}
+
+/// Returns whether a thread other than that of the workflow function waits for its next step.
+fn is_free_branch(run: &Run, thread: i32) -> bool {
+    let is_running = run.thread(thread).is_some_and(|thread| thread.status() == LhStatus::Running);
+    thread != 0 && is_running && branch(run, thread).is_some_and(|branch| branch.is_idle)
+}
+
+/// Removes the operation of a result from its join, and puts its successor there.
+fn react(remaining: &mut Joins, result: &mut OperationOutcome, may_begin: bool) -> Reaction {
+    let Some(join) = remaining.joins.iter_mut().find(|join| join.operations.contains(&result.operation)) else {
+        return Reaction::Activate;
+    };
+    join.operations.retain(|operation| *operation != result.operation);
+    let Some(call) = join.calls.pop() else {
+        if join.has_more_calls || join.operations.is_empty() {
+            return Reaction::Activate;
+        }
+        return Reaction::Step(BranchStep {
+            branch: result.branch,
+            node_name: END_NODE.to_owned(),
+            ..Default::default()
+        });
+    };
+    if !may_begin {
+        return Reaction::Activate;
+    }
+    remaining.latest_operation = remaining.latest_operation.saturating_add(1);
+    result.successor = remaining.latest_operation;
+    join.operations.push(result.successor);
+    Reaction::Step(BranchStep {
+        branch: result.branch,
+        operation: result.successor,
+        predecessor: result.operation,
+        node_name: call.node_name,
+        arguments: call.arguments,
+        ..Default::default()
+    })
+}
+
+/// Enters a node and executes it, which ends the thread, or fails a task with invalid inputs. Returns false if the branch
+/// has ended before.
+fn take_step(run: &mut Run, step: BranchStep, context: &mut Context<'_>) -> bool {
+    let Some(thread) = activations_mut(run).threads.get(&step.branch).copied() else { return false };
+    steps::enter(run, step, false, context);
+    if let Some(index) = run.thread_index(thread) {
+        advance::step(run, index, context);
+    }
+    true
+}

@@ -1,0 +1,11 @@
+//! Versions how the server waits for the branches of Python workflows.
+
+use super::MachineVersion;
+
+impl MachineVersion {
+    /// Returns whether the result of an activation can have joins. Before version 19, every outcome caused an
+    /// activation (03/E-2700).
+    pub fn has_joins(self) -> bool {
+        self.0 >= 19
+    }
+}

@@ -1,0 +1,179 @@
+"""The server waits for a whole `gather` and feeds an `each`, and the workflow cannot tell."""
+
+import asyncio
+import random
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from littlehorse.client import Run
+from littlehorse.durable import WorkflowDefinition
+from littlehorse.model import TASK_FAILED, TASK_RUNNING, ListTaskRunsRequest, TaskRun
+from littlehorse.testing import until
+from tests.durable.activation import joined_programs as programs
+from tests.durable.activation.joined_programs import BEGUN, DONE, DOWN, HELD, LANES
+from tests.durable.waiting_server import Site, site_with
+
+SECONDS = 90
+COUNT = 100
+GATE = 60
+"""The first of the calls at which tests hold all lanes. The server has been feeding them for a while by then."""
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+    workflows = [value for value in vars(programs).values() if isinstance(value, WorkflowDefinition)]
+    with pytest.MonkeyPatch.context() as monkeypatch:
+        monkeypatch.setenv("LHW_NUM_WORKER_THREADS", str(2 * LANES))
+        with site_with(workflows, tmp_path_factory.mktemp("joins")) as found:
+            yield found
+
+
+@pytest.fixture(autouse=True)
+def _forget() -> None:
+    for kept in (BEGUN, DONE, DOWN, HELD):
+        kept.clear()
+
+
+def squares(count: int) -> list[int]:
+    return [number * number for number in range(count)]
+
+
+def task_runs(site: Site, run: Run[Any]) -> list[TaskRun]:
+    return list(site.config.stub().ListTaskRuns(ListTaskRunsRequest(wf_run_id=run.wf_run_id)).results)
+
+
+def activations(site: Site, run: Run[Any]) -> int:
+    return sum(task.task_def_id.name.endswith("-python-step") for task in task_runs(site, run))
+
+
+def held_at_gate(site: Site, workflow: Any, *arguments: int) -> Run[Any]:
+    HELD.update(range(GATE, GATE + LANES))
+    run: Run[Any] = site.client.start(workflow, *arguments)
+    until(lambda: len(BEGUN) == GATE + LANES)
+    return run
+
+
+@pytest.mark.parametrize(("name", "count"), [("gathered", 100), ("grouped", 30), ("waited", 30), ("parent", 12)])
+def test_a_fan_out_takes_two_activations(site: Site, name: str, count: int) -> None:
+    """03/E-2700"""
+    HELD.add(count - 1)
+    run = site.client.start(getattr(programs, name), count)
+    until(lambda: len(DONE) == count - 1 and len(run.waits_for()) == 1)
+    assert run.waits_for()[0].kind != "threads", "the branch that is left must be found among the others"
+    HELD.clear()
+    assert run.result(timeout=SECONDS) == squares(count)
+    assert activations(site, run) == 2
+
+
+def test_an_each_takes_few_activations(site: Site) -> None:
+    """03/E-2701, 03/E-2702: with one activation for all lanes at a time, it would take 26."""
+    run = site.client.start(programs.pooled, 300)
+    assert run.result(timeout=SECONDS) == squares(300)
+    assert sorted(BEGUN) == list(range(300))
+    assert activations(site, run) <= 6
+
+
+@pytest.mark.parametrize("how", ["race", "await", "until"])
+def test_a_result_that_other_code_waits_for_is_delivered_at_once(site: Site, how: str) -> None:
+    """03/E-2703"""
+    HELD.update(range(1, LANES))
+    run = site.client.start(programs.watched, how)
+    until(lambda: 100 in DONE)
+    HELD.clear()
+    run.result(timeout=SECONDS)
+
+
+def test_a_failure_does_not_wait_for_the_other_results(site: Site) -> None:
+    """03/E-2700"""
+    HELD.add(0)
+    DOWN.add(20)
+    run = site.client.start(programs.gathered, 30)
+    assert run.wait(SECONDS) == "ERROR"
+    DOWN.clear()
+    HELD.clear()
+    run.rescue()
+    assert run.result(timeout=SECONDS) == squares(30)
+    assert sorted(DONE) == list(range(30))
+
+
+def test_no_call_begins_after_a_failure_until_its_rescue(site: Site) -> None:
+    """03/E-2701"""
+    run = held_at_gate(site, programs.pooled, COUNT)
+    DOWN.add(GATE)
+    HELD.remove(GATE)
+    until(lambda: any(task.status == TASK_FAILED for task in task_runs(site, run)))
+    HELD.clear()
+    assert run.wait(SECONDS) == "ERROR"
+    assert sorted(BEGUN) == list(range(GATE + LANES))
+    DOWN.clear()
+    run.rescue()
+    assert run.result(timeout=SECONDS) == squares(COUNT)
+    assert sorted(DONE) == list(range(COUNT))
+
+
+def test_a_cancellation_stops_the_calls_that_the_server_has_begun(site: Site) -> None:
+    """03/E-2702"""
+    run = held_at_gate(site, programs.pooled, COUNT)
+    run.cancel()
+    assert run.wait(SECONDS) == "EXCEPTION"
+    assert not [task for task in task_runs(site, run) if task.status == TASK_RUNNING]
+    assert (sorted(BEGUN), sorted(DONE)) == (list(range(GATE + LANES)), list(range(GATE)))
+
+
+def test_a_stopped_run_is_not_fed(site: Site) -> None:
+    """03/E-2701"""
+    run = held_at_gate(site, programs.pooled, COUNT)
+    run.stop()
+    HELD.clear()
+    until(lambda: run.status() == "HALTED")
+    assert max(BEGUN) < GATE + LANES
+    run.resume()
+    assert run.result(timeout=SECONDS) == squares(COUNT)
+    assert sorted(DONE) == list(range(COUNT))
+
+
+def test_a_call_gets_its_arguments_as_they_are_when_it_begins(site: Site) -> None:
+    """03/E-2701"""
+    run = held_at_gate(site, programs.changed_meanwhile, COUNT, GATE)
+    run.send_event("add", 2)
+    HELD.clear()
+    assert run.result(timeout=SECONDS) == [3] * (COUNT - GATE - LANES)
+
+
+@pytest.mark.parametrize(("is_repeated", "error"), [(False, "TypeError"), (True, "RuntimeError")])
+def test_a_wrong_call_fails_in_its_turn(site: Site, is_repeated: bool, error: str) -> None:
+    """03/E-2703"""
+    assert site.client.start(programs.with_wrong_call, 40, is_repeated).result(timeout=SECONDS) == error
+    assert sorted(BEGUN) == list(range(40))
+
+
+@pytest.mark.parametrize("name", ["pooled", "gathered"])
+def test_a_rerun_repeats_the_calls_from_its_step_on(site: Site, name: str) -> None:
+    """03/E-2702: each rerun is that of the previous one."""
+    run = site.client.start(getattr(programs, name), 60)
+    run.result(timeout=SECONDS)
+    for first in (30, 45, 45, 47, 59):
+        [task] = [task for task in task_runs(site, run) if task.input_variables[0].value.int == first]
+        step = task.source.task_node.node_run_id
+        BEGUN.clear()
+        run = run.rerun(f"{step.thread_run_number}:{step.position}")
+        assert run.result(timeout=SECONDS) == squares(60)
+        assert sorted(BEGUN) == list(range(first, 60))
+
+
+@pytest.mark.parametrize("seed", [*range(4), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(4, 40))])
+def test_generated_fan_outs_do_what_asyncio_does(site: Site, seed: int) -> None:
+    """03/E-2700 to 03/E-2703: tasks, children, helpers that catch failures, and helpers without a step."""
+    choices = random.Random(seed)
+    limits = choices.choices([0, 1, 3, 10, 25], k=choices.randint(1, 3))
+    weights = [choices.choice([10, 200]), 1, 1, 1]
+    groups = ["".join(choices.choices("thci", weights, k=choices.randint(5, 70))) for _ in limits]
+    for place, kinds in enumerate(groups):
+        DOWN.update(1000 * place + index for index, kind in enumerate(kinds) if kind == "h" and index % 2)
+    expected = asyncio.run(programs.mixed(groups, limits))
+    expected_calls = sorted(BEGUN)
+    BEGUN.clear()
+    assert site.client.start(programs.mixed, groups, limits).result(timeout=SECONDS) == expected
+    assert sorted(BEGUN) == expected_calls
