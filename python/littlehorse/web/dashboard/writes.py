@@ -38,12 +38,15 @@ RPCS = (
     "DeleteNotificationChannel",
     "DeleteSavedView",
     "DeleteScheduledWfRun",
+    "PauseTask",
+    "PurgeTask",
     "PutCorrelatedEvent",
     "PutExternalEvent",
     "PutNotificationChannel",
     "PutSavedView",
     "PutUserTaskRunComment",
     "RescueThreadRun",
+    "ResumeTask",
     "ResumeWfRun",
     "RunWf",
     "SaveUserTaskRunProgress",
@@ -212,6 +215,6 @@ def _object_of(request: Any) -> str:
     parts = [
         f"{field.name}={value!s}".replace("\n", " ").strip()
         for field, value in request.ListFields()
-        if field.name.endswith(("id", "name", "number", "node"))
+        if field.name.endswith(("id", "name", "number", "node")) or field.name == "task"
     ]
     return ascii(" ".join(parts))[1:-1][:_LOG_LENGTH_MAX] or "nothing"

@@ -26,6 +26,7 @@ from littlehorse.runs.story.run_data import run_name_of_key
 from littlehorse.text.run_ids import is_run_name, run_id_of, run_name
 from littlehorse.web.dashboard.gaps import first_of, first_results, note_gap
 from littlehorse.web.dashboard.query import Query
+from littlehorse.web.dashboard.rows import row as fetch_row
 from littlehorse.web.dashboard.search.recent_runs import RECENT, runs_like, words_of
 from littlehorse.web.dashboard.search.titles import runs_with_title
 from littlehorse.web.dashboard.search.value_search import Hit, ValueSearch
@@ -52,9 +53,11 @@ class Results:
             if not any((other.page, other.fields) == (hit.page, hit.fields) for other in self.hits):
                 self.hits.append(hit)
 
-    def as_json(self) -> dict[str, Any]:
-        """Returns the data of the view."""
-        return {"hits": [asdict(hit) for hit in self.hits], "left": self.left}
+    def as_json(self, client: ServerClient) -> dict[str, Any]:
+        """Returns the data of the view. `rows` has the runs among the hits, as the list of runs shows them."""
+        ids = [run_id_of(hit.fields["id"]) for hit in self.hits if hit.kind == "run"]
+        rows = [found | {"values": {}} for id in ids if (found := fetch_row(client, id)) is not None]
+        return {"hits": [asdict(hit) for hit in self.hits], "rows": rows, "left": self.left}
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,9 +82,10 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         known = fetch_known(client)
         add_exact(client, text, known, found)
         if found.hits and not query.text("all"):
-            return found.as_json() | {"isExact": True}
+            return found.as_json(client) | {"isExact": True}
         add_names(text, known, found)
-        found.add(*runs_with_title(client, text, (time.monotonic() + deadline) / 2, MOST))
+    found.add(*runs_with_title(client, text, (time.monotonic() + deadline) / 2, MOST))  # a title may contain `=`
+    if not equals:
         found.add(*runs_like(client, text, deadline, RECENT))
         if_permitted(lambda: _add_tasks(client, text, known, found), otherwise=None)
         if_permitted(lambda: _add_keys(client, text, found), otherwise=None)
@@ -89,7 +93,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     search = ValueSearch(client, name.strip() if equals else "", value.strip() if equals else text, deadline)
     found.add(*search.hits())
     found.left = search.left
-    return found.as_json()
+    return found.as_json(client)
 
 
 def fetch_known(client: ServerClient) -> Known:

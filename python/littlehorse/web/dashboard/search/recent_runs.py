@@ -8,16 +8,19 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
-from littlehorse.connection.admin.admin_pb2 import ListWfRunsResponse, WfRunRow
-from littlehorse.model import SearchWfRunRequest, ThreadVarDef, Variable, VariableId, WfRun, WfSpecId
+from littlehorse.connection.admin.admin_pb2 import ListWfRunsResponse
+from littlehorse.model import SearchWfRunRequest, ThreadVarDef, Variable, WfRun, WfSpecId
+from littlehorse.runs.fallback.titles import SEPARATOR
+from littlehorse.runs.titles import title_of
 from littlehorse.text.run_ids import run_id_of, run_name
 from littlehorse.web.dashboard.gaps import note_gap
 from littlehorse.web.dashboard.json_view import value_text
 from littlehorse.web.dashboard.rows import title_variables
 from littlehorse.web.dashboard.run_pages import run_counts
+from littlehorse.web.dashboard.search.titles import runs_with_title
 from littlehorse.web.dashboard.search.value_search import Hit, runs_with
 from littlehorse.web.dashboard.server_client import ServerClient
 
@@ -31,11 +34,22 @@ _SEPARATORS = re.compile(r"[\W_]+")
 
 @dataclass(frozen=True, slots=True)
 class TitleValue:
-    """A value in the title of a run, with its variable."""
+    """A value in the title of a run. It has no variable if it is only a field or an item of one."""
 
     workflow: WfSpecId
-    variable: ThreadVarDef
+    variable: ThreadVarDef | None
     text: str
+
+    def runs(self, client: ServerClient, text: str) -> Iterator[Hit]:
+        """Yields links to the runs that have a text in place of this value."""
+        if self.variable is None:
+            return runs_with_title(client, text, deadline=0, most=1)
+        return runs_with(client, self.workflow, [(self.variable, text)], is_latest=True)
+
+    @property
+    def source(self) -> tuple[str, ...]:
+        """What `runs` searches."""
+        return () if self.variable is None else (self.workflow.name, self.variable.var_def.name)
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,27 +98,27 @@ def runs_like(client: ServerClient, text: str, deadline: float, most: int) -> It
 def _lists_like(client: ServerClient, wanted: str, runs: list[RecentRun], most: int) -> Iterator[Hit]:
     """Yields links to all runs, also older ones, with a value of these titles that contains the words."""
     titles = {
-        (title.workflow.name, title.variable.var_def.name, title.text): title
-        for run in runs
-        for title in run.titles
-        if wanted in words_of(title.text)
+        (title.source, title.text): title for run in runs for title in run.titles if wanted in words_of(title.text)
     }
     for title in list(titles.values())[: min(most, _TRIED_MAX)]:
-        hits = runs_with(client, title.workflow, [(title.variable, title.text)], is_latest=True)
+        hits = title.runs(client, title.text)
         yield from (hit for hit in hits if hit.kind == "runs")
 
 
 def _latest_runs(client: ServerClient, search: SearchWfRunRequest) -> list[RecentRun]:
     found: ListWfRunsResponse = client.call_admin("ListWfRuns", search)
-    return [RecentRun(run_name(row.wf_run.id), tuple(_titles(client, row))) for row in found.rows]
+    return [RecentRun(run_name(row.wf_run.id), tuple(_titles(client, row.wf_run, row.variables))) for row in found.rows]
 
 
-def _titles(client: ServerClient, row: WfRunRow) -> Iterator[TitleValue]:
-    values = {variable.id.name: variable.value for variable in row.variables}
-    for variable in title_variables(client.wf_spec(row.wf_run.wf_spec_id)):
-        value = values.get(variable.var_def.name)
-        if value is not None and value.WhichOneof("value") is not None:
-            yield TitleValue(row.wf_run.wf_spec_id, variable, value_text(value))
+def _titles(client: ServerClient, run: WfRun, variables: Iterable[Variable]) -> Iterator[TitleValue]:
+    """Yields the values that lists show for a run."""
+    own = {variable.id.name: variable for variable in variables if variable.id.thread_run_number == 0}
+    declared = {variable.var_def.name: variable for variable in title_variables(client.wf_spec(run.wf_spec_id))}
+    for part in title_of(run, own.values(), client.wf_spec):
+        if part.variable in own and value_text(own[part.variable].value) == part.text:
+            yield TitleValue(run.wf_spec_id, declared.get(part.variable), part.text)
+        else:
+            yield from (TitleValue(run.wf_spec_id, None, text) for text in part.text.split(SEPARATOR))
 
 
 def _examples(client: ServerClient, text: str, known: list[RecentRun], deadline: float) -> Iterator[RecentRun]:
@@ -133,26 +147,20 @@ def _older_runs(client: ServerClient, text: str, examples: list[RecentRun]) -> I
         run = _run_with_id(client, id)
         if run is not None:
             yield Hit("run", run.label, "run", {"id": id})
-    tried: set[tuple[str, str, str]] = set()
+    tried: set[tuple[tuple[str, ...], str]] = set()
     for title in (title for run in examples for title in run.titles):
-        value, name = _with_number_of(text, title.text), title.variable.var_def.name
-        if value is None or (title.workflow.name, name, value) in tried or len(tried) == _TRIED_MAX:
+        value = _with_number_of(text, title.text)
+        if value is None or (title.source, value) in tried or len(tried) == _TRIED_MAX:
             continue
-        tried.add((title.workflow.name, name, value))
-        yield from runs_with(client, title.workflow, [(title.variable, value)], is_latest=True)
+        tried.add((title.source, value))
+        yield from title.runs(client, value)
 
 
 def _run_with_id(client: ServerClient, id: str) -> RecentRun | None:
     run: WfRun | None = client.find("GetWfRun", run_id_of(id))
     if run is None:
         return None
-    titles = []
-    for variable in title_variables(client.wf_spec(run.wf_spec_id)):
-        name = variable.var_def.name
-        found: Variable | None = client.find("GetVariable", VariableId(wf_run_id=run.id, name=name))
-        if found is not None and found.value.WhichOneof("value") is not None:
-            titles.append(TitleValue(run.wf_spec_id, variable, value_text(found.value)))
-    return RecentRun(id, tuple(titles))
+    return RecentRun(id, tuple(_titles(client, run, client.variables(run.id))))
 
 
 def _with_number_of(text: str, example: str) -> str | None:

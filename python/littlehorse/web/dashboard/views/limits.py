@@ -14,7 +14,7 @@ from littlehorse.connection.admin.admin_pb2 import (
     ListLimitUseResponse,
 )
 from littlehorse.connection.reads import PERMISSION_DENIED, ignoring
-from littlehorse.definitions.limit_numbers import has_numbers, starts_text
+from littlehorse.definitions.limit_numbers import has_numbers, is_pause, starts_text
 from littlehorse.web.dashboard.gaps import note_gap
 from littlehorse.web.dashboard.server_client import ServerClient
 
@@ -30,6 +30,14 @@ def limits(client: ServerClient) -> list[dict[str, Any]]:
             found = [_limit(limit, uses.get(limit.name, LimitUse())) for limit in defined if has_numbers(limit)]
             return sorted(found, key=lambda limit: -int(limit["waiting"]))
     return []
+
+
+def paused_tasks(client: ServerClient) -> set[str]:
+    """Returns the names of the paused tasks; none if the user may not read limits."""
+    with ignoring(PERMISSION_DENIED):
+        defined = client.call_admin("ListLimits", ListLimitsRequest()).limits
+        return {limit.task for limit in defined if is_pause(limit.name)}
+    return set()
 
 
 def values(client: ServerClient, name: str) -> list[dict[str, Any]]:
@@ -64,18 +72,21 @@ def name_limits(client: ServerClient, rows: list[dict[str, Any]]) -> None:
 def _full_limits(client: ServerClient) -> list[dict[str, Any]]:
     """Lists the limits for which something waits. A list of runs is useful without them, too."""
     with ignoring(grpc.StatusCode.UNAVAILABLE):
-        return [limit for limit in limits(client) if limit["waiting"]]
+        return [limit for limit in limits(client) if limit["waiting"] or limit["isPause"]]
     note_gap("Limits cannot be read at the moment, so the list does not say which tasks they delay.")
     return []
 
 
 def _held_back(limit: dict[str, Any]) -> str:
+    if limit["isPause"]:
+        return "the task is paused"
     return f"limit {limit['name']} holds back {limit['waiting']:,} task{'' if limit['waiting'] == 1 else 's'}"
 
 
 def _limit(limit: Limit, use: LimitUse) -> dict[str, Any]:
     return {
         "name": limit.name,
+        "isPause": is_pause(limit.name),
         "task": limit.task,
         "workflow": limit.workflow,
         "by": limit.by,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import defaultdict
+from pathlib import PurePath
 from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import (
@@ -13,10 +14,12 @@ from littlehorse.connection.admin.admin_pb2 import (
     ListFailedHandlersRequest,
     ListFailedHandlersResponse,
 )
-from littlehorse.connection.reads import UNIMPLEMENTED, if_permitted, ignoring
+from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, if_permitted, ignoring
 from littlehorse.model import ERROR, EXCEPTION, HALTED, RUNNING, LHStatus, SearchWfRunRequest, WfSpecId
 from littlehorse.runs import failed_handlers
+from littlehorse.runs.calls.statements import Statements
 from littlehorse.runs.fallback.names import node_title
+from littlehorse.runs.story.outcome import outcome_of
 from littlehorse.text.run_ids import run_id_of, run_name
 from littlehorse.web.dashboard.gaps import first_of, note_gap, note_unexamined
 from littlehorse.web.dashboard.incidents import (
@@ -35,7 +38,7 @@ from littlehorse.web.dashboard.run_pages import fetch_page, first_day_ms
 from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.dashboard.views import repairs, servers
 from littlehorse.web.dashboard.views.limits import name_limits
-from littlehorse.web.dashboard.views.tasks import abandoned
+from littlehorse.web.dashboard.views.tasks import abandoned, paused
 
 DAYS = 7
 # Maximum number of causes in a list.
@@ -67,6 +70,8 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
     queues = if_permitted(lambda: abandoned(client), otherwise=None)
     if queues is None:
         note_gap("You may not see task queues, so queues without a worker are not included.")
+    paused_queues = [] if queues is None else paused(client)
+    paused_names = {queue["name"] for queue in paused_queues}
     waiting, recent = _waiting(client), _recent(client)
     name_limits(client, waiting + recent)
     versions = failing_versions(counted)
@@ -74,6 +79,7 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
     def row(incident: Incident) -> dict[str, Any]:
         cause = incident.cause
         return cause_row(cause) | {
+            "bug": _bug(client, cause),
             "isCurrent": is_current(cause, now),
             "parents": [cause_row(parent) for parent in incident.parents],
             "versions": sorted(versions.get((cause.wf_spec, cause.step), ())),
@@ -92,12 +98,34 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
         "days": DAYS,
         "servers": servers.urgent(client),
         "repairs": repairs.unfinished(client),
-        "queues": queues or [],
+        "queues": [queue for queue in queues or () if queue["name"] not in paused_names],
+        "paused": paused_queues,
         "handlers": _failed_handlers(client, first_day),
         "halted": fetch_page(client, SearchWfRunRequest(status=HALTED), _OLDEST).rows,
         "waiting": waiting,
         "recent": recent,
     }
+
+
+def _bug(client: ServerClient, cause: FailureCount) -> str | None:
+    """Names a failure of a workflow's own code, such as `KeyError at shop.py:42`; None if a step has failed."""
+    if cause.step != cause.wf_spec:
+        return None
+    run = client.find("GetWfRun", run_id_of(cause.last_run), PERMISSION_DENIED)
+    if run is None:
+        return None
+    original = outcome_of(run).original
+    program = client.program(run.wf_spec_id)
+    exception = original.exception.rpartition(".")[2] or original.name
+    if original.HasField("place"):
+        frames = program.frames_of_path([original.place]) if program else ()
+        return f"{exception} at {PurePath(frames[0].file).name}:{frames[0].line}" if frames else exception
+    if not original.line:
+        return None
+    frame = Statements(program).frame_in(original.function, original.line) if program else None
+    if frame is None or not frame.file:
+        return f"{exception} at line {original.line} of {original.function}"
+    return f"{exception} at {PurePath(frame.file).name}:{frame.line}"
 
 
 def _failed_handlers(client: ServerClient, first_day: int) -> list[dict[str, Any]]:

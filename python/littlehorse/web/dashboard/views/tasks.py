@@ -39,12 +39,14 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     name, limit = query.text("name"), query.text("limit")
     found = queues(client)
     metrics: SumTaskMetricsResponse = client.call_admin("SumTaskMetrics", ListTaskMetricsRequest())
+    all_limits = limits.limits(client)
     for queue in found:
+        _add_pause(client, queue, all_limits)
         queue["lately"] = _recent_results(metrics.sums.get(queue["name"], TaskMetrics()))
     return {
         "queues": found,
         "task": _task(client, name) if name else None,
-        "limits": limits.limits(client),
+        "limits": [row for row in all_limits if not row["isPause"]],
         "values": limits.values(client, limit) if limit else [],
     }
 
@@ -59,6 +61,27 @@ def abandoned(client: ServerClient) -> list[dict[str, Any]]:
     return [
         _queue(client, name, waiting) for name, waiting in _lengths(client) if waiting and not _workers(client, name)
     ]
+
+
+def paused(client: ServerClient) -> list[dict[str, Any]]:
+    """Returns the queues of the paused tasks."""
+    names = limits.paused_tasks(client)
+    if not names:
+        return []
+    found = [_queue(client, name, waiting) for name, waiting in _lengths(client) if name in names]
+    all_limits = limits.limits(client)
+    for queue in found:
+        _add_pause(client, queue, all_limits)
+    return found
+
+
+def _add_pause(client: ServerClient, queue: dict[str, Any], all_limits: list[dict[str, Any]]) -> None:
+    """Marks a queue as paused or not. The tasks of a paused queue wait at its limits, and are counted too."""
+    own = [limit for limit in all_limits if limit["task"] == queue["name"]]
+    queue["isPaused"] = any(limit["isPause"] for limit in own)
+    if queue["isPaused"]:
+        queue["waiting"] += sum(limit["waiting"] for limit in own)
+        queue["oldest"] = _oldest(client, queue["name"])
 
 
 def _lengths(client: ServerClient) -> Iterator[tuple[str, int]]:

@@ -22,7 +22,7 @@ export interface Failures {
   count: number; first: number; last: number; sample: string; acknowledged: { at: number; by: string } | null;
 }
 /** `parents`: the runs that failed only because they waited for these. */
-export interface Incident extends Failures { isCurrent: boolean; parents: Failures[]; versions: string[] }
+export interface Incident extends Failures { bug: string | null; isCurrent: boolean; parents: Failures[]; versions: string[] }
 /** Of the `runs` of a version and later ones, `failed` failed at a step; at least as many, unless `isExact`. */
 export interface VersionShare { version: string; failed: number; runs: number; isExact: boolean }
 
@@ -35,7 +35,7 @@ export interface Advice { tone: "bad" | "wait" | "busy" | "good"; text: string }
 
 export interface Now {
   servers: Advice[]; failed: number; failures: Incident[]; share: VersionShare | null; known: Incident[]; exceptions: Incident[];
-  leftOut: number; days: number; queues: Queue[]; repairs: Repair[]; handlers: FailedHandlers[];
+  leftOut: number; days: number; queues: Queue[]; paused: Queue[]; repairs: Repair[]; handlers: FailedHandlers[];
   gaps?: string[]; halted: Row[]; waiting: Row[]; recent: Row[];
 }
 

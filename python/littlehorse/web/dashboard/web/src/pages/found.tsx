@@ -1,20 +1,23 @@
 // The page "Found": the results of the search box, if there are several.
 
 import { to } from "../address";
+import { flatLines } from "../folding";
 import { Blank, Section, Trouble } from "../parts";
+import { RunRows } from "../rows";
 import { find, useView } from "../server";
+import type { Row } from "../shapes";
 import { count } from "../text";
 
 interface Hit { kind: string; title: string; page: string; fields: Record<string, string> }
 /** `left` has the workflows whose values were not searched, because there are too many. `gaps` says what else was not. */
 export interface Found {
-  hits: Hit[]; left: string[]; gaps?: string[];
+  hits: Hit[]; rows: Row[]; left: string[]; gaps?: string[];
   /** The text is an id or a name, so nothing else was searched. */
   isExact?: true;
 }
 
 const KINDS: [kind: string, title: string][] = [
-  ["run", "Runs"], ["runs", "Lists of runs"], ["user task", "User tasks"], ["workflow", "Workflows"], ["schedule", "Schedules"], ["task", "Tasks"],
+  ["runs", "Lists of runs"], ["user task", "User tasks"], ["workflow", "Workflows"], ["schedule", "Schedules"], ["task", "Tasks"],
   ["worker", "Workers"], ["event", "Events"], ["thrown-event", "Workflow events"], ["form", "Forms"], ["struct", "Structs"],
   ["principal", "Principals"], ["tenant", "Tenants"],
 ];
@@ -47,6 +50,7 @@ export function FoundPage({ fields }: { fields: URLSearchParams }) {
       <h1>{headline(data)} for <bdi>{text}</bdi></h1>
       {data.isExact && <p><a href={to("found", { text, all: "1" })}>Search for values and partial matches too</a></p>}
       <Trouble error={error} />
+      {data.rows.length > 0 && <Section title="Runs"><RunRows lines={flatLines(data.rows)} label="Runs" /></Section>}
       {KINDS.map(([kind, title]) => {
         const hits = data.hits.filter((hit) => hit.kind === kind);
         return hits.length > 0 && (

@@ -13,6 +13,7 @@ import { Causes, incidentSentence } from "./incidents";
 import type { Now, Queue, Repair, Row } from "../shapes";
 import { progress, subject } from "./repair";
 import { AdviceList } from "./servers";
+import { PauseButton } from "./tasks";
 import { count, zone } from "../text";
 
 export function NowPage() {
@@ -57,6 +58,11 @@ export function NowPage() {
       {data.queues.length > 0 && (
         <Section title="Queues without a worker">
           <ul class="cards">{data.queues.map((queue) => <AbandonedQueue key={queue.name} queue={queue} />)}</ul>
+        </Section>
+      )}
+      {data.paused.length > 0 && (
+        <Section title="Paused tasks">
+          <ul class="cards">{data.paused.map((queue) => <PausedQueue key={queue.name} queue={queue} />)}</ul>
         </Section>
       )}
       {data.known.length > 0 && (
@@ -111,6 +117,8 @@ function summary(data: Now): { headline: string; others: string[]; isWell?: bool
     return { headline, others: rest(handlers, failures, servers) };
   }
   if (servers) return { headline: "Servers need attention", others: rest(failures) };
+  const [paused, ...otherPaused] = data.paused;
+  if (paused) return { headline: otherPaused.length ? `${data.paused.length} tasks are paused` : `${paused.title} is paused`, others: rest(failures) };
   if (failures) return { headline: data.leftOut ? "Examining failed runs" : "No new failure in the last hour", others: [failures] };
   return data.gaps ? { headline: "No problem found so far", others: [] } : { headline: "Everything is fine", others: [], isWell: true };
 }
@@ -137,6 +145,19 @@ function AbandonedQueue({ queue }: { queue: Queue }) {
           {queue.oldest !== null && <>, the oldest for <Took from={queue.oldest} to={null} /></>}. No worker is polling this queue.
         </p>
       </div>
+    </li>
+  );
+}
+
+function PausedQueue({ queue }: { queue: Queue }) {
+  return (
+    <li class="card">
+      <p class="number">{queue.waiting.toLocaleString("en")}</p>
+      <div>
+        <h3><a href={to("tasks", { name: queue.name })} data-row><bdi>{queue.title}</bdi></a></h3>
+        <p>{count(queue.waiting, "task is waiting", "tasks are waiting")}{queue.oldest !== null && <>, the oldest for <Took from={queue.oldest} to={null} /></>}.</p>
+      </div>
+      <p class="links"><PauseButton task={queue.name} isPaused /></p>
     </li>
   );
 }

@@ -1,7 +1,9 @@
 // The page "Tasks and workers": task queues, the workers that poll them, and the limits that let tasks wait.
 
+import { useState } from "preact/hooks";
 import { to } from "../address";
-import { Ago, Blank, Section, Trouble } from "../parts";
+import { Action, Ago, Blank, Section, Trouble } from "../parts";
+import { write } from "../server";
 import { useListView } from "../steady";
 import type { Queue } from "../shapes";
 import { count, duration } from "../text";
@@ -11,7 +13,7 @@ interface Task {
 }
 /** Attempts of the last hour, with their average waiting and execution times. */
 interface RecentResults { done: number; failed: number; waited: number | null; worked: number | null }
-type QueueWithResults = Queue & { lately: RecentResults };
+type QueueWithResults = Queue & { lately: RecentResults; isPaused: boolean };
 /** Tasks or runs that count for a limit, or for one of its values. */
 interface LimitUse { running: number; started: number; waiting: number }
 interface Limit extends LimitUse { name: string; task: string; workflow: string; by: string; runningMax: number | null; startsMax: string }
@@ -23,7 +25,7 @@ export function TasksPage({ fields }: { fields: URLSearchParams }) {
   const limit = fields.get("limit") ?? undefined;
   const { data, error } = useListView<Tasks>("tasks", { name, limit }, 5);
   if (!data) return <Blank error={error} />;
-  const isAbandoned = (queue: QueueWithResults) => queue.waiting > 0 && !queue.workers.length;
+  const isAbandoned = (queue: QueueWithResults) => queue.waiting > 0 && !queue.workers.length && !queue.isPaused;
   const queues = [...data.queues].sort((one, other) => Number(isAbandoned(other)) - Number(isAbandoned(one)) || other.waiting - one.waiting);
   const chosen = data.queues.find((queue) => queue.name === name);
   const chosenLimit = data.limits.find((one) => one.name === limit);
@@ -32,14 +34,14 @@ export function TasksPage({ fields }: { fields: URLSearchParams }) {
       <h1>Tasks and workers</h1>
       <Trouble error={error} />
       {!queues.length && <p class="empty">No task is registered yet. A worker registers its tasks when it starts.</p>}
-      {data.task && chosen && <One task={data.task} queue={chosen} />}
+      {data.task && chosen && <One key={name} task={data.task} queue={chosen} />}
       {queues.length > 0 && (
         <table aria-label="Tasks">
           <thead><tr><th>Task</th><th class="end">Waiting</th><th class="end spare">Oldest</th><th class="end spare">Done in the last hour</th><th class="end">Failed attempts</th><th>Workers</th></tr></thead>
           <tbody>
             {queues.map((queue) => (
               <tr key={queue.name} class={queue.name === name ? "chosen" : ""}>
-                <td><a class="run" href={to("tasks", { name: queue.name })} data-row><bdi class="name">{queue.title}</bdi></a></td>
+                <td><a class="run" href={to("tasks", { name: queue.name })} data-row><bdi class="name">{queue.title}</bdi></a>{queue.isPaused && <> <span class="status wait">paused</span></>}</td>
                 <td class="end">{queue.waiting.toLocaleString("en")}</td>
                 <td class="end spare">{queue.oldest !== null && <Ago at={queue.oldest} />}</td>
                 <td class="end spare">{queue.lately.done.toLocaleString("en")}</td>
@@ -113,12 +115,33 @@ function share({ done, failed }: RecentResults): string {
   return `${failed.toLocaleString("en")} (${Math.max(1, Math.round((100 * failed) / (done + failed)))} %)`;
 }
 
+export function PauseButton({ task, isPaused }: { task: string; isPaused: boolean }) {
+  return <Action act={() => write(isPaused ? "ResumeTask" : "PauseTask", { task })}>{isPaused ? "Resume" : "Pause"}</Action>;
+}
+
+/** Cancels the waiting jobs, which may take several requests, and shows how many it has cancelled. */
+function PurgeButton({ task }: { task: string }) {
+  const [progress, setProgress] = useState("");
+  const purge = async () => {
+    let total = 0;
+    let bookmark: string | undefined;
+    do {
+      const response = await write<{ cancelled?: string; bookmark?: string }>("PurgeTask", { task, bookmark });
+      total += Number(response.cancelled ?? 0);
+      bookmark = response.bookmark;
+      setProgress(`Cancelled ${count(total, "job")}${bookmark ? " so far" : ""}.`);
+    } while (bookmark);
+  };
+  return <><Action act={purge} ask={`Cancel all waiting jobs of ${task}? Calls from workflows stay.`}>Purge</Action> <span role="status">{progress}</span></>;
+}
+
 function One({ task, queue }: { task: Task; queue: QueueWithResults }) {
   const { done, failed, waited, worked } = queue.lately;
   return (
     <Section title={queue.title} aside={<a href={to("tasks")}>Close</a>}>
       <div class="card">
         <div>
+          {queue.isPaused && <p><span class="status wait">paused</span> No worker gets this task until you resume it.</p>}
           {task.description && <p><bdi>{task.description}</bdi></p>}
           <p>Takes {task.inputs.length ? task.inputs.map(({ name, type }) => `${name} (${type})`).join(", ") : "nothing"}.</p>
           <p>Used by {task.workflows.length ? task.workflows.map((name, index) => (
@@ -131,6 +154,7 @@ function One({ task, queue }: { task: Task; queue: QueueWithResults }) {
           {queue.workers.length
             ? <ul class="plain-list">{queue.workers.map((worker) => <li key={worker.id}><bdi>{worker.id}</bdi> <span class="soft">last seen <Ago at={worker.heardOf} /></span></li>)}</ul>
             : <p class={queue.waiting ? "bad" : "soft"}>No worker is polling this queue. Its tasks wait until you start one.</p>}
+          <p><PauseButton task={task.name} isPaused={queue.isPaused} /> {task.workflows.includes(`task-${task.name}`) && <PurgeButton task={task.name} />}</p>
         </div>
       </div>
     </Section>
