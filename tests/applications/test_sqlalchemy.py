@@ -1,7 +1,9 @@
 """The outbox with SQLAlchemy's sessions, and what it sends for each kind of row."""
 
 import asyncio
+import gc
 import json
+import random
 import socket
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -21,7 +23,7 @@ from littlehorse.client import Client, InvalidRequest
 from littlehorse.config import LHConfig
 from littlehorse.durable import CONTEXT, Backoff, deploy, receive, task, workflow
 from littlehorse.outbox import delivery
-from littlehorse.outbox.sqlalchemy import Outbox
+from littlehorse.outbox.sqlalchemy import Outbox, _Table
 from littlehorse.testing import Server, until
 from littlehorse.worker import WorkerContext
 from tests.support.ports import free_port
@@ -342,3 +344,119 @@ def test_the_warning_about_an_outage_names_the_relay(database: Database, caplog:
     with Session(database.engine) as session, session.begin():
         database.without_server().of(session).start(onboard, ORDER, key="late")
     assert "until `outbox.relay` can send them" in caplog.text
+
+
+@pytest.mark.parametrize("ending", ["close", "flush", "savepoint", "collection", "rollback", "commit"])
+def test_a_start_after_the_commit_is_not_lost_silently(
+    database: Database, caplog: pytest.LogCaptureFixture, ending: str
+) -> None:
+    """09/E-3260."""
+    deploy(collect)
+    session = Session(database.engine)
+    database.outbox.of(session).start(collect, 1, key="in-time")
+    session.commit()
+    database.outbox.of(session).start(collect, 1, key="late")
+    if ending == "collection":
+        del session
+        gc.collect()
+    else:
+        session.begin_nested().commit() if ending == "savepoint" else getattr(session, ending)()
+        session.close()
+    is_lost = ending not in ("rollback", "commit")
+    assert caplog.text.count("has dropped the workflow 'collect' for the key 'late', because") == is_lost
+    assert "in-time" not in caplog.text
+
+
+def test_a_listener_cannot_write_after_the_commit(database: Database) -> None:
+    """09/E-3260."""
+    with Session(database.engine) as session:
+        sa.event.listen(session, "after_commit", lambda _: database.outbox.of(session).start(collect, 1))
+        with pytest.raises(RuntimeError, match="transaction has ended"):
+            session.commit()
+
+
+@pytest.mark.parametrize("mode", ["conditional_savepoint", "create_savepoint"])
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_session_inside_the_transaction_of_a_test(
+    database: Database, client: Client, mode: Any, is_async: bool
+) -> None:
+    """09/E-3261."""
+
+    def sign_up(connection: sa.Connection) -> None:
+        connection.begin()
+        for ending in ("commit", "rollback"):
+            with Session(connection, join_transaction_mode=mode) as session:
+                database.outbox.of(session).start(collect, 1, key=ending)
+                session.flush()
+                getattr(session, ending)()
+        connection.rollback()
+
+    async def in_loop() -> None:
+        engine = create_async_engine(database.engine.url.set(drivername="sqlite+aiosqlite"))
+        async with engine.connect() as connection:
+            await connection.run_sync(sign_up)
+        await engine.dispose()
+
+    deploy(collect)
+    if is_async:
+        asyncio.run(in_loop())
+    else:
+        with database.engine.connect() as connection:
+            sign_up(connection)
+    assert [run.id for run in client.runs(collect)] == ["commit"]
+
+
+def test_in_production_only_the_outermost_commit_counts(
+    database: Database, client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """09/E-3261."""
+    deploy(collect)
+    with monkeypatch.context() as patch, database.engine.connect() as connection:
+        patch.setattr("littlehorse.connection.redirection.current", None)
+        for key in ("own", "enclosed"):
+            with Session(connection) as session, session.begin():
+                database.outbox.of(session).start(collect, 1, key=key)
+            connection.rollback()
+            connection.begin()
+    assert ([run.id for run in client.runs(collect)], database.rows()) == (["own"], [])
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_events_keep_their_order_behind_a_refused_start(
+    database: Database, client: Client, lh_server: Server, monkeypatch: pytest.MonkeyPatch, seed: int
+) -> None:
+    """09/E-2523: whenever the deployment comes, and whichever row is due first."""
+    monkeypatch.setattr(delivery, "BATCH_ROWS", 2)
+    chance = random.Random(seed)
+    notes = list("abcdefg")
+    deployed_before = chance.choice(notes[2:5])
+    table = _Table(database.engine, database.outbox.table)
+    with Session(database.engine) as session:
+        outbox = database.outbox.of(session)
+        outbox.start(collect, len(notes), key="notes")
+        for note in notes:
+            if note == deployed_before:
+                deploy(collect)
+            if rows := database.rows():
+                due = chance.choice([rows[0], chance.choice(rows)])
+                table.keep_refused(due.id, due.refusals, due.error, due_ms=0)
+                database.outbox._delivery.send_due(table, due_ms=0)
+            outbox.run("notes").send_event("noted", note)
+            session.commit()
+    database.relay()
+    with lh_server.workers(collect):
+        assert client.run("notes").result(timeout=SECONDS) == notes
+
+
+def test_an_event_does_not_reach_the_run_that_a_refused_start_should_replace(
+    database: Database, client: Client
+) -> None:
+    """09/E-2523."""
+    deploy(collect)
+    client.start(collect, 1, key="notes")
+    with Session(database.engine) as session, session.begin():
+        outbox = database.outbox.of(session)
+        outbox.workflow("collect", key="notes", if_open="replace")(count="many")
+        outbox.run("notes").send_event("noted", "for the new run")
+    start, event = database.rows()
+    assert event.error == f"HeldBack: It waits for row {start.id}, which was refused"

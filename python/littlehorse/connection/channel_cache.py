@@ -13,6 +13,7 @@ from typing import Any, NamedTuple, Self
 import grpc
 import grpc.aio
 
+from littlehorse.connection.real_time import protect_deadlines
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
 
 
@@ -101,6 +102,7 @@ class ChannelCache:
         with self._lock:
             channel: _SharedChannel | None = self._channels.get(key)
             if channel is None or channel.is_closed or certificate_times not in (None, channel.certificate_times):
+                protect_deadlines()
                 if is_async:
                     self._forget_stopped_loops(key.loop)
                 channel = (_AsyncChannel if is_async else _SyncChannel)(establish(), certificate_times)

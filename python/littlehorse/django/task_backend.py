@@ -18,13 +18,14 @@ from typing import Any
 from django.core.exceptions import ImproperlyConfigured
 from django.tasks import DEFAULT_TASK_BACKEND_ALIAS, DEFAULT_TASK_QUEUE_NAME, task_backends
 from django.tasks.backends.base import BaseTaskBackend
-from django.tasks.base import Task, TaskContext, TaskError, TaskResult, TaskResultStatus
+from django.tasks.base import Task, TaskContext, TaskResult, TaskResultStatus
 from django.tasks.signals import task_enqueued, task_finished, task_started
 from django.utils import timezone
 from django.utils.json import normalize_json
 
 from littlehorse import durable
-from littlehorse.django.task_results import Request, find_result, new_result
+from littlehorse.client import ClientError
+from littlehorse.django.task_results import AttemptError, Request, find_result, is_retried, new_result
 from littlehorse.django.transactions import outbox
 from littlehorse.durable import CONTEXT, Limit, TaskDefinition
 from littlehorse.text.keys import id_of_key
@@ -33,7 +34,7 @@ from littlehorse.worker import WorkerContext
 _DEFAULT_OPTIONS = {"retries": 0, "timeout": 86_400, "heartbeat_timeout": 60}
 """Django's tasks have no time limit and are not repeated. Heartbeats still reveal a dead worker soon."""
 
-_OPTIONS = (*_DEFAULT_OPTIONS, "backoff", "no_retry")
+_OPTIONS = (*_DEFAULT_OPTIONS, "backoff", "no_retry", "retention")
 
 _queue_tasks: dict[str, tuple[Mapping[str, Any], TaskDefinition[..., str]]] = {}
 """The task of each queue with its options, by its name. Django creates a backend for each thread."""
@@ -98,8 +99,10 @@ def execute_django_task(
         value = normalize_json(result.task.call(*leading, *result.args, **result.kwargs))
         encoded = json.dumps(value)
     except BaseException as error:
+        if _has_further_attempt(error, result, context):
+            raise
         path = f"{type(error).__module__}.{type(error).__qualname__}"
-        errors = [*result.errors, TaskError(exception_class_path=path, traceback=traceback.format_exc())]
+        errors = [*result.errors, AttemptError(exception_class_path=path, traceback=traceback.format_exc())]
         failed = replace(result, status=TaskResultStatus.FAILED, finished_at=timezone.now(), errors=errors)
         task_finished.send(sender, task_result=failed)
         raise
@@ -107,6 +110,15 @@ def execute_django_task(
     object.__setattr__(successful, "_return_value", value)
     task_finished.send_robust(sender, task_result=successful)  # the error of a receiver must not repeat the task
     return encoded
+
+
+def _has_further_attempt(error: BaseException, result: TaskResult, context: WorkerContext) -> bool:
+    """Returns whether a failed attempt is not the end of its task, so that no signal may say FAILED."""
+    retries: int = result.task.get_backend().options.get("retries", 0)
+    try:
+        return retries > 0 and is_retried(error, context)
+    except ClientError:  # it must not replace the task's own error
+        return context.attempt_number < retries
 
 
 def _running_result(request: Request, context: WorkerContext) -> TaskResult:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import json
+import pkgutil
 import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -22,10 +23,26 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from littlehorse import model
 from littlehorse.client import NotFound
 from littlehorse.client.connection import Connection
+from littlehorse.connection.admin.retry_extensions_pb2 import RetryAdvice
+from littlehorse.definitions.retry_policy import extension_of
 from littlehorse.django.transactions import outbox_databases, rows_in
+from littlehorse.exceptions import LHTaskException
 from littlehorse.outbox.message import Message, stream_of
 from littlehorse.runs.fallback.tracebacks import exception_class_path
 from littlehorse.text.keys import id_of_key
+from littlehorse.worker import WorkerContext
+from littlehorse.worker.calling.retry_advice import advice_for
+
+
+class AttemptError(TaskError):
+    """The error of an attempt. Unlike its base class, it finds nested classes such as `Order.DoesNotExist`."""
+
+    @property
+    def exception_class(self) -> type[BaseException]:
+        found = pkgutil.resolve_name(self.exception_class_path)
+        if not (isinstance(found, type) and issubclass(found, BaseException)):
+            raise ValueError(f"{self.exception_class_path!r} is not the path of an exception class")
+        return found
 
 
 class Request(NamedTuple):
@@ -104,8 +121,27 @@ def find_result(id: str, *, skips_outbox: bool = False) -> TaskResult:
     variables = connection.call(connection.rpcs.ListVariables, model.ListVariablesRequest(wf_run_id=run_id)).results
     result = _result_of_inputs(id, {variable.id.name: variable.value for variable in variables})
     tasks = connection.call(connection.rpcs.ListTaskRuns, model.ListTaskRunsRequest(wf_run_id=run_id)).results
-    begun = [attempt for task in tasks for attempt in task.attempts if attempt.HasField("start_time")]
+    claimed = [attempt for task in tasks for attempt in task.attempts if attempt.HasField("start_time")]
+    begun = [attempt for attempt in claimed if attempt.error.type != model.LHErrorType.INTERNAL_ERROR]  # handed back
     return _with_attempts(result, run, sorted(begun, key=lambda attempt: attempt.start_time.ToNanoseconds()))
+
+
+def is_retried(error: BaseException, context: WorkerContext) -> bool:
+    """Returns whether the server will retry the present attempt after this error (04/TW-56b). Raises ClientError."""
+    advice = RetryAdvice.FromString(advice_for(error))
+    if advice.is_final or isinstance(error, LHTaskException):
+        return False
+    connection = _connection()
+    task: model.TaskRun = connection.call(connection.rpcs.GetTaskRun, context.task_run_id)
+    if context.attempt_number + 1 >= task.total_attempts:
+        return False
+    policy = task.exponential_backoff
+    deadline_ms = extension_of(policy).deadline_ms
+    delay_ms = float(policy.base_interval_ms)
+    for _ in range(context.attempt_number):
+        delay_ms = min(delay_ms * policy.multiplier, policy.max_delay_ms)
+    elapsed_ms = (timezone.now() - _moment(task.scheduled_at)).total_seconds() * 1000
+    return not deadline_ms or elapsed_ms + (advice.retry_after_ms or delay_ms) <= deadline_ms
 
 
 @functools.cache
@@ -131,7 +167,7 @@ def _with_attempts(result: TaskResult, run: model.WfRun, attempts: Sequence[mode
     errors = [error for attempt in attempts if (error := _error_of(attempt)) is not None]
     if status == TaskResultStatus.FAILED and not errors:  # as after a cancellation
         errors.append(
-            TaskError(exception_class_path="builtins.RuntimeError", traceback=run.thread_runs[0].error_message)
+            AttemptError(exception_class_path="builtins.RuntimeError", traceback=run.thread_runs[0].error_message)
         )
     result = replace(
         result,
@@ -151,13 +187,17 @@ def _with_attempts(result: TaskResult, run: model.WfRun, attempts: Sequence[mode
 def _error_of(attempt: model.TaskAttempt) -> TaskError | None:
     if attempt.status == model.TASK_TIMEOUT:
         text = attempt.error.message or "The task has timed out, or its worker has died"
-        return TaskError(exception_class_path="builtins.TimeoutError", traceback=text)
+        return AttemptError(exception_class_path="builtins.TimeoutError", traceback=text)
     if attempt.HasField("exception"):
         path = "littlehorse.exceptions.LHTaskException"
-        return TaskError(exception_class_path=path, traceback=f"{attempt.exception.name}: {attempt.exception.message}")
+        return AttemptError(
+            exception_class_path=path, traceback=f"{attempt.exception.name}: {attempt.exception.message}"
+        )
     if not attempt.HasField("error"):
         return None
-    return TaskError(exception_class_path=exception_class_path(attempt.error.message), traceback=attempt.error.message)
+    return AttemptError(
+        exception_class_path=exception_class_path(attempt.error.message), traceback=attempt.error.message
+    )
 
 
 def _moment(timestamp: Timestamp) -> datetime:

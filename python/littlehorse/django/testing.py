@@ -173,12 +173,8 @@ class _DatabaseOfTest:
         if _is_in_event_loop():
             yield
             return
-        with self._lock:
-            self._use_connections()
-            try:
-                yield
-            finally:
-                self._send_outbox()
+        with self._lock, self._begin_task():
+            yield
 
     @contextlib.asynccontextmanager
     async def for_coroutine(self, task: TaskInfo) -> AsyncIterator[None]:
@@ -187,13 +183,22 @@ class _DatabaseOfTest:
             await asyncio.sleep(0.001)
         try:
             async with ThreadSensitiveContext():
-                await sync_to_async(self._use_connections)()
+                task_end = await sync_to_async(self._begin_task)()
                 try:
                     yield
                 finally:
-                    await sync_to_async(self._send_outbox)()
+                    await sync_to_async(task_end.close)()
         finally:
             self._lock.release()
+
+    def _begin_task(self) -> contextlib.ExitStack:
+        """Returns what must follow the task: its `on_commit` callbacks, since a test never commits, and the outbox."""
+        self._use_connections()
+        task_end = contextlib.ExitStack()
+        task_end.callback(self._send_outbox)
+        for alias in self._connections:
+            task_end.enter_context(_committing(alias))
+        return task_end
 
     def _use_connections(self) -> None:
         for alias, connection in self._connections.items():
@@ -206,6 +211,17 @@ class _DatabaseOfTest:
             transactions.rows_in(alias).filter(refusals=0).update(due_ms=0)
             while transactions.delivery().send_due(transactions.DjangoTable(alias)):
                 pass
+
+
+@contextlib.contextmanager
+def _committing(alias: str) -> Iterator[None]:
+    """Calls the `on_commit` callbacks of a block at its end, and removes them so that the test cannot repeat them."""
+    earlier = len(connections[alias].run_on_commit)
+    try:
+        with django.test.TestCase.captureOnCommitCallbacks(using=alias, execute=True):
+            yield
+    finally:
+        del connections[alias].run_on_commit[earlier:]
 
 
 def _is_in_event_loop() -> bool:

@@ -11,7 +11,6 @@ from weakref import WeakKeyDictionary
 from django.apps import apps
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connections, router
-from django.db.models import Q
 
 from littlehorse.connection import redirection
 from littlehorse.django.conf import project_settings
@@ -102,8 +101,8 @@ class DjangoTable:
         has_claimed = streams and due.filter(id__in=list(streams)).update(due_ms=until_ms)
         return streams if has_claimed else {}
 
-    def read(self, streams: Collection[str], claimed: Collection[int], limit: int) -> Sequence[Row]:
-        found = self._rows.filter(Q(refusals=0) | Q(id__in=list(claimed)), stream__in=list(streams))
+    def read(self, streams: Collection[str], after_id: int, limit: int) -> Sequence[Row]:
+        found = self._rows.filter(id__gt=after_id, stream__in=list(streams))
         return [Row(*columns) for columns in found.order_by("id").values_list(*Row._fields)[:limit]]
 
     def delete(self, ids: Collection[int]) -> None:

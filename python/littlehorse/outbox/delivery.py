@@ -2,6 +2,9 @@
 
 No lock is held while a row is sent. Two processes may therefore send the same row, which has one effect. `due_ms` only
 makes that rare: it is the time from which any worker may send the row.
+
+The rows of a key are always sent from the first one on, including refused rows, so that no row overtakes another one
+that the server would accept by now.
 """
 
 from __future__ import annotations
@@ -9,14 +12,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
 from functools import partial
 from typing import Any, NamedTuple, Protocol
 
 from littlehorse.config import LHConfig
 from littlehorse.logs import Log
 from littlehorse.outbox.message import Message, now_ms
-from littlehorse.outbox.sender import Outcomes, Sender
+from littlehorse.outbox.sender import Holds, Outcomes, Sender
 
 BATCH_ROWS = 100
 """Rows that are read, sent and deleted together."""
@@ -63,8 +66,8 @@ class Table(Protocol):
     def claim(self, now_ms: int, until_ms: int, limit: int) -> dict[int, str]:
         """Makes the first rows that are due now due at `until_ms`, and returns their streams by their ids."""
 
-    def read(self, streams: Collection[str], claimed: Collection[int], limit: int) -> Sequence[Row]:
-        """Returns the first rows of these streams that were never refused or are claimed, in the order of their ids."""
+    def read(self, streams: Collection[str], after_id: int, limit: int) -> Sequence[Row]:
+        """Returns the next rows of these streams, in the order of their ids."""
 
     def delete(self, ids: Collection[int]) -> None:
         """Deletes those of these rows that still exist."""
@@ -101,15 +104,16 @@ class Delivery:
             if time.monotonic() < self._paused_until.get(servers, 0):
                 return
             end = time.monotonic() + AFTER_COMMIT_SECONDS
-            position = 0
-            while position < len(streams) and time.monotonic() < end:
-                rows = table.read(streams[position : position + BATCH_ROWS], (), BATCH_ROWS)
-                if outage := _send_rows(self._after_commit, table, rows, offload):
+            holds: Holds = {}
+            for rows in _batches(table, streams):
+                outcomes = _send_rows(self._after_commit, table, rows, holds, offload)
+                # The workers count and log further refusals.
+                _keep_refused_rows(table, [row for row in rows if not row.refusals], outcomes)
+                if outcomes.outage:
                     self._paused_until[servers] = time.monotonic() + PAUSE_SECONDS
-                    _log.warning("%s: %s", self._delay_notice, outage)
+                    _log.warning("%s: %s", self._delay_notice, outcomes.outage)
+                if outcomes.outage or time.monotonic() >= end:
                     return
-                if len(rows) < BATCH_ROWS:
-                    position += BATCH_ROWS
         except Exception:
             _log.exception(self._delay_notice)
 
@@ -121,26 +125,44 @@ class Delivery:
         claimed = table.claim(now_ms() if due_ms is None else due_ms, now_ms() + LEASE_MS, BATCH_ROWS)
         if not claimed:
             return False
-        rows = table.read(set(claimed.values()), claimed.keys(), BATCH_ROWS)
-        if outage := _send_rows(self._in_worker, table, rows, offload):
-            raise outage
+        holds: Holds = {}
+        for rows in _batches(table, claimed.values()):
+            outcomes = _send_rows(self._in_worker, table, rows, holds, offload)
+            _keep_refused_rows(table, rows, outcomes)
+            if outcomes.outage:
+                raise outcomes.outage
+            if rows[-1].id >= max(claimed):
+                break
         return True
 
 
-def _send_rows(sender: Sender, table: Table, rows: Sequence[Row], offload: Offload) -> Exception | None:
-    """Deletes the rows that the server has accepted, and marks those that it has refused. Returns an outage."""
-    if not rows:
-        return None
-    outcomes = offload(partial(_decode_and_send, sender, rows))
+def _batches(table: Table, streams: Collection[str]) -> Iterator[Sequence[Row]]:
+    """Yields all rows of these streams. Those of one stream are in the order of their ids."""
+    distinct = list(dict.fromkeys(streams))
+    for first in range(0, len(distinct), BATCH_ROWS):
+        after_id = 0
+        while rows := table.read(distinct[first : first + BATCH_ROWS], after_id, BATCH_ROWS):
+            yield rows
+            if len(rows) < BATCH_ROWS:
+                break
+            after_id = rows[-1].id
+
+
+def _send_rows(sender: Sender, table: Table, rows: Sequence[Row], holds: Holds, offload: Offload) -> Outcomes:
+    """Sends rows, and deletes the ones that the server has accepted."""
+    outcomes = offload(partial(_decode_and_send, sender, rows, holds))
     if outcomes.sent:
         table.delete(outcomes.sent)
+    return outcomes
+
+
+def _keep_refused_rows(table: Table, rows: Sequence[Row], outcomes: Outcomes) -> None:
     for row in rows:
-        if (error := outcomes.refused.get(row.id)) is not None:
-            _keep_refused(table, row, error)
-    return outcomes.outage
+        if row.id in outcomes.refused:
+            _keep_refused(table, row, outcomes.refused[row.id])
 
 
-def _decode_and_send(sender: Sender, rows: Sequence[Row]) -> Outcomes:
+def _decode_and_send(sender: Sender, rows: Sequence[Row], holds: Holds) -> Outcomes:
     messages: dict[int, Message] = {}
     unreadable: dict[int, Exception] = {}
     for row in rows:
@@ -148,7 +170,7 @@ def _decode_and_send(sender: Sender, rows: Sequence[Row]) -> Outcomes:
             messages[row.id] = Message.decode(row.message)
         except ValueError as error:
             unreadable[row.id] = error
-    outcomes = sender.send(messages)
+    outcomes = sender.send(messages, holds)
     outcomes.refused |= unreadable
     return outcomes
 

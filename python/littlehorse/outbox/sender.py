@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, cast
 
 from littlehorse.client.connection import Connection
-from littlehorse.client.errors import ClientError, Conflict, TimedOut, Unreachable
+from littlehorse.client.errors import ClientError, Conflict, NotFound, TimedOut, Unreachable
 from littlehorse.client.job_call import JobCall
 from littlehorse.client.job_registry import JobRegistry
 from littlehorse.client.keys import id_of_key
@@ -36,6 +36,13 @@ from littlehorse.model import (
 )
 from littlehorse.outbox.message import Message, now_ms
 from littlehorse.outbox.writer import written_tasks
+
+Holds = dict[str, int]
+"""For each key whose run is missing: the id of the refused row behind which the events to that run wait."""
+
+
+class HeldBack(Exception):
+    """An event was not sent, because it would overtake a refused row, or reach an earlier run of its key."""
 
 
 @dataclass(slots=True)
@@ -63,8 +70,8 @@ class Sender:
         self.connection = Connection(config, call_seconds)
         self._jobs = JobRegistry()
 
-    def send(self, messages: dict[int, Message]) -> Outcomes:
-        """Sends messages, which are in the order of their rows, until the server fails to answer."""
+    def send(self, messages: dict[int, Message], holds: Holds) -> Outcomes:
+        """Sends messages, which are in the order of their rows, until the server fails to answer. Updates `holds`."""
         # Round n has the n-th message of each key, so that the messages of a round need no order.
         rounds = defaultdict[int, dict[int, Message]](dict)
         counts = Counter[str]()
@@ -74,10 +81,11 @@ class Sender:
         outcomes = Outcomes()
         for independent in rounds.values():
             if outcomes.outage is None:
-                self._send_independent(independent, outcomes)
+                self._send_independent(independent, holds, outcomes)
+                _update_holds(holds, independent, outcomes)
         return outcomes
 
-    def _send_independent(self, messages: dict[int, Message], outcomes: Outcomes) -> None:
+    def _send_independent(self, messages: dict[int, Message], holds: Holds, outcomes: Outcomes) -> None:
         starts: dict[int, PreparedStart[Any]] = {}
         for row_id, message in messages.items():
             if outcomes.outage is not None:
@@ -85,6 +93,8 @@ class Sender:
             try:
                 if message.kind in ("workflow", "job"):
                     starts[row_id] = self._prepare(message)
+                elif message.kind == "run-event" and message.key in holds:
+                    outcomes.add(row_id, HeldBack(f"It waits for row {holds[message.key]}, which was refused"))
                 else:
                     self._send_event(message)
                     outcomes.sent.append(row_id)
@@ -117,6 +127,17 @@ class Sender:
         event, is_new = post_to_run(self.connection, run_id, message.name, content, schema, message.id, by_key=True)
         if is_new:
             warn_if_lost(follow_event(self.connection, event, is_new), run_id, message.name)
+
+
+def _update_holds(holds: Holds, messages: dict[int, Message], outcomes: Outcomes) -> None:
+    """Notes the keys whose start was refused, or whose event has found no run. An accepted start ends a hold."""
+    for row_id, message in messages.items():
+        refusal = outcomes.refused.get(row_id)
+        is_start = message.kind in ("workflow", "job")
+        if is_start and refusal is None:
+            holds.pop(message.key, None)
+        elif is_start or (message.kind == "run-event" and isinstance(refusal, NotFound)):
+            holds[message.key] = row_id
 
 
 def _confirmed(start: PreparedStart[Any]) -> object:

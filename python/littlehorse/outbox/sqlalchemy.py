@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable, Collection, Sequence
+import weakref
+from collections.abc import AsyncIterator, Callable, Collection, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 try:
     import sqlalchemy as sa
@@ -19,6 +20,8 @@ except ModuleNotFoundError as error:
     ) from error
 
 from littlehorse.config import LHConfig
+from littlehorse.connection import redirection
+from littlehorse.logs import Log
 from littlehorse.outbox.delivery import LEASE_MS, Delivery, Offload, Row, relaying
 from littlehorse.outbox.message import TITLE_LENGTH_MAX, Message
 from littlehorse.outbox.sender import Outcomes
@@ -28,6 +31,8 @@ if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession
 
 __all__ = ["Outbox"]
+
+_log = Log("outbox")
 
 
 class Outbox:
@@ -89,6 +94,9 @@ class Outbox:
             await asyncio.to_thread(thread.shutdown)
 
     def _add(self, session: orm.Session, message: Message) -> Any:
+        transaction = session.get_transaction()
+        if transaction is not None and not transaction.is_active:  # as in a listener for `after_commit`
+            raise RuntimeError(f"The transaction has ended, so the outbox cannot store the {message.title} in it")
         row = self._row_class()
         row.stream = message.stream
         row.title = message.title
@@ -96,10 +104,10 @@ class Outbox:
         row.due_ms = message.created_ms + LEASE_MS
         session.add(row)
         if self not in session.info:
-            session.info[self] = []
+            session.info[self] = _Writes(session)
             # Unlike `after_commit`, this event comes when the session has returned its connection to the pool.
             event.listen(session, "after_transaction_end", self._on_transaction_end)
-        session.info[self].append(message.stream)
+        session.info[self].add(row)
         return row
 
     def _add_draft(self, session: orm.Session, draft: Draft) -> None:
@@ -122,16 +130,70 @@ class Outbox:
                 del drafts[row]
 
     def _on_transaction_end(self, session: orm.Session, transaction: orm.SessionTransaction) -> None:
-        """Sends what another connection can read of the session's streams, which is only what was committed."""
-        if transaction.parent is not None or not session.info[self]:
+        """Sends the rows of a transaction that was committed, and reports those that were dropped by `close`."""
+        writes: _Writes = session.info[self]
+        if transaction.nested:
+            writes.ending = None  # that of a savepoint
+        if transaction.parent is not None:
+            return
+        ending, rows = writes.take()
+        if not rows:
             return
         session.info.get((self, Draft), {}).clear()
-        streams = session.info[self]
-        session.info[self] = []
-        engine = session.get_bind(self._row_class)
-        # A session on a Connection may be inside a transaction of its caller. Workers send its rows.
-        if isinstance(engine, sa.Engine):
-            self._delivery.send_committed(_Table(engine, self.table), streams, _offload_for(engine))
+        bind = session.get_bind(self._row_class)
+        # The caller may still commit or roll back, so workers send the rows. A test never commits (09/E-3261).
+        is_enclosed = isinstance(bind, sa.Connection) and bind.in_transaction()
+        if ending == "commit" and (not is_enclosed or redirection.current is not None):
+            streams = [row.stream for row in rows]
+            self._delivery.send_committed(_Table(bind, self.table), streams, _offload_for(bind.engine))
+        elif ending is None:
+            keeps_flushed_rows = is_enclosed and session.join_transaction_mode != "create_savepoint"
+            _report_dropped([row for row in rows if not (keeps_flushed_rows and sa.inspect(row.instance).has_identity)])
+
+
+class _WrittenRow(NamedTuple):
+    """A row, and the columns that are needed after a commit has expired them."""
+
+    instance: Any
+    stream: str
+    title: str
+
+
+class _Writes:
+    """The rows that a session has written in its present transaction.
+
+    Attributes:
+        ending: How the transaction is ending. It stays None if the session is only closed.
+    """
+
+    def __init__(self, session: orm.Session) -> None:
+        self.ending: Literal["commit", "rollback"] | None = None
+        self._rows: list[_WrittenRow] = []
+        event.listen(session, "after_commit", lambda _: setattr(self, "ending", "commit"))
+        event.listen(session, "after_rollback", lambda _: setattr(self, "ending", "rollback"))
+        weakref.finalize(session, _report_dropped, self._rows)  # a session need not be closed
+
+    def add(self, row: Any) -> None:
+        self._rows.append(_WrittenRow(row, row.stream, row.title))
+
+    def take(self) -> tuple[str | None, list[_WrittenRow]]:
+        """Returns the ending and the rows, and begins with the next transaction."""
+        taken = self.ending, self._rows.copy()
+        self.ending = None
+        self._rows.clear()
+        return taken
+
+
+def _report_dropped(rows: Sequence[_WrittenRow]) -> None:
+    """Logs rows that were neither committed nor rolled back on purpose (09/E-3260)."""
+    if rows:
+        others = f" and {len(rows) - 1} more" if len(rows) > 1 else ""
+        _log.error(
+            "The outbox has dropped the %s%s, because the session ended without a commit. "
+            "Call the outbox before `session.commit()`",
+            rows[0].title,
+            others,
+        )
 
 
 def _offload_for(engine: sa.Engine) -> Offload:
@@ -150,15 +212,15 @@ def _offload_for(engine: sa.Engine) -> Offload:
 class _Table:
     """See `delivery.Table`."""
 
-    def __init__(self, engine: sa.Engine, table: sa.Table) -> None:
-        self._engine = engine
+    def __init__(self, bind: sa.Engine | sa.Connection, table: sa.Table) -> None:
+        self._bind = bind
         self._table = table
         self._columns = table.c
 
     def claim(self, now_ms: int, until_ms: int, limit: int) -> dict[int, str]:
         columns = self._columns
         is_due = columns.due_ms <= now_ms
-        with self._engine.connect() as connection:
+        with self._connection() as connection:
             found = connection.execute(
                 sa.select(columns.id, columns.stream).where(is_due).order_by(columns.id).limit(limit)
             )
@@ -170,11 +232,11 @@ class _Table:
         )
         return streams if has_claimed else {}
 
-    def read(self, streams: Collection[str], claimed: Collection[int], limit: int) -> Sequence[Row]:
+    def read(self, streams: Collection[str], after_id: int, limit: int) -> Sequence[Row]:
         columns = self._columns
         query = sa.select(columns.id, columns.title, columns.message, columns.refusals)
-        query = query.where(columns.stream.in_(streams), (columns.refusals == 0) | columns.id.in_(list(claimed)))
-        with self._engine.connect() as connection:
+        query = query.where(columns.stream.in_(streams), columns.id > after_id)
+        with self._connection() as connection:
             return [Row(*row) for row in connection.execute(query.order_by(columns.id).limit(limit))]
 
     def delete(self, ids: Collection[int]) -> None:
@@ -185,5 +247,17 @@ class _Table:
         self._change(update.values(refusals=refusals, error=error, due_ms=due_ms))
 
     def _change(self, statement: sa.Update | sa.Delete) -> int:
-        with self._engine.begin() as connection:
+        with self._connection() as connection:
             return connection.execute(statement).rowcount
+
+    @contextlib.contextmanager
+    def _connection(self) -> Iterator[sa.Connection]:
+        """Commits at the end of the block, unless the connection is inside the transaction of a test."""
+        if isinstance(self._bind, sa.Engine):
+            with self._bind.begin() as connection:
+                yield connection
+        elif self._bind.in_transaction():
+            yield self._bind
+        else:
+            with self._bind.begin():
+                yield self._bind

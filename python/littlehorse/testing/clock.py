@@ -11,6 +11,7 @@ from google.protobuf.empty_pb2 import Empty
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.connection.proxies import channel_options
+from littlehorse.connection.real_time import protect_deadlines
 from littlehorse.durable.debugging import is_debugged
 
 _SERVICE = "/littlehorse.testing.Clock/"
@@ -52,6 +53,7 @@ def _call(address: str, method: str, request: Duration | Timestamp | Empty, pati
     if patience is None and is_debugged():
         patience = _DEBUGGER_PATIENCE_SECONDS
     metadata = () if patience is None else (("patience-ms", str(round(patience * 1000))),)
+    protect_deadlines()
     with grpc.insecure_channel(address, channel_options(address)) as channel:
         call = channel.unary_unary(
             _SERVICE + method,

@@ -11,6 +11,7 @@ from littlehorse.connection.admin.admin_pb2 import DeleteLimitRequest, ListLimit
 from littlehorse.connection.admin.client import AdminClient, request_class, rpc_on
 from littlehorse.connection.proxies import channel_options
 from littlehorse.connection.reads import all_results
+from littlehorse.connection.real_time import protect_deadlines
 from littlehorse.workflow import Workflow
 
 _CONCURRENT_CALLS = 100
@@ -24,6 +25,7 @@ _DEFINITIONS = ("WfSpec", "TaskDef", "UserTaskDef", "ExternalEventDef", "Workflo
 
 def forget_everything(address: str) -> None:
     """Deletes all runs, events, schedules, definitions and limits of the server at HOST:PORT. Raises grpc.RpcError."""
+    protect_deadlines()
     with grpc.insecure_channel(address, channel_options(address)) as channel:
         admin = AdminClient(channel)
         for limit in admin.call("ListLimits", ListLimitsRequest(), _CALL_SECONDS).limits:

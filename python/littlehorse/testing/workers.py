@@ -11,6 +11,7 @@ from datetime import datetime
 from types import TracebackType
 from typing import Any, Self
 
+from littlehorse.connection import real_time
 from littlehorse.testing import clock, django_clock
 from littlehorse.worker import Workers
 from littlehorse.worker.step_workers import TaskFunctions
@@ -70,6 +71,8 @@ class ReadyWorkers(Workers):
             self._exited.set_result(None)
 
     async def _serve(self) -> None:
+        # freezegun would stop the timers of the loop.
+        vars(asyncio.get_running_loop())["time"] = real_time.monotonic
         async with self:
             self._entered.set_result(None)
             await asyncio.wrap_future(self._block_ended)

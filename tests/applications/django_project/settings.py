@@ -20,5 +20,5 @@ LITTLEHORSE |= json.loads(os.environ.get("SHOP_LITTLEHORSE", "{}"))
 _backend = "littlehorse.django.task_backend.TaskBackend"
 TASKS = {
     "default": {"BACKEND": _backend, "QUEUES": ["default", "bulk_mail"]},
-    "patient": {"BACKEND": _backend, "QUEUES": [], "OPTIONS": {"retries": 2}},
+    "patient": {"BACKEND": _backend, "QUEUES": [], "OPTIONS": {"retries": 2, "no_retry": ValueError}},
 }

@@ -32,3 +32,8 @@ def succeed_on_attempt(context, attempt):
     if context.attempt < attempt:
         raise KeyError(context.attempt)
     return [context.task_result.id, context.task_result.status, len(context.task_result.errors)]
+
+
+@task(backend="patient")
+def find_order(id):
+    Order.objects.get(id=id)

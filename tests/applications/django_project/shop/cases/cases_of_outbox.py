@@ -14,7 +14,7 @@ from django.utils import timezone
 
 from littlehorse.django import outbox, testing
 from littlehorse.django.models import OutboxRow
-from littlehorse.durable import deploy, workflow
+from littlehorse.durable import Schedule, deploy, workflow
 from littlehorse.outbox.delivery import Delivery
 from littlehorse.outbox.sender import Sender
 from shop.models import Order, client, count_orders
@@ -41,6 +41,24 @@ class WithWorkers(testing.TestCase):
         key = outbox.run_task(count_orders)
         self.lh_server.skip()
         self.assertEqual(client.run(key).result(timeout=0), 1)
+
+    def test_the_on_commit_of_a_task_fires_once(self):
+        with self.captureOnCommitCallbacks() as left:
+            transaction.on_commit(self.fail)
+            outbox.run_task(orders.record_on_commit, "thread")
+            outbox.run_task(orders.record_on_commit_in_loop, "loop")
+            self.lh_server.skip()
+        self.assertEqual((notes(), left), (["loop", "thread"], [self.fail]))
+
+    def test_a_schedule_has_the_zone_of_the_project(self):
+        """07/E-3210."""
+        self.assertEqual(Schedule("nightly", "0 3 * * *").to_message().time_zone, timezone.get_default_timezone_name())
+
+    def test_the_methods_of_celery_show_our_spelling(self):
+        """09/E-3250."""
+        self.assertRaisesMessage(AttributeError, "client.run_task(record, ...)", lambda: orders.record.delay("a"))
+        self.assertRaisesMessage(AttributeError, "client.workflow(collect, delay=60)", lambda: collect.apply_async())
+        self.assertFalse(hasattr(mock.create_autospec(orders.record), "delay"))
 
     def test_a_query_set_arrives_as_a_list(self):
         Order.objects.create(note="listed")

@@ -108,6 +108,19 @@ class StandardTasks(TestCase):
         statuses = ["READY", "RUNNING", "SUCCESSFUL", "READY", "RUNNING", "FAILED"]
         self.assertEqual(seen, list(zip(all_signals * 2, [TaskBackend] * 6, statuses, [0] * 5 + [1], strict=True)))
 
+    def test_only_the_last_attempt_signals_its_end(self):
+        seen = []
+
+        def note(task_result, **_):
+            seen.append((task_result.status, [error.exception_class for error in task_result.errors]))
+
+        signals.task_finished.connect(note)
+        self.finished(standard.succeed_on_attempt.enqueue(2), minutes=1)
+        self.finished(standard.find_order.enqueue(7), minutes=1)
+        self.finished(standard.find_order.enqueue("not retried"), minutes=1)
+        expected = [("SUCCESSFUL", [KeyError]), ("FAILED", [Order.DoesNotExist] * 3), ("FAILED", [ValueError])]
+        self.assertEqual(seen, expected)
+
     def test_priorities_order_a_queue(self):
         """The queue has no worker until all its tasks are there."""
         backend = {"BACKEND": "littlehorse.django.task_backend.TaskBackend", "QUEUES": ["new", "bulk_mail"]}

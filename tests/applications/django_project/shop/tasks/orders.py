@@ -1,5 +1,6 @@
 """Tasks that use models."""
 
+from asgiref.sync import sync_to_async
 from django.db import transaction
 
 from littlehorse.django import outbox
@@ -34,3 +35,16 @@ def record_and_fail(note: str) -> None:
 @task
 def surroundings(context: WorkerContext = CONTEXT) -> list[str]:
     return [context.resources, resources.noted[-1]]
+
+
+@task
+def record_on_commit(note: str) -> None:
+    for is_undone in (False, True):
+        with transaction.atomic():
+            transaction.on_commit(lambda: outbox.run_task(record, note))
+            transaction.set_rollback(is_undone)
+
+
+@task
+async def record_on_commit_in_loop(note: str) -> None:
+    await sync_to_async(record_on_commit.function)(note)
