@@ -1,7 +1,9 @@
 """The program in the manual's section on Flask, with a real worker."""
 
+import sqlite3
 import subprocess
 import sys
+from contextlib import closing
 from pathlib import Path
 
 from littlehorse.client import Client
@@ -48,7 +50,9 @@ def test_the_worker_sends_the_row_and_gives_the_task_an_app_context(lh_server: S
     subprocess.run([sys.executable, "-c", REQUEST], cwd=tmp_path, check=True)
     with Client() as client, subprocess.Popen([LH, "work", "shop.py"], cwd=tmp_path) as worker:
         try:
-            (job,) = until(lambda: list(client.runs("task-send-welcome")), seconds=90)
+            with closing(sqlite3.connect(tmp_path / "instance" / "shop.db")) as database:
+                until(lambda: not database.execute("SELECT id FROM littlehorse_outbox").fetchall(), seconds=90)
+            (job,) = client.runs("task-send-welcome")
             assert job.result(timeout=60) == "ada@example.com"
         finally:
             worker.kill()

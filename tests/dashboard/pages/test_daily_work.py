@@ -101,7 +101,7 @@ def test_the_start_page_names_a_bug_by_its_exception_and_line(site: Site, lh_ser
         thread.submit(fail).result()
     page = site.open("")
     page.get_by_role("heading", name=f"KeyError at {place(checkout)} has ended 2 runs of checkout since").wait_for()
-    page.get_by_role("link", name=f"ValueError at {place(refund)} in refund").wait_for()
+    page.get_by_role("link", name=f"{place(refund)} in refund").wait_for()
 
 
 def test_a_queue_is_paused_purged_and_resumed(site: Site) -> None:

@@ -100,16 +100,17 @@ class ConcurrencyWatch:
             return 0
 
     def _advise(self, name: str, waiting: int, processor_share: float) -> None:
-        if time.monotonic() < self._advised.get(name, -math.inf) + _ADVICE_INTERVAL_SECONDS:
-            return
-        self._advised[name] = time.monotonic()
-        log = _log.of(name).info if name in self._chosen else _log.of(name).warning
         total = _total_in_use(self._slots[name])
+        flag = "--total-concurrency N" if total else f"--concurrency {name}=N"
+        if time.monotonic() < self._advised.get(flag, -math.inf) + _ADVICE_INTERVAL_SECONDS:
+            return
+        self._advised[flag] = time.monotonic()
+        log = _log.of(name).info if name in self._chosen else _log.of(name).warning
         log(
             "%d tasks wait only because this worker runs %d at a time; it uses %.0f %% of a processor. If the systems "
             "that the task calls can take more, raise its concurrency: lh work %s",
             waiting,
             total or self._slots[name].limit,
             100 * processor_share,
-            "--total-concurrency N" if total else f"--concurrency {name}=N",
+            flag,
         )

@@ -28,6 +28,8 @@ from littlehorse.web.dashboard.server_client import ServerClient
 RECENT = 100
 # Maximum number of ids and titles that are tried. Each costs a call.
 _TRIED_MAX = 30
+# If more runs have a value in their titles, a link leads to their list.
+_OF_ONE_VALUE_MAX = 5
 _DIGITS = re.compile(r"\d+")
 _SEPARATORS = re.compile(r"[\W_]+")
 
@@ -43,7 +45,7 @@ class TitleValue:
     def runs(self, client: ServerClient, text: str) -> Iterator[Hit]:
         """Yields links to the runs that have a text in place of this value."""
         if self.variable is None:
-            return runs_with_title(client, text, deadline=0, most=1)
+            return runs_with_title(client, text, deadline=0, most=_OF_ONE_VALUE_MAX)
         return runs_with(client, self.workflow, [(self.variable, text)], is_latest=True)
 
     @property
@@ -102,7 +104,7 @@ def _lists_like(client: ServerClient, wanted: str, runs: list[RecentRun], most: 
     }
     for title in list(titles.values())[: min(most, _TRIED_MAX)]:
         hits = title.runs(client, title.text)
-        yield from (hit for hit in hits if hit.kind == "runs")
+        yield from (hit for hit in hits if hit.kind == "runs" or title.variable is None)
 
 
 def _latest_runs(client: ServerClient, search: SearchWfRunRequest) -> list[RecentRun]:

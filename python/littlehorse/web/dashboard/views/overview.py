@@ -14,12 +14,14 @@ from littlehorse.connection.admin.admin_pb2 import (
     ListFailedHandlersRequest,
     ListFailedHandlersResponse,
 )
+from littlehorse.connection.admin.run_outcome_pb2 import OriginalFailure
 from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, if_permitted, ignoring
 from littlehorse.model import ERROR, EXCEPTION, HALTED, RUNNING, LHStatus, SearchWfRunRequest, WfSpecId
 from littlehorse.runs import failed_handlers
 from littlehorse.runs.calls.statements import Statements
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.story.outcome import outcome_of
+from littlehorse.runs.story.program import Program
 from littlehorse.text.run_ids import run_id_of, run_name
 from littlehorse.web.dashboard.gaps import first_of, note_gap, note_unexamined
 from littlehorse.web.dashboard.incidents import (
@@ -107,25 +109,28 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
     }
 
 
-def _bug(client: ServerClient, cause: FailureCount) -> str | None:
-    """Names a failure of a workflow's own code, such as `KeyError at shop.py:42`; None if a step has failed."""
+def _bug(client: ServerClient, cause: FailureCount) -> dict[str, str] | None:
+    """Returns the exception and the place of a failure in a workflow's own code; None if a step has failed."""
     if cause.step != cause.wf_spec:
         return None
     run = client.find("GetWfRun", run_id_of(cause.last_run), PERMISSION_DENIED)
     if run is None:
         return None
     original = outcome_of(run).original
-    program = client.program(run.wf_spec_id)
-    exception = original.exception.rpartition(".")[2] or original.name
-    if original.HasField("place"):
-        frames = program.frames_of_path([original.place]) if program else ()
-        return f"{exception} at {PurePath(frames[0].file).name}:{frames[0].line}" if frames else exception
-    if not original.line:
-        return None
-    frame = Statements(program).frame_in(original.function, original.line) if program else None
-    if frame is None or not frame.file:
-        return f"{exception} at line {original.line} of {original.function}"
-    return f"{exception} at {PurePath(frame.file).name}:{frame.line}"
+    place = _place_of(original, client.program(run.wf_spec_id))
+    return {"exception": original.exception.rpartition(".")[2] or original.name, "place": place} if place else None
+
+
+def _place_of(original: OriginalFailure, program: Program | None) -> str:
+    """Returns where a workflow has raised an exception, such as `shop.py:42`; nothing if that is unknown."""
+    frame = None
+    if program is not None and original.HasField("place"):
+        frame = next(iter(program.frames_of_path([original.place])), None)
+    elif program is not None and original.line:
+        frame = Statements(program).frame_in(original.function, original.line)
+    if frame is not None and frame.file:
+        return f"{PurePath(frame.file).name}:{frame.line}"
+    return f"line {original.line} of {original.function}" if original.line else ""
 
 
 def _failed_handlers(client: ServerClient, first_day: int) -> list[dict[str, Any]]:

@@ -20,7 +20,7 @@ const PERCENT_RUNS_MIN = 10;
 /** Returns the sentence about the main incident: "charge-card has failed in 67 % of checkout runs since version 0.14". */
 export function incidentSentence(main: Incident, { share, failures, known, leftOut }: Now): string {
   const { bug, step, workflow, count: runs, first } = main;
-  const subject = bug ? `${bug} has ended` : `${step || "A step"} has failed in`;
+  const subject = bug ? `${bug.exception} at ${bug.place} has ended` : `${step || "A step"} has failed in`;
   if (share) return `${subject} ${shareText(share)} ${workflow} runs since version ${share.version}`;
   if (leftOut) return `${subject} at least ${count(runs, "run")} of ${workflow}`;
   // The sentence names a step, which may have failed with other causes as well.
@@ -54,7 +54,7 @@ function filterOf({ workflow, status, step, cause, causeId }: Failures) {
 function Cause({ of: cause, isLarge, history, isPartial }: Context & { of: Incident; isLarge: boolean }) {
   const number = cause.count.toLocaleString("en") + (isPartial ? "+" : "");
   const total = <a class="number plain" href={to("runs", filterOf(cause))} aria-label={`${number} ${cause.count === 1 ? "run" : "runs"}`}>{number}</a>;
-  const name = <a href={to("run", { id: cause.sample })} data-row><bdi>{cause.bug ?? (cause.step || "A step")}</bdi> in <bdi>{cause.workflow}</bdi></a>;
+  const name = <a href={to("run", { id: cause.sample })} data-row><bdi>{cause.bug?.place ?? (cause.step || "A step")}</bdi> in <bdi>{cause.workflow}</bdi></a>;
   const error = cause.text || cause.failure;
   const began = isPartial ? <>seen <Ago at={cause.last} /></> : <Began of={cause} history={history} isBrief={!isLarge} />;
   const last = cause.count > 1 && !isPartial && <>last <Ago at={cause.last} /></>;

@@ -41,7 +41,7 @@ export function TasksPage({ fields }: { fields: URLSearchParams }) {
           <tbody>
             {queues.map((queue) => (
               <tr key={queue.name} class={queue.name === name ? "chosen" : ""}>
-                <td><a class="run" href={to("tasks", { name: queue.name })} data-row><bdi class="name">{queue.title}</bdi></a>{queue.isPaused && <> <span class="status wait">paused</span></>}</td>
+                <td><div class="run-title"><a class="run" href={to("tasks", { name: queue.name })} data-row><bdi class="name">{queue.title}</bdi></a>{queue.isPaused && <> <span class="status wait">paused</span></>}</div></td>
                 <td class="end">{queue.waiting.toLocaleString("en")}</td>
                 <td class="end spare">{queue.oldest !== null && <Ago at={queue.oldest} />}</td>
                 <td class="end spare">{queue.lately.done.toLocaleString("en")}</td>
