@@ -12,7 +12,7 @@ from tests.docs.pages import all_blocks
 
 @pytest.mark.locked
 def test_the_page_can_be_followed(repository: Path, tmp_path: Path) -> None:
-    application, test = (
+    application, test, _flask = (
         block.text for block in all_blocks(repository / "docs/fastapi.md") if block.language == "python"
     )
     (tmp_path / "app.py").write_text(application)

@@ -4,7 +4,8 @@ import json
 import subprocess
 import threading
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +18,9 @@ from littlehorse.durable import Backoff, Limit, deploy, task, workflow
 from littlehorse.model import SearchTaskRunRequest
 from littlehorse.server.rpc.runs.purge import JOBS_PER_CALL
 from littlehorse.testing import Server, until
+from littlehorse.testing.workers import ReadyWorkers
+from littlehorse.worker.workers import functions_of
+from tests.cluster.servers import Cluster
 from tests.support.driver import LH, ServerProcess
 
 SECONDS = 120
@@ -106,6 +110,31 @@ def test_mistakes(client: Client, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["tasks", "purge", "render"]) == 2
     assert "--yes" in capsys.readouterr().err
     assert job.status() == "RUNNING"
+
+
+@pytest.mark.slow
+def test_each_server_of_a_cluster_controls_the_whole_queue(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """04/E-3200, E-3202, E-3230: the worker has fewer turns than there are servers."""
+    begun.clear()
+    with closing(Cluster(tmp_path, shards=3)) as cluster, ExitStack() as stack:
+        cluster.start_first()
+        cluster.grow()
+        clients = []
+        for server in cluster.servers:
+            host, _, port = server.address.rpartition(":")
+            monkeypatch.setenv("LHC_API_HOST", host)
+            monkeypatch.setenv("LHC_API_PORT", port)
+            clients.append(stack.enter_context(Client()))
+        first, second, third = clients
+        deploy(render)
+        stack.enter_context(ReadyWorkers(functions_of([render]), datetime.now, total_concurrency=1))
+        second.queue(render).pause()
+        first.start_many(first.task(render).prepare("purged") for _ in range(30))
+        assert third.queue(render).purge() == 30
+        jobs = first.start_many(first.task(render).prepare("kept") for _ in range(30))
+        first.queue(render).resume()
+        assert {job.wait(SECONDS) for job in jobs} == {"COMPLETED"}
+    assert begun == ["kept"] * 30
 
 
 BANK = """
