@@ -41,6 +41,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "deploying",
         "serving",
         "migration",
+        "memory",
         "compiler activation",
         "compat library state",
         "machine",

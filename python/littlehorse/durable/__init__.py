@@ -22,6 +22,7 @@
 | `compiler/` | freezes a function with the code that it reaches, and builds its WfSpec |
 | `serving/` | gets the code and the state of a run on a worker, and returns the result of its activation |
 | `activation/` | executes frozen code for a run |
+| `memory/` | keeps a run in memory in place of the server |
 | `library/`, `machine/` | asyncio, frames and operations in a form that can be stored |
 | `state/` | stores objects as rows |
 | `migration/` | moves a run to another version |

@@ -3,16 +3,38 @@
 from __future__ import annotations
 
 import random
+import threading
 import time as system
+from collections.abc import Iterator
+from contextlib import contextmanager
 from datetime import UTC, date, datetime, tzinfo
 
 from littlehorse.durable.machine.scope import scope
 from littlehorse.durable.machine.tracking import touch
 
 
+class _Pace(threading.local):
+    rate = 1
+    """The seconds that pass for a workflow in each second of an activation."""
+
+
+_pace = _Pace()
+
+
+@contextmanager
+def stopped() -> Iterator[None]:
+    """Lets no time pass during the activations of this thread, so that tests get exact times."""
+    before = _pace.rate
+    _pace.rate = 0
+    try:
+        yield
+    finally:
+        _pace.rate = before
+
+
 def time() -> float:
     """Returns the seconds since the epoch. Outside an activation, such as in a class statement, the system's."""
-    return scope.now + (system.monotonic() - scope.began) if scope.now else system.time()
+    return scope.now + _pace.rate * (system.monotonic() - scope.began) if scope.now else system.time()
 
 
 def time_ns() -> int:

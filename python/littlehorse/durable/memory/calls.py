@@ -1,0 +1,46 @@
+"""Describes an operation for which a run in memory waits."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable, BranchStep
+from littlehorse.durable.format.nodes import NodeKind
+from littlehorse.model import Node, VariableAssignment, VariableValue
+
+
+@dataclass(eq=False, slots=True)
+class OpenCall:
+    """An operation that has begun."""
+
+    step: BranchStep
+    kind: NodeKind
+    target: str
+    """The name of its task, workflow, event or form; empty for a timer."""
+    node: Node
+    """The arguments of the step."""
+    is_stopping: bool = False
+    """Whether the workflow has cancelled it, and waits for its end."""
+
+    @property
+    def due_ms(self) -> int:
+        """The time at which a timer expires."""
+        return self.node.sleep.timestamp.literal_value.int
+
+
+def is_masked(argument: VariableAssignment) -> bool:
+    """Returns whether an argument in a step has a mask around its value."""
+    return argument.HasField("format_string")
+
+
+def value_of(argument: VariableAssignment) -> VariableValue:
+    """Returns the value of an argument in a step."""
+    return (argument.format_string.args[0] if is_masked(argument) else argument).literal_value
+
+
+def inputs_of(node: Node) -> list[ActivationVariable]:
+    """Returns the inputs of the run that a step starts."""
+    return [
+        ActivationVariable(name=name, value=value_of(argument), is_masked=is_masked(argument))
+        for name, argument in node.run_child_wf.inputs.items()
+    ]

@@ -1,0 +1,196 @@
+"""Does the server's bookkeeping for the activations of one run (03/E-1102 to E-1109). It takes no shortcuts.
+
+    run.start(inputs)
+    while not run.has_ended:
+        if not run.inbox:
+            run.end(next(iter(run.open.values())), OperationOutcome.FINISHED, result)
+        run.activate(now_ms)
+
+A subclass learns of the run's steps through the methods whose names begin with `on_`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from inspect import Parameter
+from typing import Any
+
+from littlehorse.connection.admin.workflow_activation_pb2 import (
+    ActivationFailure,
+    ActivationRequest,
+    ActivationResult,
+    ActivationVariable,
+    BranchStep,
+    OperationOutcome,
+    StateChange,
+)
+from littlehorse.durable.activation.execution import activate_in_stages
+from littlehorse.durable.activation.failed_handlers import NO_HOLDS, MustHold
+from littlehorse.durable.activation.program import Program
+from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.activation.steps import MAIN_BRANCH
+from littlehorse.durable.format.nodes import HANDLE
+from littlehorse.durable.memory.calls import OpenCall
+from littlehorse.model import Node, VariableValue
+from littlehorse.worker.calling.activations import run_to_end
+
+_FAILED = OperationOutcome.FAILED
+
+
+class MemoryRun:
+    """A new run, or one that continues from the stored `changes` and waits for the operations of `steps`."""
+
+    validated: Sequence[Parameter] = ()
+    """The parameters whose validators the inputs must pass."""
+
+    def __init__(
+        self, program: Program, run_id: str, changes: Sequence[StateChange] = (), steps: Iterable[BranchStep] = ()
+    ) -> None:
+        self.program = program
+        self.id = run_id
+        self.changes = tuple(changes)
+        """A whole state and its later changes. Assigning earlier ones returns the run to that state."""
+        self.open: dict[int, OpenCall] = {}
+        """By the numbers of their operations, in the order of their start."""
+        self.inbox: list[OperationOutcome] = []
+        self.written: list[ActivationVariable] = []
+        """The inputs or corrections that the next activation gets."""
+        self.postponed: list[OperationOutcome] = []
+        """The failures that the workflow has not taken yet (03/E-1151)."""
+        self.held: list[int] = []
+        """The operations among those that wait for the rescue of a handler (03/E-2320)."""
+        self.last_step: BranchStep | None = None
+        """The step with which the workflow has returned, raised an exception or continued as new."""
+        self.failure: ActivationFailure | None = None
+        """Set after a technical error. The state and the inbox are then those before the failed activation."""
+        self._state: RunState | None = None
+        self._operation_of_branch: dict[int, int] = {}
+        for step in steps:
+            self.add_call(step)
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether it has a `last_step` or a `failure`."""
+        return self.last_step is not None or self.failure is not None
+
+    @property
+    def state(self) -> RunState:
+        """The objects that `changes` describe."""
+        if not self.changes:
+            return RunState(self.program)
+        if self._state is None or self._state.id != self.changes[-1].id:
+            self._state = RunState.load(self.program, self.changes)
+        return self._state
+
+    def start(self, inputs: Iterable[ActivationVariable]) -> None:
+        """Has the next activation call the workflow function."""
+        self.written += inputs
+        self.inbox.append(OperationOutcome(branch=MAIN_BRANCH))
+
+    def cancel(self) -> None:
+        """Has the next activation cancel the workflow function."""
+        self.inbox.append(OperationOutcome(kind=OperationOutcome.RUN_CANCELLED, branch=MAIN_BRANCH))
+
+    def end(
+        self, call: OpenCall, kind: OperationOutcome.Kind, value: VariableValue | None = None, **fields: Any
+    ) -> OperationOutcome:
+        """Adds the outcome of a call to the inbox, with further `fields`. The listener of a handler stays open."""
+        step = call.step
+        if call.kind != HANDLE:
+            del self.open[step.operation]
+        outcome = OperationOutcome(
+            kind=kind, branch=step.branch, operation=step.operation, node_name=step.node_name, value=value, **fields
+        )
+        self.inbox.append(outcome)
+        return outcome
+
+    def add_call(self, step: BranchStep) -> OpenCall:
+        """Has the run wait for the operation of a step."""
+        stored = self.program.facts["nodes"][step.node_name]
+        call = OpenCall(step, stored["kind"], stored["target"] or "", Node.FromString(step.arguments))
+        self.open[step.operation] = call
+        self._operation_of_branch[step.branch] = step.operation
+        return call
+
+    def activate(self, now_ms: int, **fields: Any) -> ActivationResult:
+        """Executes one activation, whose request has further `fields`, and takes its steps."""
+        outcomes = self.next_outcomes()
+        request = ActivationRequest(run_id=self.id, now_ms=now_ms, outcomes=outcomes, **fields)
+        if self.written or self.held:
+            request.variables.extend(self.written)
+            request.held_operations.extend(self.held)
+        result = self.execute(request)
+        if result.HasField("failure"):
+            self.failure = result.failure
+            return result
+        self.on_delivered(self._consume(outcomes, result), result)
+        self.written = []
+        steps = result.steps[:]
+        if result.HasField("change"):
+            self.changes = (*self.changes, result.change) if result.change.base else (result.change,)
+        else:
+            self.last_step = steps[-1]
+        for step in steps:
+            self._take(step)
+        return result
+
+    def next_outcomes(self) -> list[OperationOutcome]:
+        """Returns the start of the inbox that one activation gets. A failure does not follow other outcomes."""
+        for index, outcome in enumerate(self.inbox):
+            if outcome.kind == _FAILED and self.inbox[0].kind != _FAILED:
+                return self.inbox[:index]
+        return self.inbox[:]
+
+    def execute(self, request: ActivationRequest) -> ActivationResult:
+        """Does the worker's part of an activation."""
+        holds = NO_HOLDS
+        while True:
+            state = self.state
+            self._state = None  # an activation without a change spoils it
+            request.state = state.id
+            validated = () if state.id else self.validated
+            try:
+                result = run_to_end(activate_in_stages(state, request, False, validated, holds=holds))
+            except MustHold as must:
+                holds = must.holds
+                continue
+            if result.HasField("change"):
+                self._state = state
+            return result
+
+    def _consume(self, outcomes: list[OperationOutcome], result: ActivationResult) -> list[OperationOutcome]:
+        """Removes outcomes from the inbox, and returns those that the workflow has taken."""
+        del self.inbox[: len(outcomes)]
+        if not (self.postponed or result.postponed):
+            return outcomes
+        numbers = set(result.postponed)
+        self.inbox[:0] = [outcome for outcome in self.postponed if outcome.operation not in numbers]
+        self.postponed = [outcome for outcome in (*self.postponed, *outcomes) if outcome.operation in numbers]
+        self.held += [failure.operation for failure in result.handler_failures]
+        self.held = [number for number in self.held if number in numbers]
+        return [outcome for outcome in outcomes if outcome.operation not in numbers]
+
+    def _take(self, step: BranchStep) -> None:
+        if step.action == BranchStep.CANCEL:
+            call = self.open.get(step.operation)
+            if call is not None and not call.is_stopping:
+                call.is_stopping = True
+                self.on_stopping(call)
+            return
+        left = self.open.pop(self._operation_of_branch.pop(step.branch, 0), None)
+        if left is not None:
+            self.on_left(left)
+        if step.operation:
+            self.on_begun(self.add_call(step))
+
+    def on_delivered(self, outcomes: list[OperationOutcome], result: ActivationResult) -> None:
+        """Reports the outcomes that an activation has taken, before its change and its steps take effect."""
+
+    def on_begun(self, call: OpenCall) -> None:
+        """Reports a new call."""
+
+    def on_stopping(self, call: OpenCall) -> None:
+        """Reports that a task or a child run should stop. It still needs an outcome."""
+
+    def on_left(self, call: OpenCall) -> None:
+        """Reports that the run no longer waits for a call, which gets no outcome."""
