@@ -56,6 +56,7 @@ from littlehorse.durable.primitives import (
     on_request,
     receive,
     send_event,
+    shielded,
     until,
 )
 from littlehorse.durable.schedule import Schedule
@@ -95,6 +96,7 @@ __all__ = [
     "register_type",
     "send_event",
     "set_task_defaults",
+    "shielded",
     "task",
     "until",
     "workflow",

@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import inspect
 from collections.abc import Callable, Coroutine, Iterable, Mapping
+from contextvars import Context, ContextVar, copy_context
 from typing import Any, TypeVar, overload
 
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
@@ -267,3 +268,39 @@ async def each(calls: Iterable[Coroutine[Any, Any, T]], /, *, at_once: int) -> l
     if failures:
         raise failures[0]
     return [results[index] for index in range(len(results))]
+
+
+_open_shields: ContextVar[tuple[shielded, ...]] = ContextVar("shields", default=())
+
+
+class shielded:
+    """Lets a block run to its end, even if the run is cancelled or a timeout around the block expires.
+
+        except BaseException:
+            with shielded():
+                await refund(order)
+            raise
+
+    The cancellation takes effect after the block. Timeouts and task groups inside the block work as usual, and a forced
+    cancellation still ends the run at once.
+    """
+
+    def __enter__(self) -> None:
+        self._task: Any = asyncio.current_task()
+        self._cancel = self._task.cancel
+        self._task.cancel = self._cancel_later
+        self._postponed: list[tuple[Context, object]] = []
+        self._token = _open_shields.set((*_open_shields.get(), self))
+
+    def _cancel_later(self, msg: object = None) -> bool:
+        # The callback of a timeout or a task group has the context in which it was registered.
+        if self in _open_shields.get():
+            return bool(self._cancel(msg))
+        self._postponed.append((copy_context(), msg))
+        return True
+
+    def __exit__(self, *error: object) -> None:
+        _open_shields.reset(self._token)
+        self._task.cancel = self._cancel
+        for context, message in self._postponed:  # an enclosing block postpones them further
+            context.run(self._cancel, message)

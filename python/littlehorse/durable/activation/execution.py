@@ -333,6 +333,7 @@ class _Activation:
         else:
             step.node_name = RETURN_NODE
             step.arguments = self._returning(main.result())
+            step.precedes_cancellation = main.deferral is not None or self._delivery.is_cancelled_too_late
             for name, key, *_ in self._loop.unread:
                 step.unread.add(name=name, key=key)
 

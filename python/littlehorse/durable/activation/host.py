@@ -106,6 +106,10 @@ class RunHost:
         """See `Host`."""
         return self.program.own_definitions.get((definition.kind, definition.name))
 
+    def is_own_class(self, cls: type) -> bool:
+        """See `Host`."""
+        return self.program.is_frozen_class(cls)
+
     def traceback(self, code: CodeType, pc: int, inner: TracebackType | None) -> TracebackType | None:
         """See `Host`."""
         line = self.program.line(code, pc)

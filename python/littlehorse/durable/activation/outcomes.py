@@ -21,6 +21,7 @@ from littlehorse.durable.machine.failures import UNREADABLE, is_rescuable
 from littlehorse.durable.machine.futures import CANCELLED, FINISHED, PENDING, Task
 from littlehorse.durable.machine.operations import Operation, Renewing
 from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.durable.machine.shields import unprotected
 from littlehorse.durable.machine.tracking import touch
 from littlehorse.model import VariableValue
 from littlehorse.values.compiled import converter_for
@@ -40,6 +41,9 @@ _HANDLER = "Handler of "
 
 class Delivery:
     """Delivers the outcomes of one activation."""
+
+    is_cancelled_too_late = False
+    """Whether the cancellation of the run has come when all its branches had ended."""
 
     def __init__(self, state: RunState, request: ActivationRequest, masks: Masks, holds: Holds) -> None:
         self._state = state
@@ -182,7 +186,8 @@ class Delivery:
             if self._request.cleans_up and loop.main is not None and loop.main.done():
                 return  # its failure has cancelled the other branches
             scope.is_run_cancelled = True
-            for task in [loop.main] if loop.main and not loop.main.done() else list(loop.tasks.values()):
+            self.is_cancelled_too_late = not loop.tasks
+            for task in [loop.main] if loop.main and not loop.main.done() else unprotected(list(loop.tasks.values())):
                 task.cancel()
             return
         number = outcome.operation

@@ -101,6 +101,10 @@ class Program(Entries):
         """Returns the place of an instance that belongs to the worker's program. Raises NotStorable."""
         return None if isinstance(value, Tracked) else self._live.original_of(value)
 
+    def is_frozen_class(self, cls: type) -> bool:
+        """Returns whether the version has the code of a class."""
+        return id(cls) in self._live.classes or is_local_class(cls)
+
     def has_live_classes(self) -> bool:
         """Returns whether the code takes classes from the worker's program."""
         return self._live.holds(type)

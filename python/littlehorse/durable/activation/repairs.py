@@ -52,7 +52,7 @@ _CLOCK_STEP = 0.001
 _TIMEOUT_MAX = 1e10
 """Duration from which a timer limits nothing, in seconds. Its end may have no timestamp."""
 
-_ASYNCIO_MANAGERS = frozenset(("_Acquirable", "TaskGroup", "Timeout"))
+_ASYNCIO_MANAGERS = frozenset(("_Acquirable", "TaskGroup", "Timeout", "shielded"))
 """The context managers of `library/` whose exit changes nothing outside the run."""
 
 _log = logging.getLogger("littlehorse.workflow")

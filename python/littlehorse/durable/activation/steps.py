@@ -7,6 +7,7 @@ the `gather`, and two new threads *enter* the nodes of the tasks. When their bra
 
 from __future__ import annotations
 
+import functools
 import json
 import math
 from asyncio import CancelledError
@@ -24,6 +25,7 @@ from littlehorse.durable.machine.frames import Awaiting, Frame
 from littlehorse.durable.machine.futures import CANCELLED, PENDING, Future, Task
 from littlehorse.durable.machine.operations import ASK, CHILD, DEADLINE, TASK, Operation
 from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.durable.machine.shields import Shield, shields_of
 from littlehorse.durable.machine.tracking import mark_changed, touch
 from littlehorse.durable.values.assignments import literal
 from littlehorse.model import Node, VariableValue
@@ -225,6 +227,11 @@ class Steps:
                     self._links[max(ask.number, timer)].append(min(ask.number, timer))
         return self._links[operation.number]
 
+    @functools.cached_property
+    def _has_shields(self) -> bool:
+        """Whether any branch is inside `shielded()`, and so may wait for a child run that another branch starts."""
+        return self._program.mentions(Shield.__module__) and any(map(shields_of, self._loop.tasks.values()))
+
     def _enter(self, operation: Operation) -> None:
         task = self._loop.tasks.get(operation.branch)
         step = self._steps.add()
@@ -236,6 +243,10 @@ class Steps:
             step.call_path.extend(path)
         if operation.kind in (ASK, DEADLINE):
             step.linked_operations.extend(self._linked(operation))
+        if operation.kind == CHILD:
+            step.is_shielded = self._has_shields
+        elif operation.branch == MAIN_BRANCH and task is not None and task.callbacks:
+            step.is_shielded = bool(shields_of(task))
         self.entered.append(operation)
         touch(operation).arguments = None
         if task is not None:

@@ -11,6 +11,7 @@ version. `tests/released` has open runs and bundles of earlier releases, which f
 | `units.py`, `trees.py` | its definitions and constants, and their syntax trees |
 | `line_tables.py`, `breakpoints.py` | the lines that compiled trees show to tracebacks and debuggers |
 | `functions.py` | its functions, and the sites at which they wait |
+| `handlers.py` | what the `try` and `with` statements in their blocks catch |
 | `nodes.py` | the kinds of operations, and their nodes in the WfSpec |
 | `shortcuts.py` | the points to which the server can take a run by itself |
 | `flows.py` | which values derive from which, for masks |

@@ -6,9 +6,12 @@ A correction calls a function of `machine/corrections.py`, which frozen code see
 from __future__ import annotations
 
 import ast
+import copy
 import logging
 from collections import deque
 
+from littlehorse.durable.format.functions import STEP_NAME
+from littlehorse.durable.format.handlers import blocks_of, catchers_of, except_handlers
 from littlehorse.durable.format.host import RUNTIME
 from littlehorse.text.forgotten_awaits import unawaited_calls
 
@@ -21,7 +24,7 @@ _PLAIN_METHODS = frozenset(name for cls in (str, bytes, list, dict, set, deque, 
 def correct(tree: ast.AST, is_library: bool) -> ast.AST:
     """Returns a tree with all corrections."""
     forgotten = set() if is_library else _checked_calls(tree)
-    corrected: ast.AST = _Corrector(forgotten).visit(tree)
+    corrected: ast.AST = _Corrector(forgotten, is_library).visit(tree)
     return corrected
 
 
@@ -60,8 +63,14 @@ def _is_chosen_by_run(callee: ast.expr, variables: set[str]) -> bool:
 
 
 class _Corrector(ast.NodeTransformer):
-    def __init__(self, forgotten: set[ast.Call]) -> None:
+    def __init__(self, forgotten: set[ast.Call], is_library: bool) -> None:
         self._forgotten = forgotten
+        self._is_library = is_library
+
+    def visit_FunctionDef(self, node: ast.FunctionDef) -> ast.AST:
+        if node.name == STEP_NAME and not self._is_library:
+            _add_answers(node)
+        return self.generic_visit(node)
 
     def visit_Call(self, node: ast.Call) -> ast.AST:
         self.generic_visit(node)
@@ -76,3 +85,15 @@ def _call(function: str, argument: ast.expr) -> ast.Call:
     module = ast.copy_location(ast.Name(CORRECTIONS, ast.Load()), argument)
     callee = ast.copy_location(ast.Attribute(module, function, ast.Load()), argument)
     return ast.copy_location(ast.Call(callee, [argument], []), argument)
+
+
+def _add_answers(step: ast.FunctionDef) -> None:
+    """Has each handler return what it catches when `machine/catchers.py` asks (03/E-2901)."""
+    blocks = blocks_of(step.body)
+    for handler in list(except_handlers(blocks)):
+        catchers = copy.deepcopy(catchers_of(blocks, handler))
+        is_asked = ast.parse(f"_v_ is {CORRECTIONS}.QUESTION", mode="eval").body
+        answer = ast.If(is_asked, [ast.Return(None if catchers is None else ast.Tuple(catchers, ast.Load()))], [])
+        for node in ast.walk(answer):
+            ast.copy_location(node, blocks[handler][0])
+        blocks[handler].insert(0, answer)

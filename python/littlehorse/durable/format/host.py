@@ -27,6 +27,7 @@ RUNTIME: Final = {
 
 IMPORTED: Final = {
     "littlehorse.durable.direct": ("CANCELLED_HANDLER", "RunIdentity"),
+    "littlehorse.durable.machine.shields": ("Shield",),
     "littlehorse.durable.policies": (
         "BackoffPolicy",
         "CatchPolicy",
@@ -46,6 +47,9 @@ LIBRARY_NAMES: Final = {
     "_pool_": "the variable of `each` with its busy tasks and its postponed operations",
     "_Acquirable": "the base class of locks, whose `with` statements catch no exception",
     "_task": "the attribute of a timeout with the task that it limits",
+    "_parent": "the attribute of a TaskGroup with the task that has entered it",
+    "gen": "the attribute of a context manager with its generator",
+    "_exits": "the attribute of an exit stack with its functions",
 }
 """The reverse direction: what activations look for in the frames and objects of a frozen `library/`."""
 

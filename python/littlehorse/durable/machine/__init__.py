@@ -7,6 +7,7 @@
 | `frames.py`, `async_generators.py` | execute the blocks of lowered functions |
 | `statements.py`, `cursors.py` | what lowered `with`, `except*` and `for` statements call |
 | `futures.py`, `loop.py` | asyncio's futures, tasks and event loop |
+| `catchers.py`, `shields.py` | decide where a postponed cancellation is raised |
 | `operations.py` | calls that the server executes |
 | `failures.py` | describes an exception as the failure that ends a run |
 | `starts.py` | notes where branches start, for the tree of calls |

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from types import CoroutineType
 from typing import Any
 
+from littlehorse.durable.machine.catchers import QUESTION as QUESTION
 from littlehorse.durable.machine.frames import Coroutine
 from littlehorse.durable.machine.futures import Future
 from littlehorse.durable.machine.operations import Call

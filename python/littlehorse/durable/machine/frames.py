@@ -20,6 +20,7 @@ from collections import abc
 from types import CellType, CoroutineType, FunctionType, GeneratorType
 from typing import Any, NoReturn, Self
 
+from littlehorse.durable.machine.catchers import could_handle_cancellation
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.starts import note_failure
 from littlehorse.durable.machine.tracking import Tracked, touch
@@ -147,6 +148,8 @@ class Frame(Tracked):
         """Leaves `try` statements for a jump, a return or an exception. Returns whether the frame continues."""
         while len(self.blocks) > (action[2] if action[0] == "jump" else 0):
             (kind, label), self.blocks = self.blocks[-1], self.blocks[:-1]
+            if kind == "except" and action[0] != "raise":
+                action = self._cancellation_for(label) or action
             if kind == "finally" or (kind == "except" and action[0] == "raise"):
                 self.blocks += (("interrupted", action),)
                 self.pc = label
@@ -156,6 +159,14 @@ class Frame(Tracked):
                 _count_handlers(-1)
         self.pc = action[1] if action[0] == "jump" else None
         return self.pc is not None
+
+    def _cancellation_for(self, handler: int) -> Action | None:
+        """Returns the action that raises a postponed cancellation, if a handler would otherwise miss it (03/E-2901)."""
+        task = scope.task
+        if task is None or task.deferral != 0 or not could_handle_cancellation(self, handler):
+            return None
+        task.deferral = None
+        return "raise", task.cancelled_error()
 
     def _as_in_cpython(self, error: BaseException) -> BaseException:
         """Returns the error for a variable without a value, which is a free variable of `step`."""

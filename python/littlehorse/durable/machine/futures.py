@@ -10,6 +10,7 @@ from typing import Any
 
 from littlehorse.durable.machine.frames import Awaiting, Coroutine, Resumable, throw
 from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.durable.machine.shields import postpone_cancellation
 from littlehorse.durable.machine.starts import note_start
 from littlehorse.durable.machine.tracking import Tracked, touch
 
@@ -182,6 +183,9 @@ class Task(Future):
         """Has CancelledError raised at its current `await`. Returns False if it is done."""
         if self.done():
             return False
+        if postpone_cancellation(self):
+            touch(self).value = msg
+            return True
         touch(self).cancels += 1
         if scope.is_run_cancelled and self.cancels == 1 and (handlers := (scope.new_handlers or {}).get(self.branch)):
             self.value, self.deferral = msg, handlers  # their steps have not left the worker yet (03/E-1972)
@@ -250,7 +254,7 @@ class Task(Future):
         scope.task = None
 
     def _on_return(self, result: Any) -> None:
-        if self.must_cancel or self.deferral is not None:
+        if self.must_cancel or (self.deferral is not None and self is not scope.loop.main):  # 03/E-2902
             self._end(CANCELLED, self.value, None)
         else:
             self._end(FINISHED, result, None)

@@ -26,6 +26,7 @@ from littlehorse.durable.machine.operations import (
     placed,
 )
 from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.durable.machine.shields import unprotected
 from littlehorse.durable.machine.tracking import Tracked, mark_changed, touch
 
 YIELDS_MAX = 10_000
@@ -149,13 +150,14 @@ class Loop(Tracked):
         """Executes callbacks until every task waits for the server."""
         while True:
             while ready := scope.ready:
-                callback, arguments = ready.popleft()
+                callback, arguments = scope.callback = ready.popleft()
                 try:
                     touch(callback)(*map(touch, arguments))
                 except Exception:
                     _log.exception("Exception in callback %r", callback)
                 if scope.fault is not None:
                     raise scope.fault
+            scope.callback = None
             if self.conditions:
                 self._test_conditions()
             if not scope.ready:
@@ -180,7 +182,7 @@ class Loop(Tracked):
             # A cleanup that waits for other tasks may have started them.
             is_cleaning = any(it.cancels and not isinstance(it.waiter, Operation) for it in self.tasks.values())
             kinds = (TASK, CHILD, START, SEND, EMIT, REPLY) if spares_work or is_cleaning else (REPLY,)
-            remaining = [task for task in self.tasks.values() if not task.cancels]
+            remaining = [task for task in unprotected(list(self.tasks.values())) if not task.cancels]
             is_spared = [getattr(task.waiter, "kind", None) in kinds for task in remaining]
             waiting = [task for task, spared in zip(remaining, is_spared, strict=True) if not spared]
             if any(is_spared):  # the others may wait for those

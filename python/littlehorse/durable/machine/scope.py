@@ -76,6 +76,9 @@ class Host(Protocol):
     def original_of(self, definition: Definition) -> Any:
         """Returns the worker's own task or workflow of that name; None if it has none."""
 
+    def is_own_class(self, cls: type) -> bool:
+        """Returns whether a class is frozen with the workflow."""
+
     def traceback(self, code: CodeType, pc: int, inner: TracebackType | None) -> TracebackType | None:
         """Returns a traceback with an entry for the place at which a lowered function waits."""
 
@@ -94,6 +97,8 @@ class Scope(threading.local):
 
     ready: deque[tuple[Any, tuple[Any, ...]]]
     """Callbacks with their arguments."""
+    callback: tuple[Any, tuple[Any, ...]] | None = None
+    """The callback that is running, with its arguments."""
     yields = 0
     """Number of the calls of `sleep(0)`."""
     moved: dict[int, Task | Operation]

@@ -92,6 +92,27 @@ impl RunEvents {
         self.external_events.get(&(definition.to_owned(), guid.to_owned()))?.event.as_ref()
     }
 
+    /// Returns the place of an ExternalEvent in the order of arrival.
+    pub(super) fn sequence_of(&self, id: &pb::ExternalEventId) -> Option<u64> {
+        self.external_events.get(&names(id)).map(|posted| posted.sequence)
+    }
+
+    /// Returns the highest sequence number below `end` among the unclaimed events that had arrived by a time.
+    pub(super) fn latest_unclaimed(&self, end: u64, until_ms: i64) -> Option<u64> {
+        let mut latest = None;
+        let mut next = self.unclaimed.first_key_value();
+        while let Some(((definition, _), _)) = next {
+            let is_in_time = |guid: &str| {
+                let created_at = self.external(definition, guid).and_then(|event| event.created_at.as_ref());
+                created_at.is_some_and(|time| milliseconds(time) <= until_ms)
+            };
+            let mut earlier = self.unclaimed.range((definition.clone(), 0)..(definition.clone(), end));
+            latest = latest.max(earlier.rfind(|(_, guid)| is_in_time(guid)).map(|((_, sequence), _)| *sequence));
+            next = self.unclaimed.range((definition.clone(), u64::MAX)..).next();
+        }
+        latest
+    }
+
     /// Returns the WorkflowEvent with this definition and number, if it is in the run's record.
     pub fn workflow(&self, definition: &str, number: i32) -> Option<&pb::WorkflowEvent> {
         self.workflow_events.get(&(definition.to_owned(), number))

@@ -25,7 +25,10 @@ pub fn finish_node(
     let is_exit = matches!(node_run.node_type, Some(pb::node_run::NodeType::Exit(_)));
     let node_name = node_run.node_name.clone();
     if is_exit && node_ref.thread == 0 && run.history.cancellation.is_some() {
-        return cancellation::finish_cleanup(run, None, context);
+        if !(context.machine_version.postpones_cancellations() && activation::control::has_returned_first(run)) {
+            return cancellation::finish_cleanup(run, None, context);
+        }
+        run.history.cancellation = None;
     }
     if is_exit && node_ref.thread == 0 && run.spec.is_resumable && context.machine_version.releases_unread_events() {
         let unread = activation::renewal::unread(run, node_ref);

@@ -7,6 +7,7 @@
 mod history;
 mod housekeeping;
 mod joins;
+mod order;
 mod up_to_9;
 
 use crate::Stamp;

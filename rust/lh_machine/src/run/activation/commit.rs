@@ -76,6 +76,9 @@ pub fn accept(
     if !version.passes_unfinished_events() {
         result.steps.iter_mut().flat_map(|step| &mut step.unread).for_each(|unread| unread.event.clear());
     }
+    if !version.postpones_cancellations() {
+        result.steps.iter_mut().for_each(|step| (step.is_shielded, step.precedes_cancellation) = (false, false));
+    }
     if !version.describes_runs() {
         (result.log, result.call_trace) = (String::new(), None);
     }

@@ -8,8 +8,8 @@ use crate::{
     admin::{OperationOutcome, operation_outcome::Kind},
     extensions::GUARDED,
     internal::PendingOutcome,
-    pb::{LhStatus, node_run::NodeType},
-    run::{Run, is_terminal},
+    pb::{self, LhStatus, node_run::NodeType},
+    run::{NodeRunRef, Run, is_terminal},
     state::Context,
 };
 
@@ -50,12 +50,35 @@ pub fn on_cancelled(run: &mut Run, context: &mut Context<'_>) {
         discard_result(run);
     }
     if branch(run, 0).is_some_and(|it| it.step.is_some() || it.follows_shortcuts && !it.is_idle)
+        && !is_shielded(run, 0)
         && !is_parked(run, main)
         && !is_last(run, main)
         && run.nodes.get(&main).is_some_and(|record| record.activation.is_none())
     {
         steps::cancel(run, main, context);
     }
+}
+
+fn is_shielded(run: &Run, thread: i32) -> bool {
+    branch(run, thread).and_then(|it| it.step.as_ref()).is_some_and(|step| step.is_shielded)
+}
+
+/// Returns the child runs that only the workflow itself may cancel, while it cleans up (03/E-2903).
+pub fn shielded_children(run: &Run) -> impl Iterator<Item = &pb::WfRunId> {
+    let shielded = run.wf_run.thread_runs.iter().filter(|it| !run.is_terminal() && is_shielded(run, it.number));
+    shielded.filter_map(|thread| match node_type(run, NodeRunRef::current(thread))? {
+        NodeType::WaitForChildWf(waiting) => waiting.child_wf_run_id.as_ref(),
+        _ => None,
+    })
+}
+
+/// Returns whether the workflow function has returned before the cancellation was raised in it (03/E-2902).
+pub fn has_returned_first(run: &Run) -> bool {
+    let Some(activations) = run.history.activations.as_deref() else { return false };
+    let mut undelivered = activations.inbox.iter().filter_map(|pending| pending.outcome.as_ref());
+    branch(run, 0).and_then(|main| main.step.as_ref()).is_some_and(|step| step.precedes_cancellation)
+        || undelivered.any(|outcome| outcome.kind() == Kind::RunCancelled)
+        || is_in_shortcut(run) && shortcuts::has_postponed_cancellation(run)
 }
 
 /// Has the next activation bind a variable to its new value.

@@ -47,7 +47,7 @@ pub(in crate::run) fn on_finished(
     if let Some(outcome) = pending.outcome.as_mut().filter(|_| context.machine_version.releases_unread_events()) {
         outcome.event = unfinished_events::of_node(run, node_ref).unwrap_or_default();
     }
-    add(run, node_ref, pending);
+    add(run, node_ref, pending, context);
     if has_mark(run, node_ref, REPEATED) {
         advance::activate(run, node_ref.thread, &node_name, context);
     } else {
@@ -77,7 +77,10 @@ pub(super) fn failed(run: &Run, node_ref: NodeRunRef, failure: &pb::Failure, kin
 }
 
 /// Adds the outcome of a NodeRun to the inbox.
-fn add(run: &mut Run, node_ref: NodeRunRef, pending: PendingOutcome) {
+fn add(run: &mut Run, node_ref: NodeRunRef, mut pending: PendingOutcome, context: &Context<'_>) {
+    if let Some(outcome) = pending.outcome.as_mut().filter(|_| context.machine_version.orders_events_by_arrival()) {
+        outcome.earlier_event = order::events::latest_before(run, node_ref);
+    }
     let kind = pending.outcome.as_ref().map_or(0, |outcome| outcome.kind);
     order::insert(run, node_ref, pending);
     let activations = activations_mut(run);
@@ -129,7 +132,7 @@ pub(in crate::run) fn on_failed(
     }
     let pending = failed(run, node_ref, failure, kind);
     let operations = pending.outcome.iter().map(|outcome| outcome.operation).collect();
-    add(run, node_ref, pending);
+    add(run, node_ref, pending, context);
     if shortcut == Shortcut::Uncaught {
         activations_mut(run).failure = Some(ActivationFailure { operations, ..Default::default() });
         return false;

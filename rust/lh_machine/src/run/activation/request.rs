@@ -2,9 +2,11 @@
 
 use prost::Message;
 
-use super::{branch, joins, node_ref_of};
+use super::{branch, joins, node_ref_of, order};
 use crate::{
-    admin::{ActivationRequest, ActivationVariable, StateChange, StateCursor, operation_outcome::Kind},
+    admin::{
+        ActivationRequest, ActivationVariable, OperationOutcome, StateChange, StateCursor, operation_outcome::Kind,
+    },
     internal::{ActivationRecord, Activations, StoredState},
     pb::{self, variable_value::Value},
     run::{NodeRunRef, Run, VariableRef},
@@ -119,12 +121,16 @@ fn add_values(request: &mut ActivationRequest, run: &Run, activations: &Activati
         0 => &activations.inbox[..],
         count => &activations.inbox[..count],
     };
+    let mut previous = None;
     for outcome in offered.iter().filter_map(|pending| pending.outcome.as_ref()) {
+        if previous.replace(outcome).is_some_and(|previous| order::events::separates(run, previous, outcome)) {
+            return;
+        }
         let follows_others = request.outcomes.first().is_some_and(|first| first.kind() != Kind::Failed);
         if outcome.kind() == Kind::Failed && follows_others || !fits(outcome.encoded_len()) {
             return;
         }
-        request.outcomes.push(outcome.clone());
+        request.outcomes.push(OperationOutcome { earlier_event: 0, ..outcome.clone() });
     }
 }
 

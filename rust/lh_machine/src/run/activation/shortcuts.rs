@@ -158,6 +158,11 @@ pub(super) fn cancel(run: &mut Run, context: &mut Context<'_>) {
     edge::write(run, VariableWriter::Other, location(CANCELLING), value::of(Value::Int(0)), context);
 }
 
+/// Returns whether the shortcuts have not raised the cancellation of the run yet.
+pub(super) fn has_postponed_cancellation(run: &Run) -> bool {
+    number(run, CANCELLING).is_some()
+}
+
 /// Returns the time at which the timeout expires that a shortcut has given a NodeRun, in ms since the epoch.
 pub(in crate::run) fn due_ms(run: &Run, node_ref: NodeRunRef) -> Option<i64> {
     branch(run, node_ref.thread).filter(|it| it.follows_shortcuts && !it.is_idle)?;

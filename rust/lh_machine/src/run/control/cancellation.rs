@@ -1,5 +1,7 @@
 //! Ends a run for good, with all runs below it: a client has cancelled it, or a limit has replaced it (03/E-710..713).
 
+use std::collections::BTreeSet;
+
 use super::{abandonment, open_tasks, withdrawal};
 use crate::{
     Effects, Rejection, RejectionCode, Stamp, State,
@@ -82,7 +84,12 @@ pub(crate) fn cancel_tree(
     let below = if mutants::is_on(Mutant::ChildOutlivesCancel) { Vec::new() } else { descendants(state, tenant, id) };
     let message = format!("{MESSAGE_START}, because WfRun {} was {}.", key::path(id).join("_"), failure.failure_name);
     let below = below.into_iter().map(|id| (id, failure::technical(CANCELLED, message.clone())));
+    let mut shielded = BTreeSet::new();
     for (id, failure) in std::iter::once((id.clone(), failure)).chain(below) {
+        let mut lineage = std::iter::successors(Some(&id), |id| id.parent_wf_run_id.as_deref());
+        if !shielded.is_empty() && lineage.any(|id| shielded.contains(&key::run(tenant, id))) {
+            continue;
+        }
         let run_key = key::run(tenant, &id);
         let is_renewing = state.run(&run_key).is_some_and(|run| run.history.renewal.is_some());
         if let Some(mut run) = is_renewing.then(|| state.take_run(&run_key)).flatten() {
@@ -114,6 +121,7 @@ pub(crate) fn cancel_tree(
             start_cleanup(&mut run, failure, &mut context);
         }
         let run = advance::advance(run, &mut context);
+        shielded.extend(activation::control::shielded_children(&run).map(|child| key::run(tenant, child)));
         let related_runs = context.related_runs;
         state.put_back(run, related_runs);
     }

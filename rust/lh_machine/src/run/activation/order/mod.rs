@@ -1,4 +1,8 @@
 //! Gives the outcome of a retried task the place of its failure, before what has happened in the outage (03/E-1574).
+//!
+//! `events` gives an event its place by the time of its arrival.
+
+pub(super) mod events;
 
 use super::{activations_mut, node_type, retries};
 use crate::{
@@ -48,9 +52,10 @@ pub(super) fn insert(run: &mut Run, node_ref: NodeRunRef, pending: PendingOutcom
         Some(NodeType::Sleep(sleep)) => sleep.maturation_time.as_ref().map(milliseconds),
         _ => None,
     };
+    let place_of_event = events::place(run, node_ref);
     let activations = activations_mut(run);
     activations.retries_first.take_if(|first| expiry_ms > Some(first.since_ms));
-    let mut place = activations.inbox.len();
+    let mut place = place_of_event.unwrap_or(activations.inbox.len());
     if let Some((first, outcome)) = activations.retries_first.as_mut().zip(pending.outcome.as_ref())
         && first.operations.contains(&outcome.operation)
     {

@@ -1,0 +1,51 @@
+//! Lets a workflow see an event before what has happened after it, however late its worker comes (03/E-2900).
+//!
+//! An event enters the inbox only when a `receive` claims it, and a loop reaches its next `receive` only in an
+//! activation. So each outcome notes the latest unclaimed event that is older. A request ends before such an outcome,
+//! which gives the workflow the chance to ask for the event, and the event then overtakes the outcome.
+
+use crate::{
+    admin::OperationOutcome,
+    internal::PendingOutcome,
+    pb::node_run::NodeType,
+    run::{
+        NodeRunRef, Run,
+        activation::{node_ref_of, node_type},
+        milliseconds,
+    },
+};
+
+/// Returns the sequence number of the event that a NodeRun has claimed.
+fn claimed_by(run: &Run, node_ref: NodeRunRef) -> Option<u64> {
+    let NodeType::ExternalEvent(waiting) = node_type(run, node_ref)? else { return None };
+    run.events.sequence_of(waiting.external_event_id.as_ref()?)
+}
+
+/// Returns the `earlier_event` for the outcome of a NodeRun. The timer of a stopped run has expired before it ends.
+pub(in crate::run::activation) fn latest_before(run: &Run, node_ref: NodeRunRef) -> u64 {
+    let expiry_ms = match node_type(run, node_ref) {
+        Some(NodeType::Sleep(sleep)) => sleep.maturation_time.as_ref().map(milliseconds),
+        _ => None,
+    };
+    let own_sequence = claimed_by(run, node_ref).unwrap_or(u64::MAX);
+    run.events.latest_unclaimed(own_sequence, expiry_ms.unwrap_or(i64::MAX)).unwrap_or(0)
+}
+
+/// Returns the place in the inbox for the outcome of a NodeRun, if it has claimed an event that is older than others.
+pub(super) fn place(run: &Run, node_ref: NodeRunRef) -> Option<usize> {
+    let sequence = claimed_by(run, node_ref)?;
+    let activations = run.history.activations.as_deref().filter(|it| it.retries_first.is_none())?;
+    let current = activations.current.and_then(|at| run.nodes.get(&node_ref_of(at))?.activation.as_deref());
+    let delivered = current.map_or(0, |activation| activation.outcomes as usize);
+    let is_younger = |pending: &PendingOutcome| pending.outcome.as_ref().is_some_and(|it| it.earlier_event >= sequence);
+    activations.inbox.iter().skip(delivered).position(is_younger).map(|index| delivered + index)
+}
+
+/// Returns whether a request must end between two outcomes, because the first may lead to a `receive` of an event that
+/// precedes the second. The calls of a fan-out stay together, and a cancellation reaches the workflow without delay.
+pub(in crate::run::activation) fn separates(run: &Run, first: &OperationOutcome, second: &OperationOutcome) -> bool {
+    second.earlier_event != 0
+        && (first.node_name != second.node_name || first.earlier_event != second.earlier_event)
+        && run.history.cancellation.is_none()
+        && run.events.latest_unclaimed(second.earlier_event + 1, i64::MAX).is_some()
+}
