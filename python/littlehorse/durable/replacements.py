@@ -155,9 +155,14 @@ def as_mocked(task: AnyTask) -> AnyTask:
 
 def with_replacement(task: AnyTask, find: Callable[[], Callable[..., Any] | None]) -> AnyTask:
     """Returns the task with its name, types and options. It executes what `find` returns, unless that is None."""
+    return with_function(task, (_AsyncSwitch if is_coroutine_function(task.function) else _Switch)(task, find))
+
+
+def with_function(task: AnyTask, wrapper: Callable[..., Any]) -> AnyTask:
+    """Returns the task with a wrapper in place of its function."""
     variant = task._with({})
     vars(variant).pop("implementation", None)
-    variant.function = (_AsyncSwitch if is_coroutine_function(task.function) else _Switch)(task, find)
+    variant.function = wrapper
     return variant
 
 

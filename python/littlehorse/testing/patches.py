@@ -6,7 +6,7 @@ import sys
 import sysconfig
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
-from functools import partial
+from functools import cache, partial
 from types import FunctionType, ModuleType, NoneType
 from typing import Any
 
@@ -30,6 +30,26 @@ def following_patches(tasks: Mapping[str, TaskDefinition[..., Any]]) -> dict[str
         if task.task_functions() and (own_names := names.get(_identity(task))):
             functions[name] = with_replacement(task, partial(_replacement, own_names)).implementation
     return functions
+
+
+class PatchedTasks:
+    """The variables of the program that have tasks, or had them before a test patched them."""
+
+    def __init__(self) -> None:
+        self._names = _names_of_tasks()
+        self._identity = cache(_identity)
+
+    def replacement_of(self, task: TaskDefinition[..., Any]) -> Callable[..., Any] | None:
+        """Returns what has replaced a task in any module, if anything has."""
+        return _replacement(self._names.get(self._identity(task), []))
+
+    def task_at(self, replacement: object) -> TaskDefinition[..., Any] | None:
+        """Returns the task in whose place a module has an object."""
+        for names in self._names.values():
+            for variables, name, original in names:
+                if variables.get(name) is replacement:
+                    return original if isinstance(original, TaskDefinition) else task_below(original)
+        return None
 
 
 class PatchedHelpers:

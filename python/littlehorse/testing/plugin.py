@@ -5,10 +5,32 @@ The plugin is registered as an entry point in pyproject.toml."""
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import TYPE_CHECKING
 
 import pytest
 
+from littlehorse.testing.exploring import SUMMARY_START
 from littlehorse.testing.server import Server, client_variables
+
+if TYPE_CHECKING:
+    from littlehorse.testing.in_memory.world import World
+
+
+@pytest.fixture
+def world() -> Iterator[World]:
+    """Runs workflows in memory, with a clock that the test controls."""
+    from littlehorse.testing.in_memory.world import World
+
+    with World() as world:
+        yield world
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    """Shows what each passing test with `explore` has covered."""
+    for report in terminalreporter.getreports("passed"):
+        last_line = report.capstdout.rstrip().rpartition("\n")[2]
+        if last_line.startswith(SUMMARY_START):
+            terminalreporter.line(f"{report.nodeid}: {last_line}")
 
 
 @pytest.fixture(scope="session")

@@ -1,0 +1,183 @@
+"""Defines `explore`, which reports the shortest story in which a test fails, or how many it has passed."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import inspect
+import logging
+from collections import Counter
+from collections.abc import Callable, Iterator
+from typing import overload
+
+from littlehorse.testing.exploring import SUMMARY_START
+from littlehorse.testing.exploring.search import UNREPEATABLE, Plan, Search, Story
+from littlehorse.testing.exploring.story import Fate, choices_in, end_of, name_of, tell
+from littlehorse.testing.in_memory.director import Endless
+from littlehorse.testing.in_memory.world import World
+
+Test = Callable[..., None]
+
+_WORKER_LOGGERS = ("littlehorse", "LHTaskWorker")
+
+
+@overload
+def explore(test: Test, /) -> Test: ...
+
+
+@overload
+def explore(
+    *, faults: int = 2, cancel: bool = True, story: str | None = None, limit: int = 100_000
+) -> Callable[[Test], Test]: ...
+
+
+def explore(
+    test: Test | None = None, /, *, faults: int = 2, cancel: bool = True, story: str | None = None, limit: int = 100_000
+) -> Test | Callable[[Test], Test]:
+    """Runs a test once for each way in which its runs can go wrong, each time with a new `world`.
+
+        @explore(faults=2)
+        def test_every_hold_is_released_or_shipped(world):
+            world.allow(hold, release, charge, ship)
+            world.run(checkout, Order("piano", 99_000))
+            if world.done(hold):
+                assert world.done(release) or world.done(ship)
+
+    The test also fails if a run fails with an error that no fault explains. Its other fixtures are created only once.
+
+    Args:
+        test: A function with the parameter `world`.
+        faults: The most things that go wrong in one story.
+        cancel: Whether one of them can be the cancellation of a run.
+        story: Runs only this story, whose name a failure has printed.
+        limit: The number of stories beyond which the test fails instead of continuing.
+    """
+    if type(faults) is not int or faults < 0:
+        raise ValueError(f"faults is a whole number from 0, not {faults!r}")
+    plan = None if story is None else Plan(choices_in(story))
+
+    def decorate(test: Test) -> Test:
+        signature = _signature_without_world(test)
+
+        @functools.wraps(test)
+        def explored(*args: object, **kwargs: object) -> None:
+            def run(world: World) -> None:
+                test(*args, world=world, **kwargs)
+
+            with Search(faults, cancel) as search:
+                summary = _check_all(search, run, limit) if plan is None else _check_one(search, run, plan)
+            print(f"\n{SUMMARY_START}{summary}")
+
+        vars(explored)["__signature__"] = signature  # from which pytest takes the fixtures
+        return explored
+
+    return decorate if test is None else decorate(test)
+
+
+def _signature_without_world(test: Test) -> inspect.Signature:
+    if not callable(test):
+        raise TypeError(f"The options of @explore have names: write @explore(faults={test!r})")
+    if inspect.iscoroutinefunction(test) or inspect.isgeneratorfunction(test):
+        raise TypeError(f"{test.__name__} must be a function without `async` and `yield`: a world never blocks")
+    signature = inspect.signature(test)
+    if "world" not in signature.parameters:
+        raise TypeError(f"{test.__name__} needs a parameter `world`")
+    return signature.replace(parameters=[value for name, value in signature.parameters.items() if name != "world"])
+
+
+def _check_one(search: Search, test: Callable[[World], None], plan: Plan) -> str:
+    story = Story(search, plan, is_searching=False)
+    try:
+        story.run(test)
+    except BaseException as error:
+        error.add_note(f"\n{tell(story.director.lines, story.director.started)}")
+        raise
+    return f"only the story {name_of(plan.choices)}. Left out: all others."
+
+
+def _check_all(search: Search, test: Callable[[World], None], limit: int) -> str:
+    summary = _Summary(search)
+    shortest: Story | None = None
+    with _without_worker_logs():
+        for count, story in enumerate(search.stories(test), 1):
+            if shortest is not None and (story.plan.faults > shortest.plan.faults or count > limit):
+                break
+            if count > limit:
+                raise RuntimeError(f"The test has more than {limit:,} stories: use fewer faults or items, or limit=...")
+            summary.add(story)
+            if story.error is not None:
+                if shortest is None or len(story.director.lines) < len(shortest.director.lines):
+                    shortest = story
+                if isinstance(story.error, Endless):  # each of the others could take as long
+                    break
+        if shortest is not None and shortest.error is not None:
+            shortest.error.add_note(_report(search, test, shortest))
+            raise shortest.error
+    if not summary.ends:
+        raise RuntimeError("The test has started no run in its world, so there is nothing to explore")
+    return str(summary)
+
+
+def _report(search: Search, test: Callable[[World], None], failed: Story) -> str:
+    paragraphs = [
+        "\nThe shortest story in which the test fails, with ! before each fault:",
+        tell(failed.director.lines, failed.director.started),
+        f'To run only this story, add story="{name_of(failed.plan.choices)}" to @explore.',
+    ]
+    if failed.plan.faults:
+        usual = Story(search, Plan({}), is_searching=False)
+        usual.check(test)
+        if usual.error is not None:
+            paragraphs.append(f"The test now fails without any fault too, although it passed at first. {UNREPEATABLE}.")
+    return "\n\n".join(paragraphs)
+
+
+@contextlib.contextmanager
+def _without_worker_logs() -> Iterator[None]:
+    """Keeps thousands of injected failures out of the report of the test."""
+    with contextlib.ExitStack() as stack:
+        for logger in map(logging.getLogger, _WORKER_LOGGERS):
+            stack.callback(logger.setLevel, logger.level)
+            logger.setLevel(logging.CRITICAL)
+        yield
+
+
+class _Summary:
+    """Counts what a passing test has covered."""
+
+    def __init__(self, search: Search) -> None:
+        self._search = search
+        self.ends = Counter[str]()
+        self._stories = 0
+        self._equivalent = 0
+        self._rescued = 0
+        self._reliable: set[str] = set()
+        self._tasks: set[str] = set()
+        self._called: set[str] = set()
+
+    def add(self, story: Story) -> None:
+        director = story.director
+        if story.is_equivalent:
+            self._equivalent += 1
+            return
+        self._stories += 1
+        self._rescued += any(line.move.fate is Fate.RESCUED for line in director.lines)
+        self.ends.update(map(end_of, director.started))
+        self._reliable |= director.assumptions.reliable
+        self._called.update(line.call.target for line in director.lines if line.call)
+        for run in director.engine.runs.values():
+            self._tasks.update(run.version.tasks)
+
+    def __str__(self) -> str:
+        left_out = [f"{self._equivalent:,} equivalent stories", "more faults"]
+        if not self._search.cancels:
+            left_out.append("cancellations")
+        if self._reliable:
+            left_out.append(f"lasting failures of {', '.join(sorted(self._reliable))}")
+        if uncalled := self._tasks - self._called:
+            left_out.append(f"{', '.join(sorted(uncalled))}, which no story calls")
+        ends = ", ".join(f"{count:,} {end}" for end, count in self.ends.most_common())
+        return (
+            f"{self._stories:,} stories with faults={self._search.faults}, {self._rescued:,} of them with a rescue. "
+            f"Runs: {ends}. Left out: {'; '.join(left_out)}."
+        )

@@ -1,0 +1,273 @@
+"""Plays one story. At each *turn*, it lists the moves that are possible, of which the first is the usual one.
+
+Only the item that is next can fail, and a fault can move an item to the front or to the back. So n concurrent tasks
+give about 2n orders for each fault, instead of n! in all, and any two of them still appear in both orders.
+
+What a cancelled task does is no fault, since the cancellation was one. Tasks that are cancelled together behave alike,
+and each exception to that counts as a fault.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from datetime import timedelta
+from functools import partial
+from typing import NoReturn, Protocol, cast
+
+from littlehorse.model import ReportTaskRun, VariableValue
+from littlehorse.testing.exploring.story import Fate, Line, Move
+from littlehorse.testing.in_memory.agenda import Arrival, Attempt, Rank, Timer
+from littlehorse.testing.in_memory.director import NEVER_MS, Director
+from littlehorse.testing.in_memory.engine import Engine
+from littlehorse.testing.in_memory.failures import Failure
+from littlehorse.testing.in_memory.rescues import can_rescue, rescue
+from littlehorse.testing.in_memory.runs import ServedRun, summary_of
+from littlehorse.worker.calling.exception_details import fields_of
+from littlehorse.worker.calling.task_function import is_coroutine_function
+
+_DELAYS_MAX = 3
+"""Number of the next timers behind which an item can be delayed. The last timer is tried as well."""
+
+_OUTAGE_TEXT = "the story has made this task fail"
+_OUTAGE = replace(
+    Failure.of_server("TASK_FAILURE", _OUTAGE_TEXT, ConnectionError), fields=fields_of(ConnectionError(_OUTAGE_TEXT), {})
+)
+_TIMEOUT = Failure.of_server("TIMEOUT", "Task timed out", TimeoutError)
+
+
+class Chooser(Protocol):
+    """Decides the turns of a story. It computes faults and the situation only if it needs them."""
+
+    def choose(self, moves: list[Move], faults: Callable[[], Iterator[Move]], situation: Callable[[], int]) -> Move:
+        """Returns one of the moves or of the further faults."""
+
+
+class StoryDirector(Director):
+    """Also plays the faults of a story, and an operator who rescues each failed run at once."""
+
+    def __init__(self, engine: Engine, chooser: Chooser, cancels: bool) -> None:
+        super().__init__(engine)
+        self.lines: list[Line] = []
+        self._chooser = chooser
+        self._cancels = cancels
+        self._history = 0
+        """A hash of the attempts and arrivals so far, in their order, and of the calls of the test."""
+        self._injected = {"TimeoutError"}
+        self._rescued: set[tuple[object, ...]] = set()
+        """The failures that were rescued since the latest fault. Another rescue would not help."""
+        self._newest_seen = -1
+        """The number of the newest item at earlier turns. A task can come early only at its first turn."""
+        self._stop_fate: Fate | None = None
+        self._outlasting: set[Attempt] = set()
+        self._rested_at: object = None
+
+    def play(self, until_ms: int = NEVER_MS - 1, is_done: Callable[[], bool] = bool) -> None:
+        """See `Director`. The test may look at the world between two calls."""
+        self._history = hash((self._situation(), until_ms))
+        super().play(until_ms, is_done)
+
+    def take_turn(self) -> bool:
+        """See `Director`."""
+        if self.engine.errors:
+            self._attend_to(*self.engine.errors.pop(0))
+            return True
+        ready = self.ready()
+        if not ready:
+            return self._take_turn_at_rest()
+        item = ready[0]
+        if isinstance(item, Timer):
+            self._make(Move(Fate.EXPIRES, item, False))
+            return True
+        waiting = cast(list[Attempt | Arrival], ready)  # timers come first
+        if self._stop_fate and not any(isinstance(other, Attempt) and other.is_cancelled for other in waiting):
+            self._stop_fate = None
+        move = self._chooser.choose(self._natural_moves(item), partial(self._faults, waiting), self._situation)
+        self._newest_seen = max(self._newest_seen, *[other.number for other in ready])
+        self._make(move)
+        return True
+
+    def _take_turn_at_rest(self) -> bool:
+        """Offers a cancellation once in each state in which all runs wait."""
+        state = len(self.lines), [run.history for run in self.started]
+        if state == self._rested_at or not any(self._cancellations()):
+            return False
+        self._rested_at = state
+        move = self._chooser.choose([Move(Fate.WAITS, self.started[0], False)], self._cancellations, self._situation)
+        if move.is_fault:
+            self._make(move)
+        return move.is_fault
+
+    # ---- what can happen
+
+    def _natural_moves(self, item: Attempt | Arrival) -> list[Move]:
+        if isinstance(item, Arrival):
+            return [Move(Fate.ARRIVES, item, False)]
+        if not item.is_cancelled:
+            return [Move(Fate.SUCCEEDS, item, False)]
+        if item in self._outlasting:
+            return [Move(Fate.FINISHES, item, False)]
+        if item.retry_ms > self.engine.now_ms:
+            return [Move(Fate.STOPS_BEFORE, item, False)]
+        fates = [Fate.STOPS_BEFORE, Fate.FINISHES]
+        is_threaded = not is_coroutine_function(item.task.function)
+        if is_threaded and item.is_left:
+            fates.append(Fate.OUTLASTS)
+        elif not (is_threaded or item.is_left):
+            fates.append(Fate.STOPS_AFTER)
+        if self._stop_fate is None:
+            return [Move(fate, item, False) for fate in fates]
+        usual = self._stop_fate if self._stop_fate in fates else Fate.FINISHES
+        return [Move(usual, item, False), *(Move(fate, item) for fate in fates if fate is not usual)]
+
+    def _faults(self, ready: list[Attempt | Arrival]) -> Iterator[Move]:
+        item, *others = ready
+        is_cancelled = isinstance(item, Attempt) and item.is_cancelled
+        if isinstance(item, Arrival):
+            yield Move(Fate.LOST, item)
+        elif not is_cancelled:
+            yield from self._failures(item)
+        elif not (item.is_left or is_coroutine_function(item.task.function) or item.retry_ms > self.engine.now_ms):
+            yield Move(Fate.STOPS_AFTER, item)  # it fails or times out
+        if item.rank is Rank.FIRST:
+            return
+        yield from self._cancellations()
+        if others and item.rank is not Rank.LAST:
+            yield Move(Fate.LAST, item)
+        for other in others:
+            if other.rank is not Rank.LAST and (isinstance(other, Arrival) or other.number > self._newest_seen):
+                yield Move(Fate.FIRST, other)
+        for delay in [] if is_cancelled else self._delays():
+            yield Move(Fate.LATE, item, detail=delay)
+            if others:
+                yield Move(Fate.ALL_LATE, item, detail=delay)
+
+    def _failures(self, attempt: Attempt) -> Iterator[Move]:
+        for error in self.assumptions.errors.get(attempt.task.name, ()):
+            yield Move(Fate.RAISES, attempt, detail=error)
+        if attempt.task.name not in self.assumptions.reliable:
+            yield Move(Fate.FAILS, attempt)
+            yield Move(Fate.TIMES_OUT, attempt)
+        if self.retry_time(attempt) is not None:
+            yield Move(Fate.REPEATS, attempt)
+
+    def _cancellations(self) -> Iterator[Move]:
+        for run in self.started if self._cancels else ():
+            if run.status == "RUNNING" and not run.is_cancelled:
+                yield Move(Fate.CANCELLED, run)
+
+    def _delays(self) -> list[timedelta]:
+        timers = (item for item in self.engine.agenda.items if isinstance(item, Timer))
+        times = sorted({timer.due_ms for timer in timers} - {NEVER_MS})
+        del times[_DELAYS_MAX:-1]
+        return [timedelta(milliseconds=due_ms - self.engine.now_ms) for due_ms in times]
+
+    def _situation(self) -> int:
+        """Returns a hash of all that decides the rest of the story, including what the test will see at its end."""
+        parts: list[object] = [self._history, self.engine.now_ms, self._stop_fate, len(self._outlasting)]
+        for run in self.engine.runs.values():
+            parts += run.history, run.status, run.is_cancelled, run.savepoint is None, len(run.retried_first)
+            parts += map(summary_of, (*run.inbox, *run.postponed))
+        items = self.engine.agenda.items
+        for item in items:
+            parts += item.run.id, item.call.step.operation, item.due_ms, item.rank
+            if isinstance(item, Attempt):
+                parts += item.earlier_attempts, item.is_cancelled, len(items) > 1 and item.number > self._newest_seen
+        for arrival in self.planned:
+            parts += arrival.index, arrival.due_ms, arrival.rank
+        return hash(tuple(parts))
+
+    # ---- making it happen
+
+    def _make(self, move: Move) -> None:
+        self._record(move)
+        if move.is_fault:
+            self._rescued.clear()
+        now_ms = self.engine.now_ms
+        match move.fate, move.subject, move.detail:
+            case Fate.CANCELLED, ServedRun() as run, _:
+                self.engine.cancel(run)
+            case Fate.SUCCEEDS | Fate.EXPIRES, Attempt() | Timer() as due, _:
+                self.perform(due)
+            case Fate.ARRIVES, Arrival() as arrival, _:
+                self._history = hash((self._history, arrival.index))
+                self.perform(arrival)
+            case Fate.LOST, Arrival() as arrival, _:
+                self.planned.remove(arrival)
+            case Fate.FIRST | Fate.LAST, Attempt() | Arrival() as item, _:
+                self.engine.agenda.move(item, now_ms, Rank[move.fate.name])
+            case _, item, timedelta() as delay:
+                for delayed in self.ready() if move.fate is Fate.ALL_LATE else [item]:
+                    assert isinstance(delayed, (Attempt, Arrival))
+                    self.engine.agenda.move(delayed, now_ms + delay // timedelta(milliseconds=1), delayed.rank)
+            case _, Attempt() as attempt, _:
+                self._disturb(attempt, move)
+
+    def _disturb(self, attempt: Attempt, move: Move) -> None:
+        fate = move.fate
+        if attempt.is_cancelled and not move.is_fault and attempt.retry_ms <= self.engine.now_ms:
+            self._stop_fate = self._stop_fate or fate
+        if fate is Fate.OUTLASTS:
+            self._outlasting.add(attempt)
+            self.engine.agenda.move(attempt, self.engine.now_ms, Rank.LAST)
+        elif fate is Fate.STOPS_BEFORE:
+            self.report(attempt, None)
+        elif fate is Fate.FAILS:
+            self._injected.add(_OUTAGE.class_name)
+            self.report(attempt, _OUTAGE)
+        elif isinstance(move.detail, Exception):
+            self._injected.add(type(move.detail).__name__)
+            report = super().execute(attempt, partial(_raise, move.detail))
+            self.report(attempt, Failure.from_report(cast(ReportTaskRun, report)))
+        else:
+            outcome = self.execute(attempt)
+            if fate is Fate.REPEATS:
+                self.retry(attempt, cast(int, self.retry_time(attempt)))
+            else:
+                self.report(attempt, outcome if fate is Fate.FINISHES else _TIMEOUT)
+
+    def execute(self, attempt: Attempt, function: Callable[..., object] | None = None) -> VariableValue | ReportTaskRun:
+        """See `Director`."""
+        identity = attempt.run.id, attempt.guid, attempt.earlier_attempts, self.engine.now_ms
+        self._history = hash((self._history, identity))
+        outcome = super().execute(attempt, function)
+        line = self.lines[-1]
+        if isinstance(outcome, ReportTaskRun) and line.move.fate is Fate.SUCCEEDS:
+            move = Move(Fate.FAILS_BY_ITSELF, attempt, False, Failure.from_report(outcome))
+            self.lines[-1] = line._replace(move=move)
+        return outcome
+
+    def _record(self, move: Move) -> None:
+        subject = move.subject
+        if isinstance(subject, ServedRun):
+            line = Line(move, self.engine.now_ms, subject, None)
+        elif isinstance(subject, Arrival):
+            receiver = cast(ServedRun, self.receiver_of(subject))
+            line = Line(move, self.engine.now_ms, receiver, receiver.call_for(subject.event))
+        else:
+            line = Line(move, self.engine.now_ms, subject.run, subject.call)
+        self.lines.append(line)
+
+    def _attend_to(self, run: ServedRun, failure: Failure) -> None:
+        """Rescues a run if that may help. Raises AssertionError for an error that the story does not explain."""
+        if not _is_among(vars(failure), self._injected | self.assumptions.tolerated):
+            advice = f"If that is intended, write world.may_fail_with({failure.class_name})" if failure.classes else ""
+            raise AssertionError(f"The run {run.id} fails with {failure}\n{failure.traceback}\n{advice}".strip())
+        identity = run.id, *(run.failure.operations if run.failure else run.held)
+        if identity not in self._rescued and can_rescue(run):
+            self._rescued.add(identity)
+            self._record(Move(Fate.RESCUED, run, False, failure.class_name))
+            rescue(self.engine, run)
+
+
+def _is_among(failure: dict[str, object], names: set[str]) -> bool:
+    """Returns whether a failure has one of some classes, or is a group of such errors and business exceptions."""
+    classes = {name.rpartition(".")[2] for name in cast(list[str], failure["classes"])}
+    if "ExceptionGroup" not in classes or classes & names:
+        return bool(classes & names)
+    members = cast(dict[str, list[dict[str, object]]], failure["fields"]).get("exceptions", [])
+    return all(_is_among(member, names | {"LHTaskException"}) for member in members)
+
+
+async def _raise(error: Exception, /, *args: object, **kwargs: object) -> NoReturn:
+    raise error.with_traceback(None)

@@ -1,0 +1,154 @@
+"""Finds all stories within a number of faults, those with fewer faults first.
+
+The fakes of a test cannot be copied, so each story runs the test from its start. It repeats the choices of an earlier
+story, departs from that at one turn, and then takes the usual moves. Each move that it passes by is a further story.
+
+Two stories are *equivalent* from the turn at which they reach the same situation: the same attempts in the same order,
+the same outcomes in each workflow, and the same open work. The second story is then given up. For example, a task that
+fails before its effect and is rescued leads back to the story in which it has not failed.
+"""
+
+from __future__ import annotations
+
+import random
+import time
+from bdb import BdbQuit
+from collections import deque
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+
+from littlehorse.testing.exploring.faults import StoryDirector
+from littlehorse.testing.exploring.story import Choices, Fate, Move
+from littlehorse.testing.in_memory.catalog import Catalog
+from littlehorse.testing.in_memory.engine import Engine
+from littlehorse.testing.in_memory.world import World
+
+UNREPEATABLE = (
+    "Each story must begin in the same state: create fakes inside the test, and do not let the steps of a workflow "
+    "depend on uuid4() or on the real time"
+)
+
+
+class Unrepeatable(RuntimeError):
+    """A test has taken other steps than before, although the story was the same."""
+
+
+class _Equivalent(BaseException):
+    """Leaves the test, because another story has covered the rest."""
+
+
+@dataclass(frozen=True)
+class Plan:
+    """The choices of a story. `expected` is the fate and the situation of the last one, if a search has made it."""
+
+    choices: Choices
+    faults: int = 0
+    expected: tuple[Fate, int] | None = None
+
+
+class Story:
+    """One execution of the test. It implements `Chooser`."""
+
+    def __init__(self, search: Search, plan: Plan, is_searching: bool) -> None:
+        self.plan = plan
+        self.director = StoryDirector(Engine(search.catalog, search.start_ms), self, search.cancels)
+        self.error: BaseException | None = None
+        self.is_equivalent = False
+        self._search = search
+        self._is_searching = is_searching
+        self._turn = -1
+        self._last_choice = max(plan.choices, default=-1)
+
+    def choose(self, moves: list[Move], faults: Callable[[], Iterator[Move]], situation: Callable[[], int]) -> Move:
+        """See `Chooser`."""
+        self._turn += 1
+        if self._turn in self.plan.choices:
+            return self._planned([*moves, *faults()])
+        if self._turn > self._last_choice and self._is_searching:
+            if not self._search.is_new(situation()):
+                raise _Equivalent
+            if self.plan.faults < self._search.faults:
+                moves = [*moves, *faults()]
+            for number, move in enumerate(moves[1:], 1):
+                choices = self.plan.choices | {self._turn: number}
+                self._search.add(Plan(choices, self.plan.faults + move.is_fault, self._mark(move)))
+        return moves[0]
+
+    def _mark(self, move: Move) -> tuple[Fate, int]:
+        """Returns what must be the same when a later story comes to this move."""
+        steps = tuple((line.move.fate, line.call and line.call.target) for line in self.director.lines[-8:])
+        return move.fate, hash(steps)
+
+    def _planned(self, moves: list[Move]) -> Move:
+        number = self.plan.choices[self._turn]
+        if number >= len(moves):
+            raise self._mismatch()
+        if self._turn == self._last_choice and self.plan.expected not in (None, self._mark(moves[number])):
+            raise self._mismatch()
+        return moves[number]
+
+    def _mismatch(self) -> Unrepeatable:
+        if self.plan.expected is None:
+            return Unrepeatable("The test or its workflow has changed, and no longer has this story: remove story=...")
+        return Unrepeatable(f"The test has taken other steps than in an earlier story. {UNREPEATABLE}")
+
+    def run(self, test: Callable[[World], object]) -> None:
+        """Executes the test, and raises what it raises."""
+        random.seed(0)
+        test(World(self.director))
+        if self._turn < self._last_choice:
+            raise self._mismatch()
+
+    def check(self, test: Callable[[World], object]) -> None:
+        """Executes the test, and sets `error` if it fails."""
+        try:
+            self.run(test)
+        except _Equivalent:
+            self.is_equivalent = True
+        except BaseException as error:
+            is_failure = isinstance(error, Exception) or type(error).__name__ == "Failed"  # that of `pytest.fail`
+            if not is_failure or isinstance(error, (Unrepeatable, BdbQuit)):
+                raise
+            self.error = error
+
+
+class Search:
+    """The stories of a test, for a `with` block."""
+
+    def __init__(self, faults: int, cancels: bool = True) -> None:
+        self.faults = faults
+        self.cancels = cancels
+        self.catalog = Catalog()
+        self.start_ms = int(time.time()) * 1000
+        self._plans = {0: deque([Plan({})])}
+        """The stories that remain, by their numbers of faults."""
+        self._situations: set[int] = set()
+
+    def __enter__(self) -> Search:
+        self._random_state = random.getstate()
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        random.setstate(self._random_state)
+        self.catalog.executor.close()
+
+    def add(self, plan: Plan) -> None:
+        """Adds a story, unless it has too many faults."""
+        if plan.faults <= self.faults:
+            self._plans.setdefault(plan.faults, deque()).append(plan)
+
+    def is_new(self, situation: int) -> bool:
+        """Records a situation. An earlier story that has reached it had at least as many faults left."""
+        is_new = situation not in self._situations
+        self._situations.add(situation)
+        return is_new
+
+    def stories(self, test: Callable[[World], object]) -> Iterator[Story]:
+        """Yields each story after checking it."""
+        faults = 0
+        while plans := self._plans.get(faults):
+            story = Story(self, plans.popleft(), is_searching=True)
+            story.check(test)
+            yield story
+            if not plans:
+                faults += 1

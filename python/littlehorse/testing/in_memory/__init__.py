@@ -1,0 +1,15 @@
+"""Plays the server for a test, in its thread. Workflows and tasks are executed by the code of a real worker.
+
+| File | Job |
+|---|---|
+| `world.py`, `handles.py` | what a test calls |
+| `director.py`, `agenda.py` | choose what happens next, and move the clock |
+| `engine.py`, `runs.py` | do what the server does with the steps of runs |
+| `events.py` | gives events and answers to the calls that wait for them |
+| `rescues.py` | continues failed runs |
+| `catalog.py` | compiles workflows, and follows `mock.patch` |
+| `tasks.py`, `execution.py` | decide what a task executes, and execute one attempt |
+| `failures.py` | describes failures as the server does |
+
+`tests/testing/oracle` compares all this with a real server.
+"""

@@ -1,0 +1,111 @@
+"""Lists what will happen in a world, in the order in which it usually does."""
+
+from __future__ import annotations
+
+import bisect
+import enum
+import itertools
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from littlehorse.durable.definitions import AnyTask
+from littlehorse.durable.memory.calls import OpenCall
+from littlehorse.model import Checkpoint
+
+if TYPE_CHECKING:
+    from littlehorse.testing.in_memory.events import Event
+    from littlehorse.testing.in_memory.runs import ServedRun
+
+
+class Rank(enum.IntEnum):
+    """Orders the items that are due at the same time."""
+
+    TIMER = 0
+    FIRST = 1
+    TASK = 2
+    ARRIVAL = 3
+    LAST = 4
+
+
+_numbers = itertools.count()
+
+
+@dataclass(eq=False)
+class Item:
+    """Something that will happen."""
+
+    due_ms: int
+    rank: Rank
+    number: int = field(default_factory=_numbers.__next__, init=False)
+
+    def position(self) -> tuple[int, int, int]:
+        """Returns its place in the order of all items."""
+        return self.due_ms, self.rank, self.number
+
+
+@dataclass(eq=False)
+class Timer(Item):
+    """The end of a sleep or a timeout."""
+
+    run: ServedRun
+    call: OpenCall
+
+
+@dataclass(eq=False)
+class Attempt(Item):
+    """The next attempt of a task."""
+
+    run: ServedRun
+    call: OpenCall
+    task: AnyTask
+    guid: str
+    scheduled_ms: int
+    earlier_attempts: int = 0
+    checkpoints: list[Checkpoint] = field(default_factory=list)
+    retry_ms: int = 0
+    """The end of its backoff, before which no worker has it."""
+    is_left: bool = False
+    """Whether the run no longer waits for it."""
+
+    @property
+    def is_cancelled(self) -> bool:
+        """Whether its worker has been told to stop."""
+        return self.is_left or self.call.is_stopping
+
+
+@dataclass(eq=False)
+class Arrival(Item):
+    """An event or an answer that the test has planned. It comes when a run waits for it."""
+
+    event: Event
+    label: str
+    """What the test has called it."""
+    index: int
+    """The number of those that the test has planned before it."""
+
+
+class Agenda:
+    """The timers and attempts of all runs."""
+
+    def __init__(self) -> None:
+        self.items: list[Timer | Attempt] = []
+        """In the order of their positions."""
+
+    def add(self, item: Timer | Attempt) -> None:
+        """Adds an item, whose position must not change until it is removed."""
+        bisect.insort(self.items, item, key=Item.position)
+
+    def remove(self, item: Timer | Attempt) -> None:
+        """Removes an item if it is listed."""
+        index = bisect.bisect_left(self.items, item.position(), key=Item.position)
+        if self.items[index : index + 1] == [item]:
+            del self.items[index]
+
+    def move(self, item: Attempt | Arrival, due_ms: int, rank: Rank) -> None:
+        """Gives an item another position."""
+        if isinstance(item, Attempt):
+            self.remove(item)
+        item.due_ms = due_ms
+        item.rank = rank
+        if isinstance(item, Attempt):
+            self.add(item)

@@ -1,0 +1,105 @@
+"""Compiles the workflows of a test once for all its stories, and again if it patches their helpers or constants."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import PurePath
+from typing import Any
+
+from littlehorse.durable.activation.program import Program
+from littlehorse.durable.debugging import without_shortcuts_if
+from littlehorse.durable.definitions import AnyTask, AnyWorkflow, TaskDefinition
+from littlehorse.durable.discovery import task_below
+from littlehorse.durable.memory.calls import OpenCall
+from littlehorse.durable.replacements import record_fakes, task_behind
+from littlehorse.testing.in_memory.execution import Executor
+from littlehorse.testing.patches import PatchedTasks, variables_of_program
+from littlehorse.values.passing.conditions import has_own_code
+
+
+class Version:
+    """A compiled workflow. Raises CompileError."""
+
+    def __init__(self, workflow: AnyWorkflow) -> None:
+        with without_shortcuts_if(True):
+            compiled = workflow.compile()
+        if compiled.code is None or compiled.source is None:
+            raise TypeError(f"{workflow.name} is not a function with @workflow: test it with the fixture lh_server")
+        if compiled.forgotten_awaits:
+            raise compiled.forgotten_awaits[0]
+        self.workflow = workflow
+        self.program = Program(compiled.code.bundle, compiled.code)
+        self.validated = list(filter(has_own_code, workflow.signature.parameters.values()))
+        self.tasks = {task.name: task for task in compiled.tasks}
+        self.children = {child.name: child for child in (workflow, *compiled.children)}
+        thread = compiled.request.thread_specs[compiled.request.entrypoint_thread_name]
+        self.nodes = thread.nodes
+        self.masked = {variable.var_def.name for variable in thread.variable_defs if variable.var_def.type_def.masked}
+        self.targets = {node["target"] for node in self.program.facts["nodes"].values()}
+        """The names of the tasks, workflows, events and forms that it uses."""
+        self._source = compiled.source
+        names = {name for namespace in self.program.facts["namespaces"] for name in namespace["names"]}
+        names |= {name.rpartition("__")[2] for name in names}  # the attributes of modules
+        self._globals = [
+            (variables, name, variables[name])
+            for variables in variables_of_program()
+            for name in names & variables.keys()
+            if not isinstance(variables[name], TaskDefinition) and task_behind(variables[name]) is None
+        ]
+
+    def is_outdated(self) -> bool:
+        """Returns whether a global that it uses has been replaced or changed."""
+        is_patched = any(variables.get(name) is not value for variables, name, value in self._globals)
+        return is_patched or self.program.is_changed
+
+    def line_of(self, call: OpenCall) -> str:
+        """Returns FILE:LINE of a call; empty if the source does not show it."""
+        number = self.program.facts["nodes"][call.step.node_name]["place"]
+        if number is None and call.step.call_path:
+            number = call.step.call_path[-1]
+        if number is None or number >= len(self._source.places):
+            return ""
+        place = self._source.places[number]
+        return f"{PurePath(self._source.functions[place.function].file).name}:{place.line}"
+
+
+class Catalog:
+    """What the worlds of one test share."""
+
+    def __init__(self) -> None:
+        self.executor = Executor()
+        self._versions: dict[Callable[..., Any], Version] = {}
+        self._patches: PatchedTasks | None = None
+
+    @property
+    def patches(self) -> PatchedTasks:
+        """The places at which the test can replace tasks."""
+        if self._patches is None:
+            record_fakes(variables_of_program())
+            self._patches = PatchedTasks()
+        return self._patches
+
+    def version(self, workflow: AnyWorkflow) -> Version:
+        """Returns a workflow as a deployment would store it now. Raises CompileError."""
+        version = self._versions.get(workflow.function)
+        if version is None or version.workflow.name != workflow.name or version.is_outdated():
+            record_fakes(variables_of_program())
+            version = self._versions[workflow.function] = Version(workflow)
+            self._patches = PatchedTasks()  # the test may have imported further modules
+        return version
+
+    def targets_below(self, workflow: AnyWorkflow) -> set[str | None]:
+        """Returns the `targets` of a workflow and of all that it may start."""
+        family = [self.version(workflow)]
+        for member in family:
+            family += {self.version(child) for child in member.children.values()}.difference(family)
+        return {target for member in family for target in member.targets}
+
+    def task_of(self, value: object) -> AnyTask:
+        """Returns the task that a test means, which may have a mock in its place. Raises TypeError."""
+        if issubclass(type(value), TaskDefinition):
+            return value  # type: ignore[return-value]
+        task = task_below(value) or self.patches.task_at(value)
+        if task is None:
+            raise TypeError(f"{value!r} is not a task: give a function with @task")
+        return task

@@ -1,0 +1,201 @@
+"""Lets things happen in a world, one at a time: tasks take no time, and the clock moves only when all runs wait."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+
+from littlehorse.connection.admin.retry_extensions_pb2 import RetryAdvice
+from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
+from littlehorse.definitions.retry_policy import extension_of
+from littlehorse.durable.machine import clock
+from littlehorse.model import ReportTaskRun, ScheduledTask, TaskStatus, VariableValue
+from littlehorse.testing import django_clock
+from littlehorse.testing.in_memory.agenda import Arrival, Attempt, Item, Rank, Timer
+from littlehorse.testing.in_memory.engine import Engine
+from littlehorse.testing.in_memory.execution import Execution
+from littlehorse.testing.in_memory.failures import Failure
+from littlehorse.testing.in_memory.runs import ServedRun
+from littlehorse.testing.in_memory.tasks import Effect, TaskFunctions
+
+STEPS_MAX = 100_000
+"""Number of activations and attempts in one call of a world, after which its runs count as endless."""
+
+NEVER_MS = 253_402_300_799_000
+"""The time of a timer without an end."""
+
+
+class Endless(RuntimeError):
+    """The runs of a world keep going."""
+
+
+@dataclass
+class Assumptions:
+    """What a test has said about its faults, by the names of tasks and classes."""
+
+    errors: dict[str, list[Exception]] = field(default_factory=dict)
+    reliable: set[str] = field(default_factory=set)
+    tolerated: set[str] = field(default_factory=set)
+
+
+class Director:
+    """Plays the workers, the clients and the clock when nothing goes wrong."""
+
+    def __init__(self, engine: Engine) -> None:
+        self.engine = engine
+        self.functions = TaskFunctions(engine.catalog)
+        self.assumptions = Assumptions()
+        self.resources: object = None
+        self.started: list[ServedRun] = []
+        """The runs that the test has started."""
+        self.planned: list[Arrival] = []
+        self.arrived: list[str] = []
+        self.effects: list[Effect] = []
+        self._is_playing = False
+
+    def now(self) -> datetime:
+        """Returns the time of the world."""
+        return datetime.fromtimestamp(self.engine.now_ms / 1000, UTC)
+
+    def play(self, until_ms: int = NEVER_MS - 1, is_done: Callable[[], bool] = bool) -> None:
+        """Plays what is due until a time. The clock stops earlier if `is_done`, or if nothing is left to happen."""
+        if self._is_playing:  # a fake has sent an event or cancelled its run, and the outer call continues with that
+            return
+        self._is_playing = True
+        try:
+            with clock.stopped(), django_clock.following(self.now):
+                for _ in range(STEPS_MAX):
+                    if self.engine.due:
+                        self.engine.activate_next()
+                    elif not self.take_turn() and (is_done() or not self._move_clock(until_ms)):
+                        return
+        finally:
+            self._is_playing = False
+        raise Endless(
+            f"The runs have not come to rest after {STEPS_MAX:,} steps. If a workflow is meant to go on for ever, use "
+            "world.start() and world.skip() instead of waiting for its end"
+        )
+
+    def settle(self) -> None:
+        """Plays what is due now."""
+        self.play(self.engine.now_ms)
+
+    def _move_clock(self, until_ms: int) -> bool:
+        due_ms = min((item.due_ms for item in (*self.engine.agenda.items[:1], *self._expected())), default=NEVER_MS)
+        if due_ms > until_ms:
+            return False
+        self.engine.now_ms = due_ms
+        return True
+
+    def _expected(self) -> list[Arrival]:
+        """Returns the planned events for which a run waits. Those of one name and key keep their order."""
+        first: dict[tuple[str, str], Arrival] = {}
+        for arrival in self.planned:
+            arrival.due_ms = max(arrival.due_ms, self.engine.now_ms)
+            first.setdefault((arrival.event.name, arrival.event.key), arrival)
+        return [arrival for arrival in first.values() if self.receiver_of(arrival) is not None]
+
+    def receiver_of(self, arrival: Arrival) -> ServedRun | None:
+        """Returns the oldest run that waits for a planned event."""
+        return next((run for run in self.engine.runs.values() if run.call_for(arrival.event)), None)
+
+    def ready(self, count: int | None = None) -> list[Timer | Attempt | Arrival]:
+        """Returns what is due now in its usual order; with `count`, at least that many of the first items."""
+        items: list[Timer | Attempt | Arrival] = [*self.engine.agenda.items[:count]]
+        if self.planned:
+            items += self._expected()
+            items.sort(key=Item.position)
+        return [item for item in items if item.due_ms <= self.engine.now_ms]
+
+    def take_turn(self) -> bool:
+        """Lets the next thing happen. Returns False if nothing is due."""
+        ready = self.ready(1)
+        if ready:
+            self.perform(ready[0])
+        return bool(ready)
+
+    def perform(self, item: Timer | Attempt | Arrival) -> None:
+        """Lets an item happen in the usual way."""
+        if isinstance(item, Arrival):
+            self._deliver(item)
+            return
+        self.engine.agenda.remove(item)
+        if isinstance(item, Timer):
+            item.run.retried_first.clear()
+            item.run.finish(item.call, OperationOutcome.FINISHED)
+        elif item.is_cancelled:
+            self.report(item, None)
+        elif item.earlier_attempts and item.run.status == "ERROR":
+            item.run.paused.append(item)
+        else:
+            self.report(item, self.execute(item))
+
+    def _deliver(self, arrival: Arrival) -> None:
+        receiver = self.receiver_of(arrival)
+        assert receiver is not None, "only an expected event is ready"
+        self.planned.remove(arrival)
+        self.arrived.append(arrival.label)
+        if arrival.event.key and not arrival.event.is_answer:
+            self.engine.mailboxes.publish(self.engine.runs.values(), arrival.event)
+        else:
+            self.engine.mailboxes.post(receiver, arrival.event)
+
+    def execute(self, attempt: Attempt, function: Callable[..., object] | None = None) -> VariableValue | ReportTaskRun:
+        """Calls the function of a task, or another one. Returns the result, or the report of a failure."""
+        run = attempt.run
+        execution = Execution(function or self.functions.function_of(attempt.task), attempt.checkpoints, self.resources)
+        scheduled = ScheduledTask(attempt_number=attempt.earlier_attempts)
+        scheduled.task_run_id.wf_run_id.CopyFrom(run.wf_run_id)
+        scheduled.task_run_id.task_guid = attempt.guid
+        scheduled.created_at.FromMilliseconds(self.engine.now_ms)
+        self.engine.catalog.executor.execute(attempt.task, attempt.call, scheduled, execution)
+        if execution.error is not None and execution.ends_test:
+            raise execution.error
+        if execution.has_returned:
+            self.effects.append(Effect(attempt.task, f"{run.id.replace('_', '/')}/{attempt.guid}", execution))
+        assert execution.outcome is not None
+        return execution.outcome
+
+    def report(self, attempt: Attempt, outcome: VariableValue | ReportTaskRun | Failure | None) -> None:
+        """Ends an attempt. A Failure ends its task too, and None says that it has stopped."""
+        self.engine.agenda.remove(attempt)
+        if attempt.is_left:
+            return
+        run = attempt.run
+        if isinstance(outcome, VariableValue):
+            is_masked = self.engine.catalog.executor.task_def(attempt.task).return_type.return_type.masked
+            run.finish(attempt.call, OperationOutcome.FINISHED, outcome, is_masked=is_masked)
+        elif outcome is None or attempt.call.is_stopping:
+            run.finish(attempt.call, OperationOutcome.CANCELLED)
+        elif isinstance(outcome, Failure):
+            run.fail(attempt.call, outcome)
+        else:
+            advice = RetryAdvice.FromString(outcome.SerializeToString())
+            retry_ms = self.retry_time(attempt, advice.retry_after_ms)
+            if retry_ms is None or advice.is_final or outcome.status != TaskStatus.TASK_FAILED:
+                run.fail(attempt.call, Failure.from_report(outcome))
+            else:
+                self.retry(attempt, retry_ms)
+
+    def retry_time(self, attempt: Attempt, delay_ms: int = 0) -> int | None:
+        """Returns when another attempt would follow a failure now, without jitter (04/TW-56b); None if none would."""
+        given = attempt.call.node.task
+        declared = attempt.run.version.nodes[attempt.call.step.node_name].task
+        if attempt.earlier_attempts >= (given if given.retries >= 0 else declared).retries:
+            return None
+        policy = (given if given.HasField("exponential_backoff") else declared).exponential_backoff
+        if policy.base_interval_ms and not delay_ms:
+            is_capped = attempt.earlier_attempts * math.log(policy.multiplier) > math.log(policy.max_delay_ms)
+            factor = math.inf if is_capped else policy.multiplier**attempt.earlier_attempts
+            delay_ms = int(min(policy.base_interval_ms * factor, policy.max_delay_ms))
+        retry_ms = self.engine.now_ms + delay_ms
+        deadline_ms = extension_of(policy).deadline_ms
+        return None if deadline_ms and retry_ms > attempt.scheduled_ms + deadline_ms else retry_ms
+
+    def retry(self, attempt: Attempt, retry_ms: int) -> None:
+        """Schedules the next attempt of a task."""
+        attempt.earlier_attempts += 1
+        attempt.retry_ms = retry_ms
+        self.engine.agenda.move(attempt, retry_ms, Rank.TASK)

@@ -1,0 +1,249 @@
+"""Does for the runs of a world what a server does by itself. `director.py` adds workers, clients and time."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable, BranchStep, OperationOutcome
+from littlehorse.definitions.spec_extensions import RAISE, RETURN_NODE
+from littlehorse.durable.activation.steps import MAIN_BRANCH
+from littlehorse.durable.definitions import AnyWorkflow
+from littlehorse.durable.format import nodes as kinds
+from littlehorse.durable.memory.calls import OpenCall, inputs_of, is_masked, value_of
+from littlehorse.model import Node, VariableValue
+from littlehorse.testing.in_memory.agenda import Agenda, Attempt, Rank, Timer
+from littlehorse.testing.in_memory.catalog import Catalog
+from littlehorse.testing.in_memory.events import Event, Mailboxes
+from littlehorse.testing.in_memory.failures import CANCELLATION, Failure
+from littlehorse.testing.in_memory.runs import ServedRun
+from littlehorse.text.run_ids import run_name
+
+_FINISHED = OperationOutcome.FINISHED
+
+_HELD_FAILURES_MAX = 200
+"""That of the server (03/E-2320)."""
+
+_DEPTH_MAX = 80
+"""That of the server (03/E-1166)."""
+
+
+class Engine:
+    """The runs of a world, with their open work."""
+
+    def __init__(self, catalog: Catalog, now_ms: int) -> None:
+        self.catalog = catalog
+        self.now_ms = now_ms
+        self.runs: dict[str, ServedRun] = {}
+        self.agenda = Agenda()
+        self.mailboxes = Mailboxes()
+        self.due: dict[ServedRun, None] = {}
+        """The runs that need an activation."""
+        self.errors: list[tuple[ServedRun, Failure]] = []
+        """The technical errors that no code has caught: those of runs without a parent, of cleanups and of handlers."""
+
+    def start(
+        self, workflow: AnyWorkflow, inputs: Iterable[ActivationVariable], key: str, parent: ServedRun | None = None
+    ) -> ServedRun:
+        """Starts a run, unless its key has one."""
+        name = key or f"{workflow.name}-{len(self.runs) + 1}".replace("_", "-")
+        run_id = name if parent is None else f"{parent.id}_{name}"
+        if run_id not in self.runs:
+            self.runs[run_id] = ServedRun(self, self.catalog.version(workflow), run_id, parent)
+            self._call_workflow(self.runs[run_id], list(inputs))
+        return self.runs[run_id]
+
+    def _call_workflow(self, run: ServedRun, inputs: list[ActivationVariable]) -> None:
+        for variable in inputs:
+            variable.is_masked |= variable.name in run.version.masked
+        run.variables = {variable.name: variable.value for variable in inputs}
+        run.start(inputs)
+        self.wake(run)
+
+    def wake(self, run: ServedRun) -> None:
+        """Makes an activation due."""
+        self.due[run] = None
+
+    def activate_next(self) -> None:
+        """Executes the activation that has been due for longest."""
+        run = next(iter(self.due))
+        del self.due[run]
+        if run.status != "RUNNING" or run.retried_first:
+            return
+        holdable = 0 if run.is_cancelled else _HELD_FAILURES_MAX - len(run.held)
+        result = run.activate(self.now_ms, is_rescued=run.is_rescued, holdable=holdable)
+        for variable in result.variables[:]:
+            run.variables[variable.name] = variable.value
+        for failed in result.handler_failures[:]:
+            name, _, text = failed.message.partition(": ")
+            self.errors.append((run, Failure("TASK_FAILURE", failed.message, [name], text)))
+        if run.failure is not None:
+            self._end(run, Failure.from_arguments(run.failure.arguments))
+        elif run.last_step is not None:
+            self._take_last_step(run, run.last_step)
+        elif run.inbox:
+            self.wake(run)
+
+    def _take_last_step(self, run: ServedRun, step: BranchStep) -> None:
+        if step.node_name == RAISE:
+            self._end(run, Failure.from_arguments(step.arguments))
+        elif step.node_name == RETURN_NODE or run.is_cancelled:
+            run.is_cancelled &= not step.precedes_cancellation
+            self._end(run, None)
+        else:
+            self._continue_as_new(run, step)
+
+    def _continue_as_new(self, run: ServedRun, step: BranchStep) -> None:
+        unread = [Event(event.name, event.content, event.key) for event in step.unread]
+        for outcome in run.inbox:
+            if outcome.event or outcome.key:
+                unread.append(Event(run.calls[outcome.operation].target, outcome.value, outcome.key))
+        unread += run.unclaimed.values()
+        for collection in (run.inbox, run.unclaimed, run.calls, run.items, run.children):
+            collection.clear()
+        run.changes = ()
+        run.last_step = run.savepoint = None
+        run.generation += 1
+        self._call_workflow(run, inputs_of(Node.FromString(step.arguments)))
+        for event in unread:
+            self.mailboxes.post(run, event)
+
+    def _end(self, run: ServedRun, failure: Failure | None) -> None:
+        if failure is not None and failure.is_technical and (run.parent is None or run.is_cancelled):
+            self.errors.append((run, failure))
+        run.ending = CANCELLATION if run.is_cancelled else failure
+        if run.ending is None:
+            run.status = "COMPLETED"
+        else:
+            run.status = "ERROR" if run.ending.is_technical else "EXCEPTION"
+        if run.has_ended_for_good:
+            for number in list(run.open):
+                run.on_left(run.open.pop(number))
+        if any(call.kind == kinds.CHILD and call.is_stopping for call in run.open.values()):
+            run.savepoint = None  # the cleanup of that child may still do anything (03/E-1821)
+        self._report_to_parent(run)
+
+    def _report_to_parent(self, child: ServedRun) -> None:
+        parent = child.parent
+        call = child.parent_call
+        if parent is None or call is None or parent.open.get(call.step.operation) is not call:
+            return
+        if child.status == "COMPLETED" and child.last_step is not None:
+            result = Node.FromString(child.last_step.arguments).exit.return_content
+            parent.finish(call, _FINISHED, value_of(result), is_masked=is_masked(result))
+        elif child.ending is CANCELLATION and call.is_stopping:
+            parent.finish(call, OperationOutcome.CANCELLED)
+        elif child.ending is not None:
+            parent.fail(call, child.ending.for_parent())
+
+    def begin(self, run: ServedRun, call: OpenCall) -> None:
+        """Executes a step, or puts it on the agenda."""
+        match call.kind:
+            case kinds.TASK:
+                self._schedule(run, call)
+            case kinds.SLEEP | kinds.DEADLINE:
+                timer = run.items[call.step.operation] = Timer(call.due_ms, Rank.TIMER, run, call)
+                self.agenda.add(timer)
+            case kinds.RECEIVE | kinds.HANDLE | kinds.ASK:
+                self.mailboxes.claim(run, call)
+            case kinds.CHILD:
+                self._start_child(run, call)
+            case kinds.START:
+                self._start_independent(run, call)
+            case kinds.EMIT:
+                run.emitted.append(Event(call.target, value_of(call.node.throw_event.content)))
+                run.finish(call, _FINISHED)
+            case kinds.SEND | kinds.REPLY:
+                self._send(run, call)
+
+    def _schedule(self, run: ServedRun, call: OpenCall) -> None:
+        number = call.step.operation
+        guid = f"{run.generation}-{number}"
+        attempt = Attempt(self.now_ms, Rank.TASK, run, call, run.version.tasks[call.target], guid, self.now_ms)
+        replaced = run.items.get(number)
+        if isinstance(replaced, Attempt):  # 04/E-1610
+            attempt.checkpoints = replaced.checkpoints
+            attempt.number = replaced.number
+        run.items[number] = attempt
+        self.agenda.add(attempt)
+
+    def _start_child(self, run: ServedRun, call: OpenCall) -> None:
+        number = call.step.operation
+        key = call.node.run_child_wf.child_id.literal_value.str
+        if number not in run.children:  # a rescue waits for the same child again
+            if f"{run.id}_{key}" in self.runs:
+                run.fail(call, Failure.of_server("CHILD_FAILURE", f"WfRun with id {key} already exists!", Exception))
+                return
+            if run.id.count("_") + 1 >= _DEPTH_MAX:
+                run.fail(call, Failure.of_server("INTERNAL_ERROR", f"Runs can be nested {_DEPTH_MAX} deep", None))
+                return
+            run.children[number] = self.start(run.version.children[call.target], inputs_of(call.node), key, run)
+        run.children[number].parent_call = call
+        self._report_to_parent(run.children[number])
+
+    def _start_independent(self, run: ServedRun, call: OpenCall) -> None:
+        key = call.node.run_child_wf.child_id.literal_value.str
+        started = self.start(run.version.children[call.target], inputs_of(call.node), key)
+        if started.version.workflow.name == call.target:
+            run.finish(call, _FINISHED, VariableValue(wf_run_id=started.wf_run_id))
+        else:
+            run.fail(call, Failure.of_server("CHILD_FAILURE", f"The key {key} has another workflow", ValueError))
+
+    def _send(self, run: ServedRun, call: OpenCall) -> None:
+        address, content = map(value_of, call.node.throw_event.content.format_string.args)
+        if call.kind == kinds.REPLY:
+            run.replies[address.str] = content
+        elif address.HasField("str"):
+            self.mailboxes.publish(self.runs.values(), Event(call.target, content, address.str))
+        else:
+            run_id = run_name(address.wf_run_id)
+            receiver = self.runs.get(run_id)
+            if receiver is None or receiver.has_ended_for_good:
+                message = f"The event was not sent: run {run_id} {'has ended' if receiver else 'does not exist'}."
+                run.fail(call, Failure.of_server("CHILD_FAILURE", message, LookupError))
+                return
+            self.mailboxes.post(receiver, Event(call.target, content))
+        run.finish(call, _FINISHED)
+
+    def stop(self, run: ServedRun, call: OpenCall) -> None:
+        """Tells a task or a child run to stop."""
+        item = run.items.get(call.step.operation)
+        if isinstance(item, Attempt):
+            self.agenda.move(item, self.now_ms, item.rank)
+        else:
+            self.cancel(run.children[call.step.operation])
+
+    def leave(self, run: ServedRun, call: OpenCall) -> None:
+        """Drops a call for which its run no longer waits."""
+        item = run.items.get(call.step.operation)
+        if isinstance(item, Attempt):
+            item.is_left = True
+            self.agenda.move(item, self.now_ms, item.rank)
+        elif item is not None:
+            self.agenda.remove(item)
+
+    def cancel(self, run: ServedRun, is_forced: bool = False) -> None:
+        """Cancels a run and the runs below it (03/E-1110)."""
+        if not run.has_ended_for_good and (is_forced or not run.is_cancelled):
+            self._cancel_alone(run, is_forced)
+        for number, child in run.children.items():
+            if number not in run.open or not run.open[number].step.is_shielded:
+                self.cancel(child, is_forced)
+
+    def _cancel_alone(self, run: ServedRun, is_forced: bool) -> None:
+        parent = run.parent
+        if parent is not None and parent.savepoint is not None and run in parent.savepoint.cancelled_children:
+            open_children = [child for child in run.children.values() if not child.has_ended_for_good]
+            run.save().cancelled_children += open_children  # the rescue of the parent continues them (03/E-1820)
+        work = [call for call in run.open.values() if call.kind in (kinds.TASK, kinds.CHILD)]
+        is_awaited = work and parent is not None and parent.status == "RUNNING"
+        run.is_cancelled = True
+        run.retried_first.clear()
+        if is_forced or run.status == "ERROR" or not (run.needs_cleanup or run.inbox or is_awaited):
+            self._end(run, None)
+            return
+        run.cancel()
+        self.wake(run)
+        for call in work:
+            if call.step.branch == MAIN_BRANCH and not (call.step.is_shielded or call.is_stopping):
+                call.is_stopping = True
+                run.on_stopping(call)

@@ -1,0 +1,80 @@
+"""Stores events and answers until calls take them (05/E-23, E-86)."""
+
+from __future__ import annotations
+
+import itertools
+from collections import Counter, defaultdict
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
+from littlehorse.durable.format.nodes import ASK, HANDLE, RECEIVE
+from littlehorse.durable.memory.calls import OpenCall, value_of
+from littlehorse.model import VariableValue
+
+if TYPE_CHECKING:
+    from littlehorse.testing.in_memory.runs import ServedRun
+
+
+@dataclass(frozen=True)
+class Event:
+    """An event or the answer to a form. `key` is the correlation key, or the user whose form it answers."""
+
+    name: str
+    content: VariableValue
+    key: str = ""
+    is_answer: bool = False
+
+    def is_for(self, call: OpenCall) -> bool:
+        """Returns whether a call can take it."""
+        if call.target != self.name or call.kind not in ((ASK,) if self.is_answer else (RECEIVE, HANDLE)):
+            return False
+        return not self.key or self.key == _key_of(call)
+
+
+def _key_of(call: OpenCall) -> str:
+    node = call.node
+    return value_of(node.user_task.user_id if call.kind == ASK else node.external_event.correlation_key).str
+
+
+class Mailboxes:
+    """The events of a world. Each run has its own in `ServedRun.unclaimed`."""
+
+    def __init__(self) -> None:
+        self._sequence = itertools.count(1)
+        self._series = defaultdict[tuple[str, str], list[Event]](list)
+        """The events of each name and correlation key. Every run gets each of them once."""
+        self._taken = Counter[tuple[str, str, str]]()
+
+    def post(self, run: ServedRun, event: Event) -> None:
+        """Stores an event for a run."""
+        run.unclaimed[next(self._sequence)] = event
+        self._offer(run, event)
+
+    def publish(self, runs: Iterable[ServedRun], event: Event) -> None:
+        """Stores an event for the runs that wait for its correlation key, now or later."""
+        self._series[event.name, event.key].append(event)
+        for run in runs:
+            self._offer(run, event)
+
+    def _offer(self, run: ServedRun, event: Event) -> None:
+        if (call := run.call_for(event)) is not None:
+            self.claim(run, call)
+
+    def claim(self, run: ServedRun, call: OpenCall) -> None:
+        """Gives a call the oldest event that it can take. The listener of a handler takes all of them."""
+        key = "" if call.kind == ASK else _key_of(call)
+        while found := next((item for item in run.unclaimed.items() if item[1].is_for(call)), None):
+            sequence, event = found
+            del run.unclaimed[sequence]
+            label = "" if key or event.is_answer else f"{event.name}/{sequence}"
+            run.finish(call, OperationOutcome.FINISHED, event.content, key=key, event=label)
+            run.put_in_order(sequence)
+            if call.kind != HANDLE:
+                return
+        series = self._series.get((call.target, key), ())
+        taken = self._taken[run.id, call.target, key]
+        if taken < len(series):
+            self._taken[run.id, call.target, key] += 1
+            run.finish(call, OperationOutcome.FINISHED, series[taken].content, key=key)

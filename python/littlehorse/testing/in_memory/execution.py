@@ -1,0 +1,185 @@
+"""Executes an attempt with the worker's own code, but in the thread of the test, where a debugger can follow it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import inspect
+from bdb import BdbQuit
+from collections.abc import Awaitable, Callable, Coroutine
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from functools import partial, wraps
+from typing import Any, TypeVar, cast
+
+from littlehorse.durable.definitions import AnyTask
+from littlehorse.durable.memory.calls import OpenCall, is_masked, value_of
+from littlehorse.durable.replacements import with_function
+from littlehorse.model import (
+    Checkpoint,
+    CheckpointId,
+    PutCheckpointRequest,
+    ReportTaskRun,
+    ScheduledTask,
+    TaskDef,
+    VariableValue,
+)
+from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
+from littlehorse.worker.attempt import RunningAttempt
+from littlehorse.worker.calling.task_function import is_coroutine_function
+from littlehorse.worker.context import WorkerContext
+from littlehorse.worker.execution import run_task
+from littlehorse.worker.task import LHTask
+from littlehorse.worker.task_definition import known_task, put_task_def_request, remember_task
+
+T = TypeVar("T")
+
+
+@dataclass
+class Execution:
+    """One attempt. `function` stands for that of the task. The fields after `resources` say what has happened."""
+
+    function: Callable[..., Any]
+    checkpoints: list[Checkpoint] = field(default_factory=list)
+    resources: object = None
+    args: tuple[object, ...] = ()
+    kwargs: dict[str, object] = field(default_factory=dict)
+    has_returned: bool = False
+    result: object = None
+    error: BaseException | None = None
+    outcome: VariableValue | ReportTaskRun | None = None
+    """The result as the server stores it, or the report of a failure."""
+
+    @property
+    def ends_test(self) -> bool:
+        """Whether its error is meant for the test runner, like that of an `assert` in a fake."""
+        if self.error is None or isinstance(self.error, asyncio.CancelledError):
+            return False
+        return isinstance(self.error, (AssertionError, BdbQuit)) or not isinstance(self.error, Exception)
+
+
+class _MemoryContext(WorkerContext):
+    """Keeps its checkpoints in a list."""
+
+    def __init__(self, original: WorkerContext, execution: Execution) -> None:
+        vars(self).update(vars(original))
+        self.resources = execution.resources
+        self._stored = execution.checkpoints
+        self._next_number = len(self._stored)
+
+    async def _in_worker_loop(self, call: Coroutine[Any, Any, T]) -> T:
+        return await call
+
+    async def _read_checkpoint(self, id: CheckpointId) -> Checkpoint:
+        return self._stored[id.checkpoint_number]
+
+    async def _store(self, request: PutCheckpointRequest, number: int | None) -> bool:
+        self._stored.append(Checkpoint(value=request.value, logs=request.logs))
+        return True
+
+
+class Executor:
+    """Executes attempts one at a time. It has an event loop, so it must be closed."""
+
+    def __init__(self) -> None:
+        self._runner = asyncio.Runner(loop_factory=asyncio.new_event_loop)
+        self._tasks: dict[AnyTask, LHTask] = {}
+        self._current: Execution
+        self._blocking_call: Callable[[], None] | None = None
+
+    def close(self) -> None:
+        """Cancels what the tasks have left running."""
+        _outside_of_loops(self._runner.close)
+
+    def task_def(self, task: AnyTask) -> TaskDef:
+        """Returns what a deployment would register for a task."""
+        return self._worker_task(task).task_def
+
+    def execute(self, task: AnyTask, call: OpenCall, scheduled: ScheduledTask, execution: Execution) -> None:
+        """Executes an attempt with the arguments of a call, and completes `execution`."""
+        worker_task = self._worker_task(task)
+        delivered = DeliveredTask.FromString(scheduled.SerializeToString())
+        delivered.task_def_id.name = task.name
+        for declared, argument in zip(worker_task.task_def.input_vars, call.node.task.variables, strict=False):
+            masked = declared.type_def.masked or is_masked(argument)
+            delivered.variables.add(var_name=declared.name, value=value_of(argument), masked=masked)
+        attempt = RunningAttempt(delivered)
+        self._current = execution
+        _outside_of_loops(partial(self._run, run_task(worker_task, attempt, cast(Any, None))))
+        execution.outcome = attempt.report if attempt.output is None else VariableValue.FromString(attempt.output)
+
+    def _worker_task(self, task: AnyTask) -> LHTask:
+        """Returns the task with its types and options, but with the function of the current execution."""
+        if task in self._tasks:
+            return self._tasks[task]
+
+        @wraps(task.function, updated=())
+        async def call(*args: object, **kwargs: object) -> object:
+            return await self._call(self._current, args, kwargs)
+
+        implementation = with_function(task, call).implementation
+        known = known_task(task.name)
+        request = put_task_def_request(implementation, task.name)
+        task_def = TaskDef(id={"name": task.name}, input_vars=request.input_vars, return_type=request.return_type)
+        self._tasks[task] = LHTask(implementation, task_def)
+        remember_task(task.name, known)  # the workers of other tests must not find this function
+        return self._tasks[task]
+
+    async def _call(self, execution: Execution, args: tuple[object, ...], kwargs: dict[str, object]) -> object:
+        def adapted(argument: object) -> object:
+            return _MemoryContext(argument, execution) if type(argument) is WorkerContext else argument
+
+        execution.args = tuple(map(adapted, args))
+        execution.kwargs = {name: adapted(argument) for name, argument in kwargs.items()}
+        call = partial(execution.function, *execution.args, **execution.kwargs)
+        try:
+            result = call() if is_coroutine_function(execution.function) else await self._call_blocking(call)
+            execution.result = await result if inspect.isawaitable(result) else result
+        except BaseException as error:
+            execution.error = error
+            raise
+        execution.has_returned = True
+        return execution.result
+
+    def _call_blocking(self, function: Callable[[], object]) -> Awaitable[object]:
+        """Stops the loop for a function without `async`, which may use Django's ORM or an event loop of its own."""
+        loop = self._runner.get_loop()
+        future = loop.create_future()
+
+        def call() -> None:
+            try:
+                future.set_result(function())
+            except StopIteration:  # which a future refuses
+                future.set_exception(RuntimeError("the task function raised StopIteration"))
+            except BaseException as error:  # the worker's code reports it
+                future.set_exception(error)
+
+        self._blocking_call = partial(contextvars.copy_context().run, call)
+        loop.stop()
+        return future
+
+    def _run(self, attempt: Coroutine[object, None, None]) -> None:
+        loop = self._runner.get_loop()
+
+        async def run_and_stop() -> None:
+            try:
+                await attempt
+            finally:
+                loop.stop()
+
+        work = loop.create_task(run_and_stop())
+        while not work.done():
+            loop.run_forever()
+            if self._blocking_call is not None:
+                self._blocking_call()
+                self._blocking_call = None
+        work.result()
+
+
+def _outside_of_loops(function: Callable[[], None]) -> None:
+    """Calls a function that runs an event loop. In an `async` test, that needs another thread."""
+    if asyncio._get_running_loop() is None:
+        function()
+        return
+    with ThreadPoolExecutor(1) as thread:
+        thread.submit(contextvars.copy_context().run, function).result()

@@ -1,0 +1,140 @@
+"""Gives a test the runs of its world, with the methods of a client's run."""
+
+from __future__ import annotations
+
+import itertools
+from typing import Any, Generic, TypeVar, cast
+
+from littlehorse.client.errors import Conflict, InvalidRequest, NotFound, RunFailed, TimedOut
+from littlehorse.client.events import read_reply
+from littlehorse.client.values import read, to_request_value
+from littlehorse.definitions.spec_extensions import REPLY_PREFIX, REQUEST_PREFIX
+from littlehorse.durable.memory.calls import value_of
+from littlehorse.model import ExternalEvent, Node, VariableValue
+from littlehorse.testing.in_memory.director import Director
+from littlehorse.testing.in_memory.events import Event
+from littlehorse.testing.in_memory.failures import CANCELLATION
+from littlehorse.testing.in_memory.rescues import can_rescue, rescue
+from littlehorse.testing.in_memory.runs import ServedRun, Status
+from littlehorse.values.converter import json_text
+from littlehorse.values.passing.contents import form_name
+
+R = TypeVar("R")
+
+_request_numbers = itertools.count(1)
+
+
+def answer_of(form: object, user: str | None) -> Event:
+    """Returns a filled-in form as a run gets it. Raises TypeError."""
+    if isinstance(form, (type, dict)):
+        raise TypeError(f"An answer is an instance of its form, such as Approval(approved=True), not {form!r}")
+    return Event(form_name(type(form)), VariableValue(json_obj=json_text(form)), user or "", is_answer=True)
+
+
+class WorldRun(Generic[R]):
+    """A run in a world. Unlike a client, it also shows masked values.
+
+    Each method that changes the run returns when everything has happened that needs no time.
+    """
+
+    def __init__(self, director: Director, run: ServedRun) -> None:
+        self._director = director
+        self._run = run
+        self.id = run.id
+
+    def __repr__(self) -> str:
+        return f"<WorldRun {self.id} {self._run.status}>"
+
+    def status(self) -> Status:
+        """Returns RUNNING, COMPLETED, ERROR or EXCEPTION."""
+        return self._run.status
+
+    @property
+    def is_cancelled(self) -> bool:
+        """Whether a cancellation has ended it. Its status is then EXCEPTION."""
+        return self._run.ending is CANCELLATION
+
+    def wait(self) -> Status:
+        """Moves the clock until the run ends, and returns its status. That is RUNNING if it would wait for ever."""
+        self._director.play(is_done=lambda: self._run.status != "RUNNING")
+        return self._run.status
+
+    def result(self) -> R:
+        """Waits for the end, and returns the result. Raises RunFailed, or TimedOut if the run would wait for ever."""
+        run = self._run
+        if self.wait() == "RUNNING":
+            raise self._timeout_error("does not end")
+        failure = run.ending
+        if failure is None:
+            assert run.last_step is not None
+            result = value_of(Node.FromString(run.last_step.arguments).exit.return_content)
+            return cast(R, read(result, run.version.workflow.result_type))
+        error = RunFailed(f"Run {self.id} ended as {run.status}: {failure}", run.status, failure.name, failure.content)
+        error.classes = tuple(failure.classes)
+        error.text = failure.text
+        error.fields = {name: value for name, value in failure.fields.items() if name.isidentifier()}
+        error.traceback = failure.traceback
+        error.add_note(failure.traceback)
+        raise error
+
+    def _timeout_error(self, problem: str) -> TimedOut:
+        waits = [f"{call.target or call.kind} ({self._run.version.line_of(call)})" for call in self._run.open.values()]
+        if self._run.held or self._run.status == "ERROR":
+            waits.append("a rescue")
+        return TimedOut(f"Run {self.id} {problem}: it waits for {', '.join(waits) or 'a condition'}")
+
+    def variable(self, name: str, annotation: Any = Any) -> Any:
+        """Returns a variable of the workflow function; None if it has no value yet. Raises NotFound."""
+        if name not in self._run.program.plan.variables:
+            raise NotFound(f"Run {self.id} has no variable {name}")
+        return read(self._run.variables.get(name, VariableValue()), annotation)
+
+    def emitted(self, name: str, annotation: Any = Any) -> list[Any]:
+        """Returns the contents of the events of this name that the run has emitted so far."""
+        self._require_use(name)
+        return [read(event.content, annotation) for event in self._run.emitted if event.name == name]
+
+    def send_event(self, name: str, content: object = None) -> None:
+        """Sends an event now. Raises InvalidRequest if the workflow has no such event."""
+        self._post(Event(name, to_request_value(content, name)))
+
+    def answer(self, form: object, *, user: str | None = None) -> None:
+        """Completes the oldest or the next user task that asks for the class of `form`, and perhaps of this user."""
+        self._post(answer_of(form, user))
+
+    def request(self, name: str, content: object = None, *, reply: Any = Any) -> Any:
+        """Returns what the handler of a request returns. Raises RequestFailed, Conflict and TimedOut."""
+        run = self._run
+        request_id = str(next(_request_numbers))
+        address = REPLY_PREFIX + request_id
+        self.send_event(REQUEST_PREFIX + name, {"id": request_id, "content": content})
+        self._director.play(is_done=lambda: address in run.replies or run.status != "RUNNING")
+        if address in run.replies:
+            return read_reply(ExternalEvent(content=run.replies[address]), reply, f"Run {self.id}", name)
+        if run.has_ended_for_good:
+            raise Conflict(f"Run {self.id} ended without replying to the request {name}")
+        raise self._timeout_error(f"does not reply to {name}")
+
+    def _require_use(self, name: str) -> None:
+        if name not in self._run.version.targets:
+            raise InvalidRequest(f"{self._run.version.workflow.name} has no event or form {name}")
+
+    def _post(self, event: Event) -> None:
+        self._require_use(event.name)
+        self._director.engine.mailboxes.post(self._run, event)
+        self._director.settle()
+
+    def cancel(self, *, force: bool = False) -> None:
+        """Cancels the run with its children. With `force`, they do not clean up."""
+        self._director.engine.cancel(self._run, force)
+        self._director.settle()
+
+    def rescue(self) -> None:
+        """Retries what has failed the run or its handlers. Raises Conflict if a server would refuse that."""
+        if self._run.parent is not None and self._run.status == "ERROR":
+            raise Conflict(f"Run {self.id} is a child: rescue its parent, which continues both")
+        if not can_rescue(self._run):
+            reason = "it has begun other steps since its failure" if self._run.failure else "nothing in it has failed"
+            raise Conflict(f"Run {self.id} is {self._run.status} and cannot be rescued: {reason}")
+        rescue(self._director.engine, self._run)
+        self._director.settle()

@@ -1,0 +1,89 @@
+"""Continues a failed run as `lh runs rescue` does without options (03/E-1112, E-1150, E-1202, E-1820, E-2321)."""
+
+from __future__ import annotations
+
+import json
+
+from littlehorse.connection.admin.workflow_activation_pb2 import ActivationFailure, OperationOutcome
+from littlehorse.durable.activation.steps import MAIN_BRANCH
+from littlehorse.durable.format.nodes import TASK
+from littlehorse.durable.machine.failures import is_rescuable
+from littlehorse.testing.in_memory.agenda import Rank
+from littlehorse.testing.in_memory.engine import Engine
+from littlehorse.testing.in_memory.runs import ServedRun
+
+
+def can_rescue(run: ServedRun) -> bool:
+    """Returns whether a run has failed, and has done nothing since then that a rescue would have to undo."""
+    if run.status != "ERROR" or run.failure is None:
+        return run.status == "RUNNING" and bool(run.held)
+    if not _can_continue_children(run):
+        run.savepoint = None
+    undone = [*(run.savepoint.outcomes if run.savepoint else ()), *run.inbox, *run.postponed]
+    causes = run.failure.operations
+    if not {outcome.operation for outcome in undone}.issuperset(causes):
+        return False
+    child = run.children.get(causes[0]) if causes else None
+    return child is None or child.status != "ERROR" or can_rescue(child)
+
+
+def _can_continue_children(run: ServedRun) -> bool:
+    children = run.savepoint.cancelled_children if run.savepoint else []
+    cancelled = [child for child in children if child.is_cancelled]
+    return all(child.savepoint is not None and _can_continue_children(child) for child in cancelled)
+
+
+def rescue(engine: Engine, run: ServedRun) -> None:
+    """Continues a run for which `can_rescue` holds, with its failed children and handlers."""
+    if run.status != "RUNNING":
+        _return_to_savepoint(engine, run)
+    held = run.held
+    run.held = []
+    run.postponed = [outcome for outcome in run.postponed if outcome.operation not in held]
+    for number in held:
+        run.retry(number)
+
+
+def _return_to_savepoint(engine: Engine, run: ServedRun) -> None:
+    savepoint = run.save()
+    failure = run.failure or ActivationFailure()
+    retries_caught = not (failure.operations or run.is_cancelled)  # 03/E-1413
+    undone = [*savepoint.outcomes, *run.inbox]
+    run.changes = savepoint.changes
+    run.written = savepoint.written
+    run.history = savepoint.history
+    run.uncancelled |= savepoint.cancelled
+    run.inbox = []
+    run.savepoint = run.failure = run.last_step = run.ending = None
+    run.status = "RUNNING"
+    run.is_cancelled = False
+    run.is_rescued = run.needs_cleanup = True
+    awaited = {outcome.operation for outcome in (*undone, *run.postponed)}
+    for number, child in run.children.items():
+        is_uncancelled = child.is_cancelled and child in savepoint.cancelled_children
+        if is_uncancelled or (number in awaited and child.status == "ERROR" and can_rescue(child)):
+            rescue(engine, child)
+    for outcome in undone:
+        if _is_retried(run, outcome, failure, retries_caught):
+            run.retry(outcome.operation)
+            if failure.has_rivals and outcome.kind == outcome.FAILED and run.calls[outcome.operation].kind == TASK:
+                run.retried_first.add(outcome.operation)
+        elif outcome.kind != outcome.RUN_CANCELLED:
+            if outcome.kind == outcome.FINISHED and outcome.operation in failure.operations:
+                outcome.kind = outcome.OUTDATED  # a timeout begins again
+            run.inbox.append(outcome)
+    while run.paused:
+        engine.agenda.move(run.paused.pop(), engine.now_ms, Rank.TASK)
+    if run.inbox or all(call.step.branch != MAIN_BRANCH for call in run.open.values()):
+        engine.wake(run)
+
+
+def _is_retried(run: ServedRun, outcome: OperationOutcome, failure: ActivationFailure, retries_caught: bool) -> bool:
+    number = outcome.operation
+    if outcome.kind != outcome.FAILED:
+        return outcome.kind == outcome.CANCELLED and number in run.uncancelled
+    if number in failure.operations or number in failure.further_operations:
+        return True
+    if number in run.children:
+        return run.children[number].ending is None
+    return retries_caught and is_rescuable(json.loads(outcome.value.json_obj))

@@ -1,0 +1,180 @@
+"""Adds to a run in memory what the server knows beyond its activations: its status, relatives and savepoint."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Literal
+
+from littlehorse.connection.admin.workflow_activation_pb2 import (
+    ActivationResult,
+    ActivationVariable,
+    OperationOutcome,
+    StateChange,
+)
+from littlehorse.durable.format.nodes import CHILD, TASK
+from littlehorse.durable.memory.calls import OpenCall
+from littlehorse.durable.memory.run import MemoryRun
+from littlehorse.model import VariableValue
+from littlehorse.testing.in_memory.agenda import Attempt, Timer
+from littlehorse.testing.in_memory.catalog import Version
+from littlehorse.testing.in_memory.events import Event
+from littlehorse.testing.in_memory.failures import Failure
+from littlehorse.text.run_ids import run_id_of
+
+if TYPE_CHECKING:
+    from littlehorse.testing.in_memory.engine import Engine
+
+Status = Literal["RUNNING", "COMPLETED", "ERROR", "EXCEPTION"]
+
+_FAILED = OperationOutcome.FAILED
+_CANCELLED = OperationOutcome.CANCELLED
+
+
+@dataclass
+class Savepoint:
+    """The state to which a rescue returns, and what has happened since (03/E-1112)."""
+
+    changes: tuple[StateChange, ...]
+    written: list[ActivationVariable]
+    history: int
+    outcomes: list[OperationOutcome] = field(default_factory=list)
+    cancelled: set[int] = field(default_factory=set)
+    cancelled_children: list[ServedRun] = field(default_factory=list)
+
+
+class ServedRun(MemoryRun):
+    """A run of a world. Numbers in its collections are those of operations."""
+
+    def __init__(self, engine: Engine, version: Version, run_id: str, parent: ServedRun | None) -> None:
+        super().__init__(version.program, run_id)
+        self._engine = engine
+        self.version = version
+        self.validated = version.validated
+        self.wf_run_id = run_id_of(run_id)
+        self.parent = parent
+        self.parent_call: OpenCall | None = None
+        self.status: Status = "RUNNING"
+        self.ending: Failure | None = None
+        """The failure with which it has ended."""
+        self.is_cancelled = False
+        self.needs_cleanup = False
+        self.generation = 0
+        """How often it has continued as new."""
+        self.history = 0
+        """A hash of what the workflow has seen. A rescue takes back what it undoes."""
+
+        self.variables: dict[str, VariableValue] = {}
+        self.unclaimed: dict[int, Event] = {}
+        """Events and answers, by their sequence numbers."""
+        self.emitted: list[Event] = []
+        self.replies: dict[str, VariableValue] = {}
+        self.calls: dict[int, OpenCall] = {}
+        """All that have begun."""
+        self.items: dict[int, Timer | Attempt] = {}
+        self.children: dict[int, ServedRun] = {}
+
+        self.savepoint: Savepoint | None = None
+        self.is_rescued = False
+        """Whether the next activation is the first after a rescue."""
+        self.uncancelled: set[int] = set()
+        """The calls whose cancellation a rescue has undone. They begin again when they have stopped."""
+        self.retried_first: set[int] = set()
+        """The retried tasks that must end before the workflow sees anything else (03/E-1574)."""
+        self.paused: list[Attempt] = []
+        """The retries that wait for a rescue."""
+
+    @property
+    def has_ended_for_good(self) -> bool:
+        """Whether no rescue can continue it."""
+        return self.status in ("COMPLETED", "EXCEPTION")
+
+    def call_for(self, event: Event) -> OpenCall | None:
+        """Returns the oldest open call that can take an event."""
+        return next(filter(event.is_for, self.open.values()), None)
+
+    def save(self) -> Savepoint:
+        """Returns the savepoint, which is the current state if there was none."""
+        if self.savepoint is None:
+            self.savepoint = Savepoint(self.changes, self.written, self.history)
+        return self.savepoint
+
+    def finish(
+        self, call: OpenCall, kind: OperationOutcome.Kind, value: VariableValue | None = None, **fields: Any
+    ) -> None:
+        """Ends a call, and makes an activation due."""
+        number = call.step.operation
+        if number in self.uncancelled and kind == _CANCELLED:
+            self.retry(number)
+            return
+        self.end(call, kind, value, earlier_event=next(reversed(self.unclaimed), 0), **fields)
+        if number in self.retried_first:
+            self.retried_first.remove(number)
+            self.inbox.insert(0, self.inbox.pop())
+        self._engine.wake(self)
+
+    def fail(self, call: OpenCall, failure: Failure) -> None:
+        """Ends a call with a failure."""
+        self.finish(call, _FAILED, failure.to_value(), is_masked=failure.is_masked)
+
+    def retry(self, number: int) -> None:
+        """Begins an operation again."""
+        self.uncancelled.discard(number)
+        self.on_begun(self.add_call(self.calls[number].step))
+
+    def put_in_order(self, sequence: int) -> None:
+        """Moves the latest outcome, which has an event, before those that are younger (03/E-2900)."""
+        outcome = self.inbox.pop()
+        outcome.earlier_event = sequence - 1
+        younger = (index for index, other in enumerate(self.inbox) if other.earlier_event >= sequence)
+        self.inbox.insert(next(younger, len(self.inbox)), outcome)
+
+    def next_outcomes(self) -> list[OperationOutcome]:
+        """Ends before an outcome that is younger than an unclaimed event."""
+        outcomes = super().next_outcomes()
+        if self.unclaimed and not self.is_cancelled:
+            oldest = next(iter(self.unclaimed))
+            for index, outcome in enumerate(outcomes[1:], 1):
+                if outcome.earlier_event >= oldest:
+                    return outcomes[:index]
+        return outcomes
+
+    def on_delivered(self, outcomes: list[OperationOutcome], result: ActivationResult) -> None:
+        """Keeps what a rescue needs."""
+        self.needs_cleanup = result.needs_cleanup
+        self.is_rescued = False
+        if result.has_timed_out or _FAILED in [outcome.kind for outcome in outcomes]:
+            self.save()
+        if self.savepoint is not None:
+            self.savepoint.outcomes += outcomes
+        for outcome in outcomes:
+            self.history = hash((self.history, self._engine.now_ms, summary_of(outcome)))
+
+    def on_begun(self, call: OpenCall) -> None:
+        """Gives the savepoint up, because the workflow would make the call again."""
+        self.savepoint = None
+        self.calls[call.step.operation] = call
+        self._engine.begin(self, call)
+
+    def on_stopping(self, call: OpenCall) -> None:
+        """Tells the task or the child to stop."""
+        number = call.step.operation
+        if self.savepoint is not None:
+            self.savepoint.cancelled.add(number)
+            if call.kind == CHILD:
+                self.savepoint.cancelled_children.append(self.children[number])
+        self._engine.stop(self, call)
+
+    def on_left(self, call: OpenCall) -> None:
+        """Drops a wait. A task may have its effect all the same, which no rescue can undo."""
+        number = call.step.operation
+        if call.kind == TASK:
+            self.savepoint = None
+        elif self.savepoint is not None:
+            self.savepoint.cancelled.add(number)
+            self.savepoint.outcomes.append(OperationOutcome(kind=_CANCELLED, operation=number))
+        self._engine.leave(self, call)
+
+
+def summary_of(outcome: OperationOutcome) -> tuple[int, int, str]:
+    """Returns what tells an outcome from others. A result follows from the attempts so far, or is a random id."""
+    return outcome.operation, outcome.kind, outcome.value.json_obj if outcome.kind == _FAILED else outcome.event

@@ -1,0 +1,91 @@
+"""Decides which function executes a task in a test, and records its effects."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import cached_property
+from types import ModuleType
+from typing import Any
+
+from littlehorse.durable.definitions import AnyTask, TaskDefinition, TaskMethod
+from littlehorse.durable.discovery import task_below
+from littlehorse.durable.replacements import with_replacement
+from littlehorse.testing.in_memory.catalog import Catalog
+from littlehorse.testing.in_memory.execution import Execution
+from littlehorse.worker.context import WorkerContext
+from littlehorse.worker.task_definition import task_methods
+
+
+class TaskNotAllowed(RuntimeError):
+    """A workflow has called a task that the test has neither replaced nor allowed."""
+
+
+class Effect:
+    """An attempt whose function has returned, whether or not the workflow has learnt of it.
+
+    Attributes:
+        task: The name of the task.
+        result: What the function has returned.
+        key: Its `unique_idempotency_key`, which is the same for all attempts of a call.
+    """
+
+    def __init__(self, task: AnyTask, key: str, execution: Execution) -> None:
+        self.task = task.name
+        self.result: Any = execution.result
+        self.key = key
+        self._definition = task
+        self._execution = execution
+
+    def __repr__(self) -> str:
+        arguments = ", ".join(f"{name}={value!r}" for name, value in self.arguments.items())
+        return f"{self._definition.__name__}({arguments})"
+
+    @cached_property
+    def arguments(self) -> dict[str, Any]:
+        """The arguments by the names of their parameters, without a WorkerContext."""
+        bound = self._definition.__signature__.bind_partial(*self._execution.args, **self._execution.kwargs)
+        bound.apply_defaults()
+        return {name: value for name, value in bound.arguments.items() if not isinstance(value, WorkerContext)}
+
+
+class TaskFunctions:
+    """The tasks that a test has allowed or replaced."""
+
+    def __init__(self, catalog: Catalog) -> None:
+        self._catalog = catalog
+        self._allowed: dict[str, AnyTask] = {}
+        self._fakes: dict[str, Callable[..., Any]] = {}
+
+    def allow(self, value: object) -> None:
+        """Allows a task, the tasks that a module defines, or those among the methods of an object."""
+        if isinstance(value, ModuleType):
+            members = (task_below(member) or member for member in vars(value).values())
+            found = [member for member in members if issubclass(type(member), TaskDefinition)]
+            tasks = [task for task in found if task.__module__ == value.__name__]
+        elif not isinstance(value, TaskDefinition) and (methods := task_methods(value)):
+            tasks = methods
+        else:
+            tasks = [self._catalog.task_of(value)]
+        self._allowed |= {task.name: task for task in tasks}
+
+    def replace(self, task: object, fake: Callable[..., Any]) -> None:
+        """Has a function executed in place of a task."""
+        self._fakes[self._catalog.task_of(task).name] = fake
+
+    def function_of(self, task: AnyTask) -> Callable[..., Any]:
+        """Returns what an attempt calls now. Raises TaskNotAllowed."""
+        fake = self._fakes.get(task.name) or self._catalog.patches.replacement_of(task)
+        if fake is not None:
+            return with_replacement(task, lambda: fake).function
+        allowed = self._allowed.get(task.name)
+        name = task.__name__
+        if allowed is None or allowed.is_external:
+            advice = f"write world.replace({name}, ...) or use mock.patch"
+            if not task.is_external:
+                advice += f", or world.allow({name}) if its function may really be executed"
+            raise TaskNotAllowed(f"The workflow calls the task {name}, which this test has not named: {advice}")
+        if isinstance(allowed, TaskMethod):
+            raise TaskNotAllowed(f"{task.__qualname__} is a method: give its object to world.allow()")
+        # A task of the same name is a replacement. The workflow's own has the decorators above `@task`.
+        is_same = task_below(getattr(task, "wrapper", None)) is allowed
+        return task.function if is_same else allowed.function
