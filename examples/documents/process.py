@@ -32,7 +32,9 @@ async def document(name: str, text: str) -> str:
 
     @on("replaced")
     def replace(new_text: str) -> None:
+        nonlocal signature
         texts.append(new_text)
+        signature = ""  # it was for the earlier text
 
     @on("signed")
     def sign(person: str) -> None:
@@ -49,7 +51,9 @@ async def document(name: str, text: str) -> str:
             version += 1
             await index(name, version, texts[version - 1])
         elif signature:
-            return await archive(name, version, texts[-1], signature)
+            entry = await archive(name, version, texts[-1], signature)
+            if not is_withdrawn:  # handlers also run during a task
+                return entry
         await until(lambda: version < len(texts) or signature != "" or is_withdrawn)  # noqa: B023
     await shred(name)
     raise LHTaskException("withdrawn", "the author withdrew the document")

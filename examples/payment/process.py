@@ -2,7 +2,7 @@
 
 import asyncio
 
-from littlehorse.durable import receive, task, workflow
+from littlehorse.durable import receive, shielded, task, workflow
 
 CALLBACK = "payment-settled"
 DAY_SECONDS = 24 * 60 * 60
@@ -14,7 +14,7 @@ async def request_payment(order: str, amount: int) -> str:
     return f"payment-of-{order}-{amount}"
 
 
-@task
+@task(retries=10)
 async def ship(order: str, receipt: str) -> str:
     """Ships a paid order."""
     return f"shipped {order}, paid with {receipt}"
@@ -26,4 +26,5 @@ async def order(number: str, amount: int) -> str:
     reference = await request_payment(number, amount)
     async with asyncio.timeout(DAY_SECONDS):
         receipt = await receive(CALLBACK, str, key=reference)
-    return await ship(number, receipt)
+    with shielded():  # the order is paid, so it is too late to cancel it
+        return await ship(number, receipt)

@@ -1,6 +1,6 @@
-"""A trip is a flight, a hotel and a car. If one is sold out, the earlier bookings are cancelled, the last one first."""
+"""A trip is a flight, a hotel and a car. Unless all three are booked, each is cancelled again, the last one first."""
 
-from littlehorse.durable import task, workflow
+from littlehorse.durable import shielded, task, workflow
 from littlehorse.exceptions import LHTaskException
 
 
@@ -12,43 +12,44 @@ class SoldOut(LHTaskException):
 
 
 @task
-async def book_flight(city: str) -> str:
-    """Books the flight; returns the booking."""
-    return f"flight-to-{city}"
+async def book_flight(city: str, booking: str) -> None:
+    """Books the flight under a name by which `cancel` can find it."""
 
 
 @task
-async def book_hotel(city: str) -> str:
+async def book_hotel(city: str, booking: str) -> None:
     """Books the hotel."""
     if city == "Nowhere":
         raise SoldOut(f"no bed in {city}")
-    return f"hotel-in-{city}"
 
 
 @task
-async def book_car(city: str) -> str:
+async def book_car(city: str, booking: str) -> None:
     """Books the car."""
     if city == "Venice":
         raise SoldOut(f"no roads in {city}")
-    return f"car-in-{city}"
 
 
-@task(retries=5)
+@task(retries=100)
 async def cancel(booking: str) -> str:
-    """Compensates a booking; idempotent."""
+    """Cancels a booking. It does nothing if the booking was never made, or has been cancelled already."""
     return f"cancelled {booking}"
 
 
 @workflow(searchable=["city"])
 async def trip(city: str) -> list[str]:
-    """Returns the bookings."""
+    """Returns the bookings. Each is noted before its task, which may book and then time out or be cancelled."""
     bookings: list[str] = []
     try:
-        bookings.append(await book_flight(city))
-        bookings.append(await book_hotel(city))
-        bookings.append(await book_car(city))
-    except SoldOut:
-        for booking in reversed(bookings):
-            await cancel(booking)
+        bookings.append(f"flight-to-{city}")
+        await book_flight(city, bookings[-1])
+        bookings.append(f"hotel-in-{city}")
+        await book_hotel(city, bookings[-1])
+        bookings.append(f"car-in-{city}")
+        await book_car(city, bookings[-1])
+    except BaseException:  # a cancellation is no Exception
+        with shielded():
+            for booking in reversed(bookings):
+                await cancel(booking)
         raise
     return bookings

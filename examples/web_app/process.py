@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 from pydantic import BaseModel
 
-from littlehorse.durable import CONTEXT, Backoff, ask, receive, task, workflow
+from littlehorse.durable import CONTEXT, Backoff, ask, receive, shielded, task, workflow
 from littlehorse.exceptions import LHTaskException
 from littlehorse.worker import WorkerContext
 
@@ -39,12 +39,18 @@ async def request_payment(order: Order) -> str:
     return await ask_provider(order)
 
 
-@task
+@task(retries=10)
 async def ship(order: Order, context: WorkerContext = CONTEXT) -> str:
     """Ships the goods. The page of the order shows the progress."""
     for done, step in enumerate(("packed", "labelled", "handed over"), start=1):
         context.stream(step, fraction=done / 3)
     return f"{order.item} is on its way"
+
+
+@task(retries=10)
+async def refund(order: Order) -> str:
+    """Pays the money back."""
+    return f"refund-of-{order.number}"
 
 
 @workflow
@@ -54,5 +60,10 @@ async def sell(order: Order) -> str:
     if not answer.approved:
         raise LHTaskException("refused", "The office does not want to sell this")
     await receive("paid", float, key=await request_payment(order))
-    await asyncio.sleep(DAY_SECONDS)  # the customer may still cancel
-    return await ship(order)
+    try:
+        await asyncio.sleep(DAY_SECONDS)  # the customer may still cancel
+    except asyncio.CancelledError:
+        await refund(order)
+        raise
+    with shielded():
+        return await ship(order)

@@ -22,13 +22,13 @@ def example(tmp_path: Path) -> Project:
 
 def test_its_tests_pass_on_postgres(example: Project) -> None:
     with running_postgres() as example.environment:
-        assert "Ran 4 tests" in example.manage("test")
+        assert "Ran 5 tests" in example.manage("test")
     assert not (example.folder / "db.sqlite3").exists()
 
 
 @pytest.mark.slow
 def test_its_tests_pass_on_sqlite_in_parallel(example: Project) -> None:
-    assert "Ran 4 tests" in example.manage("test", "--parallel=2")
+    assert "Ran 5 tests" in example.manage("test", "--parallel=2")
 
 
 def test_it_starts_with_one_command(example: Project) -> None:

@@ -22,13 +22,13 @@ def cancelled(run: Run) -> list[str]:
 
 
 def test_bookings_are_undone_last_first(client: Client) -> None:
-    """Only completed bookings are cancelled, in reverse order; the trip ends with the exception."""
+    """The bookings that were tried are cancelled, in reverse order; the trip ends with the exception."""
     fine, no_car, no_hotel = map(client.run_by_id, asyncio.run(play()))
     assert [run.status() for run in (fine, no_car, no_hotel)] == ["COMPLETED", "EXCEPTION", "EXCEPTION"]
     booking = ["book-flight", "book-hotel", "book-car"]
     assert tasks_of(fine) == booking
-    assert tasks_of(no_car) == [*booking, "cancel", "cancel"]
-    assert tasks_of(no_hotel) == [*booking[:2], "cancel"]
-    assert cancelled(no_car) == ["hotel-in-Venice", "flight-to-Venice"]
-    assert cancelled(no_hotel) == ["flight-to-Nowhere"]
+    assert tasks_of(no_car) == [*booking, "cancel", "cancel", "cancel"]
+    assert tasks_of(no_hotel) == [*booking[:2], "cancel", "cancel"]
+    assert cancelled(no_car) == ["car-in-Venice", "hotel-in-Venice", "flight-to-Venice"]
+    assert cancelled(no_hotel) == ["hotel-in-Nowhere", "flight-to-Nowhere"]
     assert fine.result() == ["flight-to-Rome", "hotel-in-Rome", "car-in-Rome"]

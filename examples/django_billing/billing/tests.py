@@ -1,13 +1,19 @@
 """Tests the subscription from its pages, on a server whose clock skips weeks. Run `python manage.py test`."""
 
+from datetime import timedelta
 from unittest import mock
 
+from django import test
 from django.core import mail
+from django.db import transaction
 from django.utils import timezone
 
+from billing import tasks
 from billing.models import Customer, Invoice
 from billing.tasks import CardDeclined
+from billing.workflows import subscription
 from littlehorse.django.testing import TestCase
+from littlehorse.testing import explore
 
 
 class SubscriptionTests(TestCase):
@@ -42,3 +48,18 @@ class SubscriptionTests(TestCase):
         self.lh_server.skip(days=20)
         self.assertEqual(self.status(), "unpaid")
         self.assertEqual(charge.await_args_list, [mock.call(Invoice.objects.get().id)] * 3)
+
+
+class StoryTests(test.TestCase):
+    @explore(faults=1)
+    def test_a_month_has_one_invoice_and_one_payment(self, world):
+        with transaction.atomic():
+            customer = Customer.objects.create(email="ada@example.com")
+            world.allow(tasks)
+            world.may_raise(tasks.charge, CardDeclined())
+            world.send_event("cancel", after=timedelta(days=20))
+            run = world.start(subscription, customer.id)
+            world.skip(days=30)
+            counts = [Invoice.objects.count(), len({effect.key for effect in world.done(tasks.charge)})]
+            self.assertIn(counts, [[0, 0], [1, 0], [1, 1]] if run.is_cancelled else [[1, 1]])
+            transaction.set_rollback(True)  # each story begins with an empty database

@@ -102,7 +102,7 @@ def test_the_end_of_a_run_closes_generators_and_logs_exceptions_that_nothing_has
     with caplog.at_level(logging.ERROR, "asyncio"):
         assert simulate(leaves_things_behind, mode=mode) == len("negative -2")
     assert RELEASED == ["exhausted", "abandoned"]
-    assert [str(each.exc_info[1]) for each in caplog.records if each.exc_info] == [
+    assert [str(each.exc_info[1]) for each in caplog.records if each.exc_info and each.name == "asyncio"] == [
         "negative -1",
         "async generator ignored GeneratorExit",
     ]

@@ -7,7 +7,6 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
-from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
 from littlehorse.durable import workflow
 from littlehorse.model import VariableValue
 from tests.durable.language.changes import echo
@@ -106,9 +105,10 @@ def test_cleanup_is_spared(shape: str, monkeypatch: pytest.MonkeyPatch) -> None:
 class CancelledLate(SimulatedRun):
     """The run is cancelled when its first operation has ended, before an activation has got that."""
 
-    def _next_outcomes(self) -> list[OperationOutcome]:
-        outcomes = super()._next_outcomes()
-        return outcomes + [OperationOutcome(kind=OperationOutcome.RUN_CANCELLED, branch=1)] * (self.schedule.count == 1)
+    def fill_inbox(self) -> None:
+        super().fill_inbox()
+        if self.schedule.count == 1:
+            self.cancel()
 
 
 @workflow

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import contextvars
 import copy
+import inspect
 import itertools
 import math
 import sys
@@ -17,7 +18,6 @@ from unittest import mock
 
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from tests.durable.simulated.deferral import defer_cancellation, deferring_task
-from tests.durable.simulated.runs import completed
 from tests.durable.simulated.schedule import Open, Schedule, Stuck
 
 _call_workflow = WorkflowDefinition.__call__
@@ -117,6 +117,16 @@ def _outcome(operation: Open) -> tuple[Any, BaseException | None] | None:
         raise
     except Exception as error:
         return None, error
+
+
+def completed(call: Any) -> Any:
+    """Returns the result of a task function, whose sleeps take no time."""
+    while inspect.iscoroutine(call):
+        try:
+            call.send(None)
+        except StopIteration as stop:
+            return stop.value
+    return call
 
 
 async def _operation(definition: Any, /, *args: Any, **kwargs: Any) -> Any:

@@ -1,37 +1,44 @@
-"""Plays the server's side of activations in this thread, so that a workflow runs without a server or an event loop.
+"""Gives a run in memory its outcomes in the order of a Schedule, on the workers of a Fleet.
 
     assert simulate(checkout, "ann", mode=Mode.RELOADED) == {"total": 3}
 
-It executes tasks, child runs, timers and events. It takes no shortcuts, and has no retries. After each activation, it
-checks that the worker agrees with it about what the run waits for.
+`reference.py` gives CPython the same order, so tasks have no retries here. After each activation, it checks that the
+worker agrees with the run about what that waits for.
 """
 
 from __future__ import annotations
 
-import asyncio
-import inspect
+import atexit
 import json
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any
 
-from littlehorse.connection.admin.admin_pb2 import ReportExtension
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, BranchStep, OperationOutcome
-from littlehorse.definitions.spec_extensions import RAISE, RETURN_NODE
+from littlehorse.client.workflow_call import inputs_of_call
+from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
+from littlehorse.connection.admin.workflow_activation_pb2 import (
+    ActivationRequest,
+    ActivationResult,
+    ActivationVariable,
+    OperationOutcome,
+)
+from littlehorse.definitions.spec_extensions import RAISE
 from littlehorse.durable.activation.borders import read_value
 from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
-from littlehorse.durable.machine.operations import HANDLE
-from littlehorse.model import TypeDefinition, VariableAssignment, VariableValue
-from littlehorse.model.wf_spec_pb2 import Node
-from littlehorse.values.compiled import converter_for
+from littlehorse.durable.format import nodes as kinds
+from littlehorse.durable.memory.calls import OpenCall, inputs_of, value_of
+from littlehorse.durable.memory.run import MemoryRun
+from littlehorse.model import Node, ReportTaskRun, VariableValue
+from littlehorse.testing.in_memory.execution import Execution, Executor
+from littlehorse.testing.in_memory.failures import Failure
 from littlehorse.values.converter.type_hints import json_value
 from littlehorse.values.notes.messages import data_of_message
-from littlehorse.values.passing.saved_rows import ReceivedRows
-from littlehorse.worker.calling.exception_details import describe
-from littlehorse.worker.task_definition import input_name
 from tests.durable.simulated.schedule import Open, Schedule
 from tests.durable.simulated.workers import Fleet, Mode
+
+_executor = Executor()
+atexit.register(_executor.close)
 
 _CHECKED_MAX = 256
 """Number of operations up to which they are compared after each activation."""
@@ -55,61 +62,22 @@ def compiled(definition: WorkflowDefinition[..., Any]) -> CompiledWorkflow:
 
 def simulate(definition: WorkflowDefinition[..., Any], *args: Any, **options: Any) -> Any:
     """Returns the result of a run as its annotated type. Raises Failed. The options are those of SimulatedRun."""
-    parameters = definition.signature.parameters
-    bound = definition.signature.bind(*args)
-    bound.apply_defaults()
-    inputs = {
-        input_name(parameters[name]): _written(value, parameters[name].annotation)
-        for name, value in bound.arguments.items()
-    }
-    result = SimulatedRun(definition, **options).run(inputs)
+    result = SimulatedRun(definition, **options).run(inputs_of_call(definition, args, {}))
     return read_value(result, definition.signature.return_annotation, "the result")
 
 
-def _written(value: Any, annotation: Any) -> VariableValue:
-    return VariableValue.FromString(converter_for(annotation).write(value))
-
-
-def _given(assignment: VariableAssignment) -> VariableValue:
-    """Returns the value of an argument, which may be masked."""
-    return (assignment.format_string.args[0] if assignment.HasField("format_string") else assignment).literal_value
-
-
 def _failure(arguments: bytes) -> Failed:
-    return Failed(json.loads(_given(Node.FromString(arguments).exit.failure_def.content).json_obj))
+    return Failed(json.loads(value_of(Node.FromString(arguments).exit.failure_def.content).json_obj))
 
 
-def completed(call: Any) -> Any:
-    """Returns the result of a task function, whose sleeps take no time."""
-    while inspect.iscoroutine(call):
-        try:
-            call.send(None)
-        except StopIteration as stop:
-            return stop.value
-    return call
+def _execute_task(task: TaskDefinition[..., Any], call: OpenCall) -> VariableValue:
+    outcome = _executor.execute(task, call, DeliveredTask(), Execution(task.function))
+    if isinstance(outcome, ReportTaskRun):
+        raise Failed(vars(Failure.from_report(outcome)))
+    return outcome
 
 
-def _execute_task(task: TaskDefinition[..., Any], given: Sequence[VariableAssignment]) -> VariableValue:
-    parameters, result = task.signature.parameters.values(), task.signature.return_annotation
-    rows = ReceivedRows()
-    values = {
-        it.name: rows.read(read_value, _given(each), it.annotation, it.name)
-        for it, each in zip(parameters, given, strict=True)
-    }
-    call = inspect.BoundArguments(task.signature, values)  # type: ignore[arg-type]
-    try:
-        value = completed(task.function(*call.args, **call.kwargs))
-    except (Exception, asyncio.CancelledError) as error:
-        details = ReportExtension.FromString(describe(error)).exception
-        described = {"classes": list(details.classes), "text": details.text, "fields": json.loads(details.fields)}
-        raise Failed(
-            {"name": getattr(error, "exception_name", "TASK_FAILURE"), "message": details.text} | described
-        ) from None
-    written = b"" if value is None else converter_for(result).write(value)
-    return VariableValue.FromString(rows.add_receipt(written, TypeDefinition()))
-
-
-class SimulatedRun:
+class SimulatedRun(MemoryRun):
     """One run. `seed` is that of its Schedule, and `events` has the contents that `receive` gets, by name.
 
     A client cancels the run before the batch of outcomes whose number is `cancelled_at`.
@@ -128,88 +96,82 @@ class SimulatedRun:
         assert self._compiled.code is not None
         self.fleet, self.schedule = Fleet(self._compiled.code, mode), Schedule(seed)
         self.variables: dict[str, VariableValue] = {}
-        self._nodes = self._compiled.code.bundle.code["nodes"]
         self._targets: dict[str, Any] = {it.name: it for it in (*self._compiled.tasks, *self._compiled.children)}
         self._events = {name: list(contents) for name, contents in (events or {}).items()}
-        self._entered: dict[int, BranchStep] = {}
-        self._operation_of: dict[int, int] = {}
+        super().__init__(self.fleet.programs[0], "")
 
     def run(self, inputs: Mapping[str, VariableValue]) -> VariableValue:
         """Returns the result. Raises Failed, Stuck and MissedChange."""
-        variables = [{"name": name, "value": value} for name, value in inputs.items()]
-        request = ActivationRequest(variables=variables, outcomes=[OperationOutcome(branch=1)])
-        postponed: list[OperationOutcome] = []
+        self.start(ActivationVariable(name=name, value=value) for name, value in inputs.items())
         with self.fleet.running():
             while True:
-                request.now_ms = self.schedule.now_ms
-                result = self.fleet.activate(request)
+                result = self.activate(self.schedule.now_ms)
                 self.variables.update((each.name, each.value) for each in result.variables)
-                if result.HasField("failure"):
-                    raise _failure(result.failure.arguments)
-                for step in result.steps:
-                    if step.node_name == RAISE:
-                        raise _failure(step.arguments)
-                    if step.node_name == RETURN_NODE:
-                        return _given(Node.FromString(step.arguments).exit.return_content)
-                    self._take(step)
-                released = [it for it in postponed if it.operation not in result.postponed]
-                postponed = [it for it in (*postponed, *request.outcomes) if it.operation in result.postponed]
-                assert sorted(result.postponed) == sorted(it.operation for it in postponed)
-                self._require_agreement([it.operation for it in (*released, *postponed)])
-                request = ActivationRequest(outcomes=released or self._next_outcomes())
+                if self.failure is not None:
+                    raise _failure(self.failure.arguments)
+                if self.last_step is not None:
+                    break
+                assert sorted(result.postponed) == sorted(it.operation for it in self.postponed)
+                self._require_agreement([it.operation for it in (*self.inbox, *self.postponed)])
+                if not self.inbox:
+                    self.fill_inbox()
+        if self.last_step.node_name == RAISE:
+            raise _failure(self.last_step.arguments)
+        return value_of(Node.FromString(self.last_step.arguments).exit.return_content)
+
+    def execute(self, request: ActivationRequest) -> ActivationResult:
+        return self.fleet.activate(request)
+
+    def next_outcomes(self) -> list[OperationOutcome]:
+        return self.inbox[:]
 
     def _require_agreement(self, kept: list[int]) -> None:
         """Checks that each operation is in one place, and that no thread is idle unless its failure is `kept`."""
         loop = self.fleet.latest.loop
         if len(loop.operations) <= _CHECKED_MAX:
-            begun = sorted([*self.schedule.open, *(number for number in kept if number in loop.operations)])
+            begun = sorted([*self.open, *(number for number in kept if number in loop.operations)])
             assert sorted(loop.operations) == sorted(begun + [it.number for it in loop.queued if not it.done()])
-            assert sorted(self._operation_of.values()) == begun
+            assert sorted(self._operation_of_branch.values()) == begun
 
-    def _next_outcomes(self) -> list[OperationOutcome]:
-        outcomes = list(map(self._outcome, self.schedule.next_batch()))
+    def fill_inbox(self) -> None:
+        batch = self.schedule.next_batch()
         if self._cancelled_at is not None and self._cancelled_at <= self.schedule.count:
             self._cancelled_at = None
-            outcomes.insert(0, OperationOutcome(kind=OperationOutcome.RUN_CANCELLED, branch=1))
-        return outcomes
+            self.cancel()
+        for operation in batch:
+            self._finish(self.open[operation.number], operation)
 
-    def _take(self, step: BranchStep) -> None:
-        if step.action == BranchStep.CANCEL:
-            if step.operation in self.schedule.open:
-                self.schedule.open[step.operation].is_stopping = True
+    def _finish(self, call: OpenCall, operation: Open) -> None:
+        if operation.is_stopping and operation.is_interruptible:
+            self.end(call, OperationOutcome.CANCELLED)
             return
-        self.schedule.open.pop(self._operation_of.pop(step.branch, 0), None)
-        if not step.operation:
-            return
-        self._entered[step.operation], self._operation_of[step.branch] = step, step.operation
-        node, target = Node.FromString(step.arguments), self._nodes[step.node_name]["target"]
-        self.schedule.open[step.operation] = operation = Open(step.operation)
-        match node.WhichOneof("node"):
-            case "task":
-                operation.execute = partial(_execute_task, self._targets[target], node.task.variables)
-            case "run_child_wf":
-                inputs = {name: _given(each) for name, each in node.run_child_wf.inputs.items()}
-                operation.execute = lambda: SimulatedRun(self._targets[target], self._mode, self._seed).run(inputs)
-            case "sleep":
-                operation.due_ms = _given(node.sleep.timestamp).int
-            case "external_event" if self._events.get(target):
-                operation.execute = lambda: json_value(self._events[target].pop(0))
-            case "throw_event":
+        try:
+            self.end(call, OperationOutcome.FINISHED, operation.execute and operation.execute())
+        except Failed as failed:
+            self.end(call, OperationOutcome.FAILED, VariableValue(json_obj=json.dumps(failed.failure)))
+        if call.kind == kinds.HANDLE:  # 03/E-1104
+            self.on_begun(call)
+
+    def on_begun(self, call: OpenCall) -> None:
+        self.schedule.open[call.step.operation] = operation = Open(call.step.operation)
+        match call.kind:
+            case kinds.TASK:
+                operation.execute = partial(_execute_task, self._targets[call.target], call)
+            case kinds.CHILD | kinds.START:
+                inputs = {variable.name: variable.value for variable in inputs_of(call.node)}
+                operation.execute = lambda: SimulatedRun(self._targets[call.target], self._mode, self._seed).run(inputs)
+            case kinds.SLEEP | kinds.DEADLINE:
+                operation.due_ms = call.due_ms
+            case kinds.RECEIVE | kinds.HANDLE if self._events.get(call.target):
+                operation.execute = lambda: json_value(self._events[call.target].pop(0))
+            case kinds.EMIT | kinds.SEND | kinds.REPLY:
                 operation.execute = VariableValue
 
-    def _outcome(self, operation: Open) -> OperationOutcome:
-        step = self._entered.pop(operation.number)
-        outcome = OperationOutcome(branch=step.branch, operation=step.operation, node_name=step.node_name)
-        if operation.is_stopping and operation.is_interruptible:
-            outcome.kind = OperationOutcome.CANCELLED
-        elif operation.execute is not None:
-            try:
-                outcome.value.CopyFrom(operation.execute())
-            except Failed as failed:
-                outcome.kind, outcome.value.json_obj = OperationOutcome.FAILED, json.dumps(failed.failure)
-        if self._nodes[step.node_name]["kind"] == HANDLE:  # 03/E-1104
-            self._take(step)
-        return outcome
+    def on_stopping(self, call: OpenCall) -> None:
+        self.schedule.open[call.step.operation].is_stopping = True
+
+    def on_left(self, call: OpenCall) -> None:
+        del self.schedule.open[call.step.operation]
 
     def variable(self, name: str) -> Any:
         """Returns what people see of a variable, as JSON data."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 import enum
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
-from types import SimpleNamespace
 from unittest import mock
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, StateChange
@@ -14,7 +13,6 @@ from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.machine import clock, tracking
-from littlehorse.durable.machine.scope import scope
 from littlehorse.durable.state import heap
 from littlehorse.durable.state.parts import describe_row, is_same
 from littlehorse.durable.state.shapes import NotStorable
@@ -52,7 +50,7 @@ class Fleet:
     @contextmanager
     def running(self) -> Iterator[None]:
         """Stops the clock during activations, and sets the thresholds of the mode."""
-        with mock.patch.object(clock, "system", SimpleNamespace(monotonic=lambda: scope.began, time=clock.system.time)):
+        with clock.stopped():
             if self._mode is not Mode.TRACKED:
                 yield
                 return

@@ -31,7 +31,8 @@ _DELAYS_MAX = 3
 
 _OUTAGE_TEXT = "the story has made this task fail"
 _OUTAGE = replace(
-    Failure.of_server("TASK_FAILURE", _OUTAGE_TEXT, ConnectionError), fields=fields_of(ConnectionError(_OUTAGE_TEXT), {})
+    Failure.of_server("TASK_FAILURE", _OUTAGE_TEXT, ConnectionError),
+    fields=fields_of(ConnectionError(_OUTAGE_TEXT), {}),
 )
 _TIMEOUT = Failure.of_server("TIMEOUT", "Task timed out", TimeoutError)
 

@@ -70,6 +70,8 @@ class Story:
             if self.plan.faults < self._search.faults:
                 moves = [*moves, *faults()]
             for number, move in enumerate(moves[1:], 1):
+                if self.plan.faults + move.is_fault > self._search.faults:
+                    continue
                 choices = self.plan.choices | {self._turn: number}
                 self._search.add(Plan(choices, self.plan.faults + move.is_fault, self._mark(move)))
         return moves[0]
@@ -133,9 +135,8 @@ class Search:
         self.catalog.executor.close()
 
     def add(self, plan: Plan) -> None:
-        """Adds a story, unless it has too many faults."""
-        if plan.faults <= self.faults:
-            self._plans.setdefault(plan.faults, deque()).append(plan)
+        """Adds a story to those that remain."""
+        self._plans.setdefault(plan.faults, deque()).append(plan)
 
     def is_new(self, situation: int) -> bool:
         """Records a situation. An earlier story that has reached it had at least as many faults left."""

@@ -8,6 +8,7 @@
 | `events.py` | gives events and answers to the calls that wait for them |
 | `rescues.py` | continues failed runs |
 | `catalog.py` | compiles workflows, and follows `mock.patch` |
+| `results.py` | spares the stories of a test the activations that they have in common |
 | `tasks.py`, `execution.py` | decide what a task executes, and execute one attempt |
 | `failures.py` | describes failures as the server does |
 

@@ -13,6 +13,7 @@ from littlehorse.durable.discovery import task_below
 from littlehorse.durable.memory.calls import OpenCall
 from littlehorse.durable.replacements import record_fakes, task_behind
 from littlehorse.testing.in_memory.execution import Executor
+from littlehorse.testing.in_memory.results import KnownResults, is_closed
 from littlehorse.testing.patches import PatchedTasks, variables_of_program
 from littlehorse.values.passing.conditions import has_own_code
 
@@ -29,6 +30,7 @@ class Version:
             raise compiled.forgotten_awaits[0]
         self.workflow = workflow
         self.program = Program(compiled.code.bundle, compiled.code)
+        self.results = KnownResults() if is_closed(self.program) else None
         self.validated = list(filter(has_own_code, workflow.signature.parameters.values()))
         self.tasks = {task.name: task for task in compiled.tasks}
         self.children = {child.name: child for child in (workflow, *compiled.children)}

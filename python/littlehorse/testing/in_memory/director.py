@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import functools
 import math
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 from littlehorse.connection.admin.retry_extensions_pb2 import RetryAdvice
+from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
 from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
 from littlehorse.definitions.retry_policy import extension_of
 from littlehorse.durable.machine import clock
-from littlehorse.model import ReportTaskRun, ScheduledTask, TaskStatus, VariableValue
+from littlehorse.model import ReportTaskRun, TaskRunId, TaskStatus, VariableValue
 from littlehorse.testing import django_clock
 from littlehorse.testing.in_memory.agenda import Arrival, Attempt, Item, Rank, Timer
 from littlehorse.testing.in_memory.engine import Engine
@@ -19,6 +21,7 @@ from littlehorse.testing.in_memory.execution import Execution
 from littlehorse.testing.in_memory.failures import Failure
 from littlehorse.testing.in_memory.runs import ServedRun
 from littlehorse.testing.in_memory.tasks import Effect, TaskFunctions
+from littlehorse.text.run_ids import run_id_of
 
 STEPS_MAX = 100_000
 """Number of activations and attempts in one call of a world, after which its runs count as endless."""
@@ -146,17 +149,17 @@ class Director:
         """Calls the function of a task, or another one. Returns the result, or the report of a failure."""
         run = attempt.run
         execution = Execution(function or self.functions.function_of(attempt.task), attempt.checkpoints, self.resources)
-        scheduled = ScheduledTask(attempt_number=attempt.earlier_attempts)
-        scheduled.task_run_id.wf_run_id.CopyFrom(run.wf_run_id)
-        scheduled.task_run_id.task_guid = attempt.guid
-        scheduled.created_at.FromMilliseconds(self.engine.now_ms)
-        self.engine.catalog.executor.execute(attempt.task, attempt.call, scheduled, execution)
+        delivered = DeliveredTask(
+            task_run_id=_task_run_id(run.id, attempt.guid), attempt_number=attempt.earlier_attempts
+        )
+        delivered.created_at.seconds = self.engine.now_ms // 1000
+        delivered.created_at.nanos = self.engine.now_ms % 1000 * 1_000_000
+        outcome = self.engine.catalog.executor.execute(attempt.task, attempt.call, delivered, execution)
         if execution.error is not None and execution.ends_test:
             raise execution.error
         if execution.has_returned:
             self.effects.append(Effect(attempt.task, f"{run.id.replace('_', '/')}/{attempt.guid}", execution))
-        assert execution.outcome is not None
-        return execution.outcome
+        return outcome
 
     def report(self, attempt: Attempt, outcome: VariableValue | ReportTaskRun | Failure | None) -> None:
         """Ends an attempt. A Failure ends its task too, and None says that it has stopped."""
@@ -199,3 +202,8 @@ class Director:
         attempt.earlier_attempts += 1
         attempt.retry_ms = retry_ms
         self.engine.agenda.move(attempt, retry_ms, Rank.TASK)
+
+
+@functools.lru_cache(maxsize=1024)  # each story has the same ones
+def _task_run_id(run_id: str, guid: str) -> bytes:
+    return TaskRunId(wf_run_id=run_id_of(run_id), task_guid=guid).SerializeToString()

@@ -16,7 +16,7 @@ from littlehorse.testing.in_memory.catalog import Catalog
 from littlehorse.testing.in_memory.events import Event, Mailboxes
 from littlehorse.testing.in_memory.failures import CANCELLATION, Failure
 from littlehorse.testing.in_memory.runs import ServedRun
-from littlehorse.text.run_ids import run_name
+from littlehorse.text.run_ids import run_id_of, run_name
 
 _FINISHED = OperationOutcome.FINISHED
 
@@ -184,7 +184,7 @@ class Engine:
         key = call.node.run_child_wf.child_id.literal_value.str
         started = self.start(run.version.children[call.target], inputs_of(call.node), key)
         if started.version.workflow.name == call.target:
-            run.finish(call, _FINISHED, VariableValue(wf_run_id=started.wf_run_id))
+            run.finish(call, _FINISHED, VariableValue(wf_run_id=run_id_of(started.id)))
         else:
             run.fail(call, Failure.of_server("CHILD_FAILURE", f"The key {key} has another workflow", ValueError))
 

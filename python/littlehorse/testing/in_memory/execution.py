@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from functools import partial, wraps
 from typing import Any, TypeVar, cast
 
+from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
 from littlehorse.durable.definitions import AnyTask
 from littlehorse.durable.memory.calls import OpenCall, is_masked, value_of
 from littlehorse.durable.replacements import with_function
@@ -20,11 +21,9 @@ from littlehorse.model import (
     CheckpointId,
     PutCheckpointRequest,
     ReportTaskRun,
-    ScheduledTask,
     TaskDef,
     VariableValue,
 )
-from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.task_function import is_coroutine_function
 from littlehorse.worker.context import WorkerContext
@@ -47,8 +46,6 @@ class Execution:
     has_returned: bool = False
     result: object = None
     error: BaseException | None = None
-    outcome: VariableValue | ReportTaskRun | None = None
-    """The result as the server stores it, or the report of a failure."""
 
     @property
     def ends_test(self) -> bool:
@@ -95,10 +92,11 @@ class Executor:
         """Returns what a deployment would register for a task."""
         return self._worker_task(task).task_def
 
-    def execute(self, task: AnyTask, call: OpenCall, scheduled: ScheduledTask, execution: Execution) -> None:
-        """Executes an attempt with the arguments of a call, and completes `execution`."""
+    def execute(
+        self, task: AnyTask, call: OpenCall, delivered: DeliveredTask, execution: Execution
+    ) -> VariableValue | ReportTaskRun:
+        """Executes an attempt of a call, and completes `execution`. Returns the result, or the report of a failure."""
         worker_task = self._worker_task(task)
-        delivered = DeliveredTask.FromString(scheduled.SerializeToString())
         delivered.task_def_id.name = task.name
         for declared, argument in zip(worker_task.task_def.input_vars, call.node.task.variables, strict=False):
             masked = declared.type_def.masked or is_masked(argument)
@@ -106,7 +104,10 @@ class Executor:
         attempt = RunningAttempt(delivered)
         self._current = execution
         _outside_of_loops(partial(self._run, run_task(worker_task, attempt, cast(Any, None))))
-        execution.outcome = attempt.report if attempt.output is None else VariableValue.FromString(attempt.output)
+        if attempt.output is not None:
+            return VariableValue.FromString(attempt.output)
+        assert attempt.report is not None
+        return attempt.report
 
     def _worker_task(self, task: AnyTask) -> LHTask:
         """Returns the task with its types and options, but with the function of the current execution."""

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal
 
 from littlehorse.connection.admin.workflow_activation_pb2 import (
+    ActivationRequest,
     ActivationResult,
     ActivationVariable,
     OperationOutcome,
@@ -19,7 +20,6 @@ from littlehorse.testing.in_memory.agenda import Attempt, Timer
 from littlehorse.testing.in_memory.catalog import Version
 from littlehorse.testing.in_memory.events import Event
 from littlehorse.testing.in_memory.failures import Failure
-from littlehorse.text.run_ids import run_id_of
 
 if TYPE_CHECKING:
     from littlehorse.testing.in_memory.engine import Engine
@@ -50,7 +50,6 @@ class ServedRun(MemoryRun):
         self._engine = engine
         self.version = version
         self.validated = version.validated
-        self.wf_run_id = run_id_of(run_id)
         self.parent = parent
         self.parent_call: OpenCall | None = None
         self.status: Status = "RUNNING"
@@ -137,6 +136,21 @@ class ServedRun(MemoryRun):
                 if outcome.earlier_event >= oldest:
                     return outcomes[:index]
         return outcomes
+
+    def execute(self, request: ActivationRequest) -> ActivationResult:
+        """Takes the result from an earlier story, if that is possible."""
+        known = self.version.results
+        if known is None:
+            return super().execute(request)
+        request.state = self.changes[-1].id if self.changes else b""
+        key = self.generation.to_bytes(4) + request.SerializeToString()
+        result = known.get(key)
+        if result is None:
+            result = super().execute(request)
+            known.add(key, result)
+            if self._state is not None:
+                self._state.id = result.change.id
+        return result
 
     def on_delivered(self, outcomes: list[OperationOutcome], result: ActivationResult) -> None:
         """Keeps what a rescue needs."""

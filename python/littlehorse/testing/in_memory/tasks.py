@@ -87,5 +87,5 @@ class TaskFunctions:
         if isinstance(allowed, TaskMethod):
             raise TaskNotAllowed(f"{task.__qualname__} is a method: give its object to world.allow()")
         # A task of the same name is a replacement. The workflow's own has the decorators above `@task`.
-        is_same = task_below(getattr(task, "wrapper", None)) is allowed
-        return task.function if is_same else allowed.function
+        is_decorated = allowed is not task and task_below(getattr(task, "wrapper", None)) is allowed
+        return task.function if is_decorated else allowed.function

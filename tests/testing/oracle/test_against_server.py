@@ -1,0 +1,27 @@
+"""A story has the same attempts and the same end in a world as on a real server."""
+
+import contextlib
+from collections import Counter
+from pathlib import Path
+
+import pytest
+
+from littlehorse.testing import Server
+from littlehorse.testing.exploring.story import Fate
+from tests.testing.oracle.on_server import Stage
+from tests.testing.oracle.programs import Program
+
+FURTHER = [pytest.param(range(first, first + 21), marks=pytest.mark.slow) for first in range(6, 300, 21)]
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("seeds", [range(6), *FURTHER], ids=str)
+def test_random_stories_of_generated_workflows(lh_server: Server, tmp_path: Path, seeds: range) -> None:
+    """09/E-2910"""
+    fates = Counter[Fate]()
+    with contextlib.ExitStack() as stack:
+        stage = Stage(lh_server, stack)
+        for seed in seeds:
+            with Program(seed, tmp_path) as program:
+                fates += stage.compare(program, stories=2)
+    assert {Fate.CANCELLED, Fate.RESCUED, Fate.TIMES_OUT} <= fates.keys()
