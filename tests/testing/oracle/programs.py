@@ -40,9 +40,9 @@ COMPOUNDS = (
 
 
 class Program:
-    """The workflow of a seed, imported from a file in a folder."""
+    """The workflow of a seed, imported from a file in a folder. Greater `depths` make its two parts smaller."""
 
-    def __init__(self, seed: int, folder: Path) -> None:
+    def __init__(self, seed: int, folder: Path, depths: tuple[int, int] = (0, 1)) -> None:
         self.seed = seed
         self._draw = random.Random(seed)
         self._numbers = itertools.count(1)
@@ -50,7 +50,7 @@ class Program:
         self._functions: list[str] = []
         self._events: list[str] = []
         self._has_form = False
-        body = f"{self._block(0)}\n{self._block(1)}"
+        body = f"{self._block(depths[0], is_compound=True)}\n{self._block(depths[1])}"
         if self._draw.random() < 0.25:
             self._events.append("noted")
             body = f"@on('noted')\nasync def note(text: str) -> None:\n    {self._call()}\n{body}"
@@ -99,8 +99,8 @@ class Program:
             return "log.append((await ask(Consent, user='ada')).text)"
         return self._call()
 
-    def _block(self, depth: int) -> str:
-        if self._draw.random() < (0, 0.5, 0.8, 1)[depth]:
+    def _block(self, depth: int, is_compound: bool = False) -> str:
+        if self._draw.random() < (0, 0.5, 0.8, 1)[depth] and not is_compound:
             return self._leaf()
         return "\n".join(self._filled(line, depth + 1) for line in self._draw.choice(COMPOUNDS).splitlines())
 

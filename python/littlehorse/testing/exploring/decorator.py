@@ -169,15 +169,18 @@ class _Summary:
             self._tasks.update(run.version.tasks)
 
     def __str__(self) -> str:
-        left_out = [f"{self._equivalent:,} equivalent stories", "more faults"]
+        left_out = ["more faults"]
+        if self._equivalent:
+            left_out.append(f"equivalent stories ({self._equivalent:,})")
         if not self._search.cancels:
             left_out.append("cancellations")
         if self._reliable:
             left_out.append(f"lasting failures of {', '.join(sorted(self._reliable))}")
         if uncalled := self._tasks - self._called:
             left_out.append(f"{', '.join(sorted(uncalled))}, which no story calls")
+        noun = "story" if self._stories == 1 else "stories"
         ends = ", ".join(f"{count:,} {end}" for end, count in self.ends.most_common())
         return (
-            f"{self._stories:,} stories with faults={self._search.faults}, {self._rescued:,} of them with a rescue. "
+            f"{self._stories:,} {noun} with faults={self._search.faults} ({self._rescued:,} with a rescue). "
             f"Runs: {ends}. Left out: {'; '.join(left_out)}."
         )

@@ -1,0 +1,205 @@
+"""`explore` tells what it has found and what it has covered, and skips only what is equivalent (09/E-2912, E-2913)."""
+
+import asyncio
+import contextlib
+import inspect
+import itertools
+import random
+import re
+import sys
+from pathlib import Path
+from unittest import mock
+
+import pytest
+
+from littlehorse.durable import task, workflow
+from littlehorse.testing import World, explore
+from littlehorse.testing.exploring.search import Search
+from littlehorse.testing.exploring.story import choices_in, name_of
+from littlehorse.testing.in_memory import catalog
+from tests.testing.oracle.programs import Program
+
+HERE = sys.modules[__name__]
+
+
+@task
+async def deposit(account: str) -> None: ...
+
+
+@task
+async def refund() -> None: ...
+
+
+@workflow(masked="account")
+async def transfer(account: str) -> None:
+    await asyncio.sleep(60)
+    try:
+        await deposit(account)
+    except Exception:
+        await refund()
+        raise
+
+
+def money_is_not_doubled(world: World) -> None:
+    world.allow(deposit, refund)
+    world.run(transfer, "secret")
+    assert not (world.done(deposit) and world.done(refund))
+
+
+def test_a_failure_tells_the_shortest_story_and_how_to_repeat_it() -> None:
+    """The run ends in an error that no rescue can continue, so it is checked as it is."""
+    with pytest.raises(AssertionError) as failed:
+        explore(faults=3)(money_is_not_doubled)()
+    _, story, advice = failed.value.__notes__[0].split("\n\n")
+    first = inspect.getsourcelines(transfer.function)[1]
+    assert story.splitlines() == [
+        f"  test_explore.py:{first + 2}  the sleep ends",
+        f"! test_explore.py:{first + 4}  deposit(*****) has its effect, but times out",
+        f"  test_explore.py:{first + 6}  refund() succeeds",
+        "                      the run transfer-1 stays failed with TimeoutError: Task timed out",
+    ]
+    spy = mock.create_autospec(money_is_not_doubled, side_effect=money_is_not_doubled)
+    with pytest.raises(AssertionError, match=re.escape(story)):
+        explore(story=advice.split('"')[1])(spy)()
+    assert spy.call_count == 1
+
+
+def test_a_passing_test_says_what_it_has_left_out(capsys: pytest.CaptureFixture[str]) -> None:
+    @explore(faults=1, cancel=False)
+    def test(world: World) -> None:
+        world.rely_on(deposit)
+        money_is_not_doubled(world)
+
+    test()
+    assert capsys.readouterr().out.strip() == (
+        "Explored 1 story with faults=1 (0 with a rescue). Runs: 1 completed. "
+        "Left out: more faults; cancellations; lasting failures of deposit; refund, which no story calls."
+    )
+
+
+@explore(faults=1)
+@mock.patch.object(HERE, "deposit")
+def test_each_story_gets_new_mocks_and_the_other_fixtures(fake: mock.AsyncMock, world: World, tmp_path: Path) -> None:
+    world.replace(refund)
+    world.run(transfer, tmp_path.name)
+    assert fake.await_args_list == [mock.call(tmp_path.name)] * len(world.done(fake))
+
+
+@workflow
+async def deposits(count: int) -> None:
+    if not count:
+        raise ValueError("nothing to deposit")
+    await asyncio.gather(*[deposit(str(number)) for number in range(count)])
+
+
+def test_an_error_without_a_fault_fails_the_test_unless_it_is_declared() -> None:
+    with pytest.raises(AssertionError, match=r"may_fail_with\(ValueError\)"):
+        explore(lambda world: world.run(deposits, 0))()
+    explore(lambda world: (world.may_fail_with(ValueError), world.run(deposits, 0)))()
+
+
+def test_state_that_outlives_a_story_is_named() -> None:
+    ledger: list[str] = []
+
+    def shares_a_ledger(world: World) -> None:
+        world.replace(deposit, ledger.append)
+        world.run(deposits, 1)
+        assert len(ledger) <= 2
+
+    with pytest.raises(AssertionError, match="create fakes inside the test"):
+        explore(shares_a_ledger)()
+    counts = itertools.chain([3], itertools.repeat(1))
+    with pytest.raises(RuntimeError, match="other steps than in an earlier story"):
+        explore(lambda world: (world.allow(deposit), world.run(deposits, next(counts))))()
+
+
+def test_wrong_uses_are_refused() -> None:
+    with pytest.raises(TypeError, match="faults=2"):
+        explore(2)
+    with pytest.raises(TypeError, match="without `async`"):
+        explore(asyncio.sleep)
+    with pytest.raises(RuntimeError, match="started no run"):
+        explore(lambda world: None)()
+    with pytest.raises(RuntimeError, match="no longer has this story"):
+        explore(story="99.1")(money_is_not_doubled)()
+    with pytest.raises(RuntimeError, match="more than 2 stories"):
+        explore(limit=2)(money_is_not_doubled)()
+
+
+def test_any_text_is_a_story_or_is_refused() -> None:
+    draw = random.Random(0)
+    accepted = []
+    for _ in range(2000):
+        with contextlib.suppress(ValueError):
+            accepted.append(choices_in("".join(draw.choices("019.-²\n ", k=draw.randrange(8)))))
+    assert accepted == [choices_in(name_of(choices)) for choices in accepted] != []
+
+
+def test_one_fault_reverses_any_two_of_ten_concurrent_tasks() -> None:
+    orders = []
+
+    @explore(faults=1, cancel=False)
+    def test(world: World) -> None:
+        world.allow(deposit)
+        world.rely_on(deposit)
+        world.run(deposits, 10)
+        orders.append([effect.arguments["account"] for effect in world.effects])
+
+    test()
+    assert len({pair for order in orders for pair in itertools.combinations(order, 2)}) == 10 * 9
+    assert len({order[0] for order in orders}) == len({order[-1] for order in orders}) == 10
+    assert len(orders) < 20
+
+
+def reading() -> int:
+    return 0
+
+
+@workflow
+async def reads_outside() -> int:
+    await refund()
+    return reading()
+
+
+def test_a_workflow_that_reads_outside_its_run_is_executed_in_every_story() -> None:
+    @explore(cancel=False)
+    def test(world: World) -> None:
+        world.allow(refund)
+        fake.side_effect = lambda: len(world.effects)
+        assert world.run(reads_outside).result() == len(world.effects)
+
+    with mock.patch.object(HERE, "reading") as fake:
+        test()
+
+
+def ends_of(program: Program) -> tuple[set[object], int]:
+    """Returns what tests can see at the ends of all stories, and the number of these."""
+    ends = []
+    with Search(faults=2) as search:
+        for story in search.stories(program.test):
+            assert story.error is None
+            if not story.is_equivalent:
+                director = story.director
+                [run] = director.started
+                result = run.last_step.arguments if run.status == "COMPLETED" else str(run.ending)
+                ends.append(
+                    (repr(director.effects), *director.arrived, result, director.engine.now_ms - search.start_ms)
+                )
+    return set(ends), len(ends)
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("seeds", [range(2), pytest.param(range(2, 24), marks=pytest.mark.slow)], ids=str)
+def test_a_search_without_any_saving_finds_the_same_ends(seeds: range, tmp_path: Path) -> None:
+    skipped = 0
+    for seed in seeds:
+        with Program(seed, tmp_path, depths=(2, 3)) as program:
+            ends, count = ends_of(program)
+            with (
+                mock.patch.object(Search, "is_new", return_value=True),
+                mock.patch.object(catalog, "is_closed", return_value=False),
+            ):
+                all_ends, full_count = ends_of(program)
+            assert ends == all_ends, program.source
+            skipped += full_count - count
+    assert skipped > 0
