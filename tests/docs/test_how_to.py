@@ -29,9 +29,9 @@ def test_the_task_pages_can_be_followed(repository: Path, tmp_path: Path) -> Non
 
 @pytest.mark.slow
 def test_the_example_of_a_test_passes(repository: Path, tmp_path: Path) -> None:
-    """The file of docs/testing.md, with the test that replaces a task."""
+    """The files of docs/testing.md. Its first command is repeated for the test on a server."""
     reader = Reader(tmp_path)
-    program, command, addition = all_blocks(repository / "docs/testing.md")
-    for block in (program, addition, command):
+    page = all_blocks(repository / "docs/testing.md")
+    for block in (*page, page[1]):
         reader.follow(block)
     assert "2 passed" in reader.printed

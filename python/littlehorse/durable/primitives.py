@@ -11,7 +11,7 @@ import contextlib
 import inspect
 from collections.abc import Callable, Coroutine, Iterable, Mapping
 from contextvars import Context, ContextVar, copy_context
-from typing import Any, TypeVar, overload
+from typing import Any, TypeVar, cast, overload
 
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.durable.direct import POLL_SECONDS, Mailbox, RunIdentity, current_call, current_mailbox, mailboxes
@@ -286,7 +286,7 @@ class shielded:
     """
 
     def __enter__(self) -> None:
-        self._task: Any = asyncio.current_task()
+        self._task = cast(Any, asyncio.current_task())
         self._cancel = self._task.cancel
         self._task.cancel = self._cancel_later
         self._postponed: list[tuple[Context, object]] = []

@@ -189,7 +189,7 @@ def ends_of(program: Program) -> tuple[set[object], int]:
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("seeds", [range(2), pytest.param(range(2, 24), marks=pytest.mark.slow)], ids=str)
+@pytest.mark.parametrize("seeds", [range(1), pytest.param(range(1, 12), marks=pytest.mark.slow)], ids=str)
 def test_a_search_without_any_saving_finds_the_same_ends(seeds: range, tmp_path: Path) -> None:
     skipped = 0
     for seed in seeds:

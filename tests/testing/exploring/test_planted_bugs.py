@@ -237,6 +237,7 @@ async def reports_a_refusal(is_fixed: bool) -> None:
 def crash_in_a_handler(world: World, is_fixed: bool) -> None:
     world.may_raise(pay, Declined())
     world.run(reports_a_refusal, is_fixed)
+    assert not (world.done(pay) and world.done(do))
 
 
 @pytest.mark.parametrize(("check", "fault"), BUGS, ids=[fault for _, fault in BUGS])

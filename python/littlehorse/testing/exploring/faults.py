@@ -24,7 +24,7 @@ from littlehorse.testing.in_memory.failures import Failure
 from littlehorse.testing.in_memory.rescues import can_rescue, rescue
 from littlehorse.testing.in_memory.runs import ServedRun, summary_of
 from littlehorse.worker.calling.exception_details import fields_of
-from littlehorse.worker.calling.task_function import is_coroutine_function
+from littlehorse.worker.calling.traits import is_coroutine_function
 
 _DELAYS_MAX = 3
 """Number of the next timers behind which an item can be delayed. The last timer is tried as well."""
@@ -145,7 +145,8 @@ class StoryDirector(Director):
 
     def _failures(self, attempt: Attempt) -> Iterator[Move]:
         for error in self.assumptions.errors.get(attempt.task.name, ()):
-            yield Move(Fate.RAISES, attempt, detail=error)
+            if all(effect.key != attempt.key for effect in self.effects):  # a bank does not decline what it has paid
+                yield Move(Fate.RAISES, attempt, detail=error)
         if attempt.task.name not in self.assumptions.reliable:
             yield Move(Fate.FAILS, attempt)
             yield Move(Fate.TIMES_OUT, attempt)

@@ -97,7 +97,7 @@ def end_of(run: ServedRun) -> str:
 
 def tell(lines: Sequence[Line], runs: Sequence[ServedRun]) -> str:
     """Returns a story with `!` before each fault, and with the ends of the runs that the test has started."""
-    rows = []
+    rows: list[tuple[str, str, str]] = []
     for number, line in enumerate(lines):
         is_in_middle = _LINES_MAX // 2 <= number < len(lines) - _LINES_MAX // 2
         if is_in_middle and not line.move.is_fault:

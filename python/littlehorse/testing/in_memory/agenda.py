@@ -68,6 +68,11 @@ class Attempt(Item):
     """Whether the run no longer waits for it."""
 
     @property
+    def key(self) -> str:
+        """Its `unique_idempotency_key`."""
+        return f"{self.run.id.replace('_', '/')}/{self.guid}"
+
+    @property
     def is_cancelled(self) -> bool:
         """Whether its worker has been told to stop."""
         return self.is_left or self.call.is_stopping

@@ -158,7 +158,7 @@ class Director:
         if execution.error is not None and execution.ends_test:
             raise execution.error
         if execution.has_returned:
-            self.effects.append(Effect(attempt.task, f"{run.id.replace('_', '/')}/{attempt.guid}", execution))
+            self.effects.append(Effect(attempt.task, attempt.key, execution))
         return outcome
 
     def report(self, attempt: Attempt, outcome: VariableValue | ReportTaskRun | Failure | None) -> None:

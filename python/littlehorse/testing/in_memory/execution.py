@@ -25,7 +25,7 @@ from littlehorse.model import (
     VariableValue,
 )
 from littlehorse.worker.attempt import RunningAttempt
-from littlehorse.worker.calling.task_function import is_coroutine_function
+from littlehorse.worker.calling.traits import is_coroutine_function
 from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.execution import run_task
 from littlehorse.worker.task import LHTask
