@@ -433,6 +433,24 @@ async def releasing(large: int) -> None:
 
 
 @workflow
+async def guarding(shape: str) -> None:
+    if shape == "unguarded":
+        try:
+            await hold()
+        except Declined:
+            await note("never")
+        return
+    try:
+        await hold()
+        if shape == "returns":
+            return
+    except BaseException:
+        await note("release")
+        return
+    await note("never")
+
+
+@workflow
 async def lingering() -> None:
     try:
         await receive("never", int)

@@ -32,7 +32,7 @@ from tests.support.driver import eventually
 LARGE = 2**40
 SERVED = [programs.supervising, programs.overflowing, programs.releasing]
 """The only workflows that have a worker; `holding` as their child."""
-ALONE = [*CASES, programs.approving, programs.expecting, programs.lingering, programs.hurrying]
+ALONE = [*CASES, programs.approving, programs.expecting, programs.lingering, programs.hurrying, programs.guarding]
 COMPARED: list[Any] = [programs.refusing, programs.translating, programs.compensating, programs.releasing]
 WITHOUT = {each: workflow(name=f"{each.name}-without")(each.function) for each in COMPARED}
 
@@ -140,6 +140,21 @@ def test_cancelled_work_counts_and_is_undone(client: Client, definition: Any, la
     run = client.start(definition, large)
     assert cancelled_during_hold(run) == ["held", "first", f"second {large * large}", "release 1"]
     assert ("@activation" in nodes_of(run)) == (definition is not programs.releasing or large == LARGE)
+
+
+@pytest.mark.parametrize("shape", ["returns", "continues"])
+def test_a_cancellation_is_raised_before_its_try_ends(client: Client, shape: str) -> None:
+    """03/E-2901"""
+    assert cancelled_during_hold(client.start(programs.guarding, shape)) == ["held", "release"]
+
+
+def test_a_run_completes_if_it_returns_before_its_cancellation(client: Client) -> None:
+    """03/E-2902"""
+    run = client.start(programs.guarding, "unguarded")
+    eventually(lambda: "held" in NOTES or None, "the task has begun")
+    run.cancel()
+    MAY_END.set()
+    assert run.wait(timeout=60) == "COMPLETED"
 
 
 def test_a_cancelled_wait_cleans_up(client: Client) -> None:

@@ -14,8 +14,12 @@ from tests.released.compiled.pins import PINS, PROGRAMS, by_workflow, dumped
 # Together, they reach each pass of the compiler.
 QUICK = ("tests/durable/samples/", "tests/durable/activation/masked_", "tests/durable/external/", "projects/")
 
-CORRECTED = {"projects/models:main": ["wf_spec=fc3cb2949999"]}
-"""The schema of a model that names a later class depended on whether the program had already made an instance."""
+CORRECTED = {
+    # The schema of a model that names a later class depended on whether the program had already made an instance.
+    "projects/models:main": ["wf_spec=fc3cb2949999"],
+    # Its shortcuts left a `try` without raising the postponed cancellation that it catches (03/E-2901).
+    "tests/durable/external/external_programs.py:releasing": ["wf_spec=57eeab5f0c15"],
+}
 
 
 @pytest.mark.locked

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import ast
 import inspect
+from asyncio import CancelledError
 from typing import cast
 
 from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, class_name
@@ -27,6 +28,7 @@ from littlehorse.durable.compiler.shortcuts.terms import (
 )
 from littlehorse.durable.compiler.shortcuts.values import Value
 from littlehorse.durable.compiler.syntax.resolution import static_value
+from littlehorse.durable.format.handlers import Blocks, catchers_of
 from littlehorse.durable.machine.failures import own_failure
 from littlehorse.exceptions import LHTaskException
 from littlehorse.worker.calling.exception_details import fields_of
@@ -57,6 +59,13 @@ def is_instance(failure: Term, node: ast.expr) -> Term:
     if own_names.function == "list":  # the workflow has raised it itself
         return constant(not set(names).isdisjoint(own_names.arguments))
     return negated(all_of([term("not", term("contains", own_names, name)) for name in names]))
+
+
+def catches_cancellation(blocks: Blocks, handler: int) -> bool:
+    """Returns whether a clause of a handler catches a CancelledError."""
+    catchers = catchers_of(blocks, handler)
+    cancellation = constant(described(CancelledError()))
+    return catchers is None or any(is_instance(cancellation, classes) == constant(True) for classes in catchers)
 
 
 def attribute(path: Conversions, failure: Term, name: str) -> Value:

@@ -16,7 +16,7 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from types import NoneType
 
-from littlehorse.definitions.spec_extensions import AWAITED, EXCEPTION, GUARDED, RAISE, RETURN_NODE, TIMEOUT
+from littlehorse.definitions.spec_extensions import AWAITED, CANCELLING, EXCEPTION, GUARDED, RAISE, RETURN_NODE, TIMEOUT
 from littlehorse.durable.compiler.lowering.blocks import Blocks
 from littlehorse.durable.compiler.shortcuts import calls, exceptions
 from littlehorse.durable.compiler.shortcuts.calls import Arrival
@@ -182,6 +182,7 @@ class Plan:
 
     def _leave(self, path: Route, action: Action) -> None:
         """Continues with a jump, an exception, or a result that a `finally` block precedes."""
+        self._offer_cancellation(path, action)
         handler = path.unwind(action)
         if handler is not None:
             self._entered_handlers.add(handler)
@@ -214,14 +215,7 @@ class Plan:
         step = self.steps.get(point.pc)
         if step is None:
             raise Unsupported
-        is_cancelled = path.is_cancelled()
-        if is_cancelled != FALSE:
-            cancelled = path.fork()
-            cancelled.conditions.insert(0, is_cancelled)
-            cancelled.deferral = None
-            with self._attempt(cancelled):
-                self._leave(cancelled, Action("raise", operand=constant(exceptions.described(CancelledError()))))
-            path.require(negated(is_cancelled))
+        self._fork_if_cancelled(path)
         arrival = Arrival(path, self._graph, f"{HIDDEN}argument{point.pc}")
         if isinstance(step, Step):
             arrival.enter(step)
@@ -231,6 +225,30 @@ class Plan:
             arrival.writes[TIMEOUT] = calls.milliseconds(self.timeouts[point.pc], path)
             path.require(term("lt", 0, arrival.writes[TIMEOUT]))
         self._add_edge(path, arrival, step.name, point)
+
+    def _fork_if_cancelled(self, path: Route) -> None:
+        """Adds the path on which a postponed cancellation is raised here."""
+        is_cancelled = path.is_cancelled()
+        if is_cancelled == FALSE:
+            return
+        cancelled = path.fork()
+        cancelled.conditions.insert(0, is_cancelled)
+        cancelled.deferral = None
+        with self._attempt(cancelled):
+            self._leave(cancelled, Action("raise", operand=constant(exceptions.described(CancelledError()))))
+        path.require(negated(is_cancelled))
+
+    def _offer_cancellation(self, path: Route, action: Action) -> None:
+        """Does so before a jump or a `return` leaves a `try` that could handle the cancellation (03/E-2901)."""
+        if not path.is_standalone or action.kind == "raise":
+            return
+        for place in reversed(range(action.depth, len(path.handlers))):
+            kind, block = path.handlers[place]
+            if kind == "finally":  # the action continues after that block
+                return
+            if block is not None and exceptions.catches_cancellation(dict(enumerate(self._function.blocks)), block):
+                path.unwind(action._replace(depth=place + 1))
+                self._fork_if_cancelled(path)
 
     def _add_edge(self, path: Route, arrival: Arrival, node: str, sink: Point) -> None:
         if self.timeouts:  # that of an earlier step must not apply to this one
@@ -255,6 +273,7 @@ class Plan:
         annotation = NoneType if is_void(self._definition) else self._definition.result_type
         result = partial(calls.passed, node, annotation)
         if not any(kind == "finally" for kind, _ in path.handlers):
+            self._offer_cancellation(path, Action("return"))
             self._end(path, result)
             return
         if isinstance(node, ast.Name):  # the `finally` block must not change the object
@@ -271,6 +290,8 @@ class Plan:
             if RESULT in self.variables.masked:
                 content = term("masked", content)
             arrival.nodes[RETURN_NODE] = Node(exit={"return_content": message(content)})
+        if path.deferral is None:  # the run does not complete, since it has got its cancellation (03/E-2902)
+            arrival.writes[CANCELLING] = NONE
         self.edges.add(arrival, RETURN_NODE, None)
 
     def first_gap(self) -> int | None:
