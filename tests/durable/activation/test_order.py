@@ -121,7 +121,7 @@ async def compensating(in_child: bool) -> None:
 @workflow(name="compensating")
 async def compensating_differently(in_child: bool) -> None:
     await compensation(in_child)
-    await refund()
+    await charge()
 
 
 @pytest.mark.parametrize("force", [False, True])
