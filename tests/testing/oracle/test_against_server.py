@@ -2,6 +2,7 @@
 
 import contextlib
 from collections import Counter
+from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
@@ -15,8 +16,8 @@ FURTHER = [pytest.param(range(first, first + 21), marks=pytest.mark.slow) for fi
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("seeds", [range(6), *FURTHER], ids=str)
-def test_random_stories_of_generated_workflows(lh_server: Server, tmp_path: Path, seeds: range) -> None:
+@pytest.mark.parametrize("seeds", [[0, 1, 2, 3, 4, 5, 14], *FURTHER], ids=str)
+def test_random_stories_of_generated_workflows(lh_server: Server, tmp_path: Path, seeds: Sequence[int]) -> None:
     """09/E-2910"""
     fates = Counter[Fate]()
     with contextlib.ExitStack() as stack:

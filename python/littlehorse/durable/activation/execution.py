@@ -42,7 +42,7 @@ from littlehorse.durable.activation.unstorable import require_no_shared_effect, 
 from littlehorse.durable.activation.variables import Variables
 from littlehorse.durable.machine.failures import is_rescuable
 from littlehorse.durable.machine.futures import PENDING, Task
-from littlehorse.durable.machine.operations import Operation
+from littlehorse.durable.machine.operations import CHILD, Operation
 from littlehorse.durable.machine.recorder import mark_changed, set_recording
 from littlehorse.durable.machine.scope import Fault, empty_members, scope
 from littlehorse.durable.machine.statements import leave_contexts
@@ -308,12 +308,14 @@ class _Activation:
         _log.warning("The run %s %s. Only a cancellation ends it", self._request.run_id, text)
 
     def _needs_cleanup(self) -> bool:
-        """Returns whether a cancellation of the run may execute code of the workflow."""
+        """Returns whether a cancellation of the run may execute code of the workflow, or must wait for a child."""
         tasks = self._loop.tasks
         if len(tasks) > _INSPECTED_MAX or self._loop.neglected:
             return True
         for task in tasks.values():
             if task.callbacks:
+                return True
+            if isinstance(task.waiter, Operation) and task.waiter.kind == CHILD:  # as where shortcuts are allowed
                 return True
             for frame in frames_of(task):
                 if frame.blocks:

@@ -56,8 +56,13 @@ class WorldRun(Generic[R]):
 
     def wait(self) -> Status:
         """Moves the clock until the run ends, and returns its status. That is RUNNING if it would wait for ever."""
-        self._director.play(is_done=lambda: self._run.status != "RUNNING")
+        self._director.play(is_done=self._is_over)
         return self._run.status
+
+    def _is_over(self) -> bool:
+        """Returns whether the run has ended, and no cancelled child is still cleaning up."""
+        runs = self._director.engine.runs.values()
+        return self._run.status != "RUNNING" and not any(run.is_cancelled and run.status == "RUNNING" for run in runs)
 
     def result(self) -> R:
         """Waits for the end, and returns the result. Raises RunFailed, or TimedOut if the run would wait for ever."""
