@@ -207,13 +207,13 @@ fn timer(source: &mut Source<'_>, history: &EffectHistory) -> internal::FireTime
             wf_run_id: Some(timer.wf_run_id.clone()),
             due_ms: timer.due_ms,
             was_missed: false,
-            leader_zone: None,
+            ..Default::default()
         },
         None => internal::FireTimer {
             wf_run_id: some_run(source),
             due_ms: source.number() as i64,
             was_missed: false,
-            leader_zone: None,
+            ..Default::default()
         },
     }
 }

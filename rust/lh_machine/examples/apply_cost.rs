@@ -148,7 +148,7 @@ impl NodeBenchmark {
             wf_run_id: Some(timer.wf_run_id),
             due_ms: timer.due_ms,
             was_missed: false,
-            leader_zone: None,
+            ..Default::default()
         };
         self.apply("timer_due", Kind::FireTimer(due))
     }

@@ -74,6 +74,8 @@ pub struct HeartbeatAttempt {
     pub claimed_ms: i64,
     /// Time without a heartbeat after which it times out.
     pub timeout_ms: u32,
+    /// Further time that it gets while nothing but silence suggests that its worker has died.
+    pub grace_ms: u32,
 }
 
 /// The end of a run.

@@ -46,6 +46,12 @@ pub enum Mutant {
     ClaimsLostAtRestart,
     /// A late settlement applies to the next claim of its attempt.
     LaterClaimSettled,
+    /// A late result counts as the word that its attempt never began.
+    LateResultTakenForNeverBegun,
+    /// The task that a rescue creates does not get the late result of the task that it replaces.
+    LateResultLostByRescue,
+    /// A late result ends a retry that another worker has begun.
+    LateResultEndsRunningRetry,
     /// A retry does not wait for its backoff.
     BackoffSkipped,
     /// Runs are evicted although the store lacks their last change.
@@ -175,7 +181,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All mutants that the simulator finds.
-    pub const ALL: [Self; 62] = [
+    pub const ALL: [Self; 65] = [
         Self::AckBeforeSync,
         Self::FailedSyncIgnored,
         Self::TornTailAccepted,
@@ -197,6 +203,9 @@ impl Mutant {
         Self::HeartbeatIgnored,
         Self::ClaimsLostAtRestart,
         Self::LaterClaimSettled,
+        Self::LateResultTakenForNeverBegun,
+        Self::LateResultLostByRescue,
+        Self::LateResultEndsRunningRetry,
         Self::BackoffSkipped,
         Self::DirtyRunEvicted,
         Self::StartTwice,
@@ -254,6 +263,10 @@ impl Mutant {
         Self::CopyLacksTable,
         Self::ClockNotCompared,
     ];
+
+    /// Mutants that are tested with workers that lose contact.
+    pub const OF_LATE_WORDS: [Self; 3] =
+        [Self::LateResultTakenForNeverBegun, Self::LateResultLostByRescue, Self::LateResultEndsRunningRetry];
 
     /// Mutants that are tested with replicas that move between servers.
     pub const OF_MOVES: [Self; 3] = [Self::FormerLogKept, Self::OldMemberOutFirst, Self::DeletedOnSilence];

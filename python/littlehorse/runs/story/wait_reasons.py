@@ -231,9 +231,15 @@ def _failures(story: Story) -> Iterator[WaitReason]:
         words = f"it was {story.cancellation.name} at {step.place}{story.cancellation.details}{_remaining_work(story)}"
     elif story.outcome.rerun:
         words += f"; the run {story.outcome.rerun} has taken over"
+    elif isinstance(step.detail, Task) and _has_late_result(step.detail):
+        words = words.removesuffix(".") + "; its worker has reported a result after the timeout, which a rescue uses"
     elif isinstance(step.detail, Task) and (seconds := step.detail.deadline_ms / 1000):
         words += f"; the error allows no retry, or one would have begun after the deadline of {seconds:g} s"
     yield WaitReason("failure", step.name, words, thread.number, step.position, story.ended)
+
+
+def _has_late_result(task: Task) -> bool:
+    return any(attempt.status == "TASK_TIMEOUT" and attempt.output is not None for attempt in task.attempts)
 
 
 def _remaining_work(story: Story) -> str:

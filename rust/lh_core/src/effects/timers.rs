@@ -253,7 +253,7 @@ impl Timers {
 }
 
 fn timer_due(due_ms: i64, tenant: String, wf_run_id: pb::WfRunId, was_missed: bool) -> Command {
-    let timer_due = FireTimer { wf_run_id: Some(wf_run_id), due_ms, was_missed, leader_zone: None };
+    let timer_due = FireTimer { wf_run_id: Some(wf_run_id), due_ms, was_missed, ..Default::default() };
     Command { tenant, kind: Some(command::Kind::FireTimer(timer_due)) }
 }
 

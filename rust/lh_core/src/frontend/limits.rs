@@ -167,6 +167,14 @@ pub const HEARTBEAT_TIMEOUT_MS: std::ops::RangeInclusive<u32> = 2_000..=86_400_0
 /// no retry goes to the same silent worker. If it was only slow, it polls again.
 pub const SESSION_SILENCE: Duration = Duration::from_millis(1_500);
 
+/// Time without a ping after which they are withdrawn too, because the worker's event loop is blocked. It sends one per
+/// second.
+pub const SESSION_PING_TIMEOUT: Duration = Duration::from_millis(2_500);
+
+/// Silence after which the end of a session says nothing about its worker: the server or a proxy may have closed the
+/// connection because of that silence. It is far below [`KEEPALIVE_INTERVAL`].
+pub const SESSION_EVIDENCE_SILENCE_MAX: Duration = Duration::from_secs(10);
+
 /// Heartbeats of an attempt that are passed to its shard in each heartbeat timeout. The others cost nothing.
 pub const HEARTBEATS_PER_TIMEOUT: u32 = 5;
 

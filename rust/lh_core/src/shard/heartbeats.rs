@@ -29,6 +29,8 @@ pub struct Heartbeats {
     term: u64,
     /// Stamp of the last batch of former leaders. Workers of attempts up to it may have to reconnect.
     inherited_ms: i64,
+    /// Whether the shard has no other server, so that the connections of those workers were closed (04/E-2821).
+    has_restarted: bool,
     /// Time for which this leader has run, as of the last tick.
     awake_ms: u64,
     last_tick_ns: u64,
@@ -39,16 +41,18 @@ pub struct Heartbeats {
 struct CountedAttempt {
     tenant: String,
     attempt: HeartbeatAttempt,
-    /// Value of `awake_ms` at which it times out.
+    /// Value of `awake_ms` at which it times out, apart from its grace.
     due_ms: u64,
+    /// Whether its worker has not returned since the server has restarted. It gets no grace then.
+    is_absent: bool,
     /// The outcome of its `ExpireAttempt`, once that is proposed.
     expiry: Option<oneshot::Receiver<Result<Reply, ShardError>>>,
 }
 
 impl Heartbeats {
     /// Creates the empty table of a new leadership. `now_ns` is the monotonic time, here and below.
-    pub fn new(shard: u32, term: u64, inherited_ms: i64, now_ns: u64) -> Self {
-        Self { shard, term, inherited_ms, awake_ms: 0, last_tick_ns: now_ns, attempts: BTreeMap::new() }
+    pub fn new(shard: u32, term: u64, inherited_ms: i64, has_restarted: bool, now_ns: u64) -> Self {
+        Self { shard, term, inherited_ms, has_restarted, awake_ms: 0, last_tick_ns: now_ns, attempts: BTreeMap::new() }
     }
 
     /// Returns the time for which this leader has run. A pause of its process does not count, because heartbeats wait
@@ -57,10 +61,10 @@ impl Heartbeats {
         self.awake_ms + (now_ns.saturating_sub(self.last_tick_ns) / 1_000_000).min(limits::COUNTED_PAUSE_MAX_MS)
     }
 
-    /// Begins to count for an attempt that the machine has named, with a full period. Does nothing for a known one.
+    /// Begins to count for an attempt that the machine has named, with a full period. A known one keeps its period.
     pub fn on_reminder(&mut self, tenant: &str, attempt: HeartbeatAttempt, now_ns: u64) {
-        let grace_ms = if attempt.claimed_ms <= self.inherited_ms { limits::RECONNECT_GRACE_MS } else { 0 };
-        self.entry(tenant, attempt, self.awake_at(now_ns) + grace_ms);
+        let reconnect_ms = if attempt.claimed_ms <= self.inherited_ms { limits::RECONNECT_GRACE_MS } else { 0 };
+        self.entry(tenant, attempt, self.awake_at(now_ns) + reconnect_ms);
     }
 
     /// Counts a heartbeat. Takes and returns the serialized state of its attempt, which has ended if it is too late.
@@ -72,12 +76,14 @@ impl Heartbeats {
             attempt_number: id.attempt_number,
             claimed_ms: found.claimed_ms,
             timeout_ms: found.heartbeat_timeout_ms,
+            grace_ms: found.grace_ms,
         };
         let awake_ms = self.awake_at(now_ns);
         let counted = self.entry(tenant, attempt, awake_ms);
         if counted.expiry.is_some() {
             return TaskAttemptState { is_running: false, heartbeat_timeout_ms: 0, ..found }.encode_to_vec();
         }
+        counted.is_absent = false;
         if !mutants::is_on(Mutant::HeartbeatIgnored) {
             counted.due_ms = awake_ms + u64::from(found.heartbeat_timeout_ms);
         }
@@ -87,8 +93,14 @@ impl Heartbeats {
     /// Returns the entry of an attempt. A new one, whose period begins at `from_ms`, replaces that of an earlier claim.
     fn entry(&mut self, tenant: &str, attempt: HeartbeatAttempt, from_ms: u64) -> &mut CountedAttempt {
         let due_ms = from_ms + u64::from(attempt.timeout_ms);
-        let new = || CountedAttempt { tenant: tenant.to_owned(), attempt: attempt.clone(), due_ms, expiry: None };
+        let is_absent = self.has_restarted && attempt.claimed_ms <= self.inherited_ms;
+        let new =
+            || CountedAttempt { tenant: tenant.to_owned(), attempt: attempt.clone(), due_ms, is_absent, expiry: None };
         let counted = self.attempts.entry(key_of(tenant, &attempt.task_run_id)).or_insert_with(new);
+        // The time in which a worker must return begins when its connection is closed.
+        if std::mem::replace(&mut counted.attempt.grace_ms, attempt.grace_ms) > attempt.grace_ms {
+            counted.due_ms = counted.due_ms.max(due_ms);
+        }
         if counted.attempt != attempt {
             *counted = new();
         }
@@ -110,12 +122,13 @@ impl Heartbeats {
         let (awake_ms, shard, term) = (self.awake_ms, self.shard, self.term);
         let mut proposals = Vec::new();
         self.attempts.retain(|_, counted| {
+            let grace_ms = if counted.is_absent { 0 } else { u64::from(counted.attempt.grace_ms) };
             match counted.expiry.as_mut().map(oneshot::Receiver::try_recv) {
                 Some(Err(TryRecvError::Empty)) => return true,
                 // The shard has refused the command for the moment.
                 Some(Ok(Err(error))) if error.is_retryable() => {}
                 Some(_) => return false,
-                None if awake_ms <= counted.due_ms => return true,
+                None if awake_ms <= counted.due_ms + grace_ms => return true,
                 None => {}
             }
             let HeartbeatAttempt { task_run_id, attempt_number, claimed_ms, .. } = counted.attempt.clone();

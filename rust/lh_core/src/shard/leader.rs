@@ -99,6 +99,7 @@ pub struct Leader {
 impl Leader {
     /// Starts to lead, and resumes what was pending under the former leader: timers and outbox messages (04/TW-24).
     pub fn assume_leadership<C: Consensus>(core: &mut ReplicaCore<C>) -> Self {
+        core.note_leader();
         let parts = &mut core.parts;
         let may_lead_again = !parts.consensus.is_sole_voter();
         let (timers, outbox) = (parts.state.armed_timers(may_lead_again), parts.state.outbox());
@@ -110,7 +111,7 @@ impl Leader {
         let (term, inherited_ms) = (parts.consensus.term(), parts.state.applied().last_stamp_ms);
         Self {
             term,
-            heartbeats: Heartbeats::new(parts.shard, term, inherited_ms, parts.clock.monotonic_ns()),
+            heartbeats: Heartbeats::new(parts.shard, term, inherited_ms, !may_lead_again, parts.clock.monotonic_ns()),
             ready: VecDeque::new(),
             missed_definitions: MissedDefinitions::new(parts.clock.monotonic_ns()),
             unfetched: VecDeque::new(),

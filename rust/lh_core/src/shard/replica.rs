@@ -291,6 +291,9 @@ impl<C: Consensus> Replica<C> {
             let network = self.core.parts.network.as_ref();
             self.former_leaders.abandon_silent(shard, leader, network);
             self.core.parts.leader.set_out_of_reach(self.disk_watch.delays_callers() || network.is_unreachable(leader));
+            if matches!(self.role, Role::Leader(_)) || leader != 0 && !self.core.parts.consensus.is_leader() {
+                self.core.note_leader();
+            }
             match &mut self.role {
                 Role::Leader(leader) => {
                     leader.detect_clock_set_back(&self.core);

@@ -38,6 +38,7 @@ use crate::shard::{
     batching::chunks::ChunkAssembler,
     replication::{
         consensus::{Consensus, EntryId, RaftMessage, Ready},
+        outage_log::OutageLog,
         stored_commit::StoredCommit,
     },
 };
@@ -120,6 +121,7 @@ pub struct ReplicaCore<C> {
     /// Number of each `Ready` whose records are being synced, with the messages that must not be sent before that.
     syncing: VecDeque<(u64, Vec<RaftMessage>)>,
     stored_commit: StoredCommit,
+    outage_log: OutageLog,
     last_ticket: u64,
     /// Fetches without a reply yet, whatever their purpose: the store must not be closed before they end.
     pub(super) open_fetches: usize,
@@ -147,6 +149,7 @@ impl<C> ReplicaCore<C> {
             chunks: ChunkAssembler::default(),
             flush_generation: 0,
             evictions: 0,
+            outage_log: OutageLog::default(),
             is_amid_entry: false,
             syncing: VecDeque::new(),
             stored_commit: StoredCommit::new(parts.consensus.hard_state().commit),
@@ -159,6 +162,12 @@ impl<C> ReplicaCore<C> {
             kept_alive_ns: 0,
             parts,
         }
+    }
+
+    /// Records that the shard has a working leader now, and returns the latest periods in which it had none.
+    pub(super) fn note_leader(&mut self) -> &[lh_machine::internal::Outage] {
+        let last_batch_ms = self.parts.state.applied().last_stamp_ms;
+        self.outage_log.on_led(tokio::time::Instant::now(), self.parts.clock.wall_ms(), last_batch_ms)
     }
 
     /// Fails the shard: a bug, or a disk that cannot be trusted. Nothing is acknowledged after it.

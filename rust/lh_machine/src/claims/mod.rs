@@ -1,11 +1,14 @@
 //! Tracks the claims of running attempts, so that a fault between server and worker costs no retry (decision 069).
 //!
 //! `table` finds the claims of a worker · `settle` executes what a worker says about a claim · `lost_attempts` decides
-//! what follows when a worker dies with an attempt
+//! what follows when a worker dies with an attempt · `outages` postpones timeouts · `late_words` lets a worker settle
+//! an attempt that has timed out
 //!
 //! The state of a claim is part of its attempt's timeout deadline, which exists exactly as long as the attempt runs.
 
+pub(crate) mod late_words;
 pub(crate) mod lost_attempts;
+pub(crate) mod outages;
 mod settle;
 pub(crate) mod table;
 
@@ -28,7 +31,12 @@ fn of_deadline(deadline: &Deadline) -> Option<(TaskRunRef, ClaimState)> {
 
 /// Returns the state of the claim of a TaskRun's running attempt.
 pub(crate) fn state_of(run: &Run, at: TaskRunRef) -> Option<ClaimState> {
-    run.deadlines.iter().filter_map(of_deadline).find(|(task_run, _)| *task_run == at).map(|(_, state)| state)
+    state_in(&run.deadlines, at)
+}
+
+/// Does the same with only the deadlines of the run.
+pub(crate) fn state_in(deadlines: &[Deadline], at: TaskRunRef) -> Option<ClaimState> {
+    deadlines.iter().filter_map(of_deadline).find(|(task_run, _)| *task_run == at).map(|(_, state)| state)
 }
 
 /// Replaces that state.
@@ -51,10 +59,18 @@ pub(crate) fn describe(run: &Run, at: TaskRunRef, state: ClaimState) -> Option<T
         origin: state.origin,
         claimed_ms: task_run.attempts.last()?.start_time.as_ref().map(milliseconds)?,
         is_disconnected: state.is_disconnected,
+        has_ended: false,
     })
 }
 
-/// Returns the claims of all running attempts of a run.
+/// Returns the claims of all running attempts of a run, and those that a late word could still settle.
 fn of_run(run: &Run) -> impl Iterator<Item = TaskClaim> {
-    run.deadlines.iter().filter_map(of_deadline).filter_map(|(at, state)| describe(run, at, state))
+    let running = run.deadlines.iter().filter_map(of_deadline).filter_map(|(at, state)| describe(run, at, state));
+    running.chain(late_words::listed_claims(run).cloned())
+}
+
+/// Returns whether two descriptions, which may be from different times, are of the same claim.
+fn is_same(one: &TaskClaim, other: &TaskClaim) -> bool {
+    let identity = |claim: &TaskClaim| TaskClaim { is_disconnected: false, has_ended: false, ..claim.clone() };
+    identity(one) == identity(other)
 }

@@ -1,8 +1,12 @@
 //! Executes ClaimSettlement, which says what has become of a claim (04/E-2301, E-2310, E-2311).
 
+use super::late_words;
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
-    admin::{ClaimSettlement, TaskClaim, claim_settlement::Outcome},
+    admin::{
+        ClaimSettlement, TaskClaim,
+        claim_settlement::{Evidence, Outcome},
+    },
     command::{
         self, AdmissionClass, CommandBehavior, CommandProperties,
         unclaim_task::{self, QueuePlace},
@@ -11,6 +15,7 @@ use crate::{
     key,
     missing_records::ancestor_records,
     mutants::{self, Mutant},
+    node::task_heartbeats,
     run::{Run, TaskRunRef},
 };
 
@@ -35,8 +40,17 @@ impl CommandBehavior for ClaimSettlement {
         };
         let run_key = key::run(tenant, wf_run_id);
         let Some(before) = state.run(&run_key).and_then(|run| state_if_present(run, at, claim)) else {
+            let awaited = state.run(&run_key).and_then(|run| late_words::find(run, id, claim.attempt_number));
+            if let Some((index, _)) = awaited.filter(|(_, it)| outcome == Outcome::Missing && super::is_same(it, claim))
+            {
+                late_words::take_word((state, stamp, effects), &run_key, |run, context| {
+                    late_words::store_never_began(run, index, context);
+                });
+            }
             return Ok(Reply::Done);
         };
+        let is_weighed = MachineVersion::from_stamp(stamp).outlasts_outages();
+        let evidence = if is_weighed { self.evidence() } else { Evidence::Silence };
         let after = match outcome {
             Outcome::Missing | Outcome::Deferred => {
                 let place = if outcome == Outcome::Missing { QueuePlace::Front } else { QueuePlace::End };
@@ -44,12 +58,26 @@ impl CommandBehavior for ClaimSettlement {
                 unclaim_task::revert(&unclaim, place, state, stamp, tenant, effects);
                 return Ok(Reply::Done);
             }
-            Outcome::Held => ClaimState { is_disconnected: false, ..before },
-            Outcome::Disconnected => ClaimState { is_disconnected: true, ..before },
+            Outcome::Held => ClaimState { is_disconnected: false, is_closed: false, ..before },
+            Outcome::Disconnected if evidence == Evidence::Exit => {
+                task_heartbeats::end_lost_attempt(
+                    (state, stamp, effects),
+                    (&run_key, at),
+                    "The worker's process is gone",
+                );
+                return Ok(Reply::Done);
+            }
+            Outcome::Disconnected => {
+                let is_closed = before.is_closed || evidence == Evidence::ClosedConnection;
+                ClaimState { is_disconnected: true, is_closed, ..before }
+            }
             Outcome::BeginsApart => ClaimState { has_begun_apart: true, ..before },
         };
         if let Some(mut run) = state.take_run(&run_key) {
             super::set_state(&mut run, at, after);
+            if after.is_closed != before.is_closed {
+                task_heartbeats::update_leader(&run, at, effects);
+            }
             state.put_run(run);
         }
         Ok(Reply::Done)
@@ -59,6 +87,6 @@ impl CommandBehavior for ClaimSettlement {
 /// Returns the state of a claim if it is that of the running attempt.
 fn state_if_present(run: &Run, at: TaskRunRef, claim: &TaskClaim) -> Option<ClaimState> {
     let state = super::state_of(run, at)?;
-    let present = TaskClaim { is_disconnected: claim.is_disconnected, ..super::describe(run, at, state)? };
-    (present == *claim || mutants::is_on(Mutant::LaterClaimSettled)).then_some(state)
+    let present = super::describe(run, at, state)?;
+    (super::is_same(&present, claim) || mutants::is_on(Mutant::LaterClaimSettled)).then_some(state)
 }

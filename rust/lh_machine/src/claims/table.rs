@@ -20,16 +20,16 @@ use crate::{
 #[derive(Debug, Default)]
 pub(crate) struct ClaimTable {
     keys: BTreeSet<Vec<u8>>,
-    /// Number of the keys by tenant and TaskDef.
+    /// Number of the running attempts by tenant and TaskDef.
     counts: BTreeMap<(String, String), usize>,
 }
 
 impl ClaimTable {
     /// Loads a stored entry.
     pub fn load(&mut self, key: &[u8]) -> Result<(), CorruptRecord> {
-        let names = names_in(key).ok_or_else(|| CorruptRecord(format!("claim under key {key:02x?}")))?;
+        let entry = parse(key).ok_or_else(|| CorruptRecord(format!("claim under key {key:02x?}")))?;
         if !mutants::is_on(Mutant::ClaimsLostAtRestart) {
-            self.insert(key, names);
+            self.insert(key, entry);
         }
         Ok(())
     }
@@ -37,22 +37,23 @@ impl ClaimTable {
     /// Applies the entries of a flush set.
     pub fn update(&mut self, writes: &Writes) {
         for (key, value) in writes.range(vec![key::TABLE_CLAIM]..vec![key::TABLE_CLAIM + 1]) {
-            let Some(names) = names_in(key) else { continue };
+            let Some(entry) = parse(key) else { continue };
             match value {
-                Some(_) => self.insert(key, names),
-                None => self.remove(key, names),
+                Some(_) => self.insert(key, entry),
+                None => self.remove(key, entry),
             }
         }
     }
 
-    fn insert(&mut self, key: &[u8], names: (String, String)) {
-        if self.keys.insert(key.to_vec()) {
-            *self.counts.entry(names).or_default() += 1;
+    fn insert(&mut self, key: &[u8], (tenant, claim): (String, TaskClaim)) {
+        if self.keys.insert(key.to_vec()) && !claim.has_ended {
+            *self.counts.entry((tenant, claim.task_def_name)).or_default() += 1;
         }
     }
 
-    fn remove(&mut self, key: &[u8], names: (String, String)) {
-        if self.keys.remove(key) {
+    fn remove(&mut self, key: &[u8], (tenant, claim): (String, TaskClaim)) {
+        if self.keys.remove(key) && !claim.has_ended {
+            let names = (tenant, claim.task_def_name);
             match self.counts.get_mut(&names) {
                 Some(count) if *count > 1 => *count -= 1,
                 _ => drop(self.counts.remove(&names)),
@@ -78,10 +79,6 @@ fn parse(key: &[u8]) -> Option<(String, TaskClaim)> {
     let (tenant, rest) = key::take_text(key.get(1..)?)?;
     let claim = TaskClaim::decode(rest.get(size_of::<u64>()..)?).ok()?;
     Some((tenant, claim))
-}
-
-fn names_in(key: &[u8]) -> Option<(String, String)> {
-    parse(key).map(|(tenant, claim)| (tenant, claim.task_def_name))
 }
 
 /// Returns the keys of the entries of a run.

@@ -3,7 +3,7 @@
 
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State, TaskDispatch,
-    admin::WorkerFit,
+    admin::{PollOrigin, WorkerFit},
     claims::{self, lost_attempts},
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     extensions::COMPUTING_TASK,
@@ -80,15 +80,7 @@ impl CommandBehavior for internal::ClaimTask {
                     record(&mut metrics.taskattempt_scheduled_to_running, stamp.now_ms - entry.scheduled_ms);
                 }
                 let mut context = state.context(stamp, effects);
-                if self.heartbeat_timeout_ms > 0 && context.machine_version.knows_heartbeats() {
-                    let (at, timeout_ms) = (task_run_ref(&entry), self.heartbeat_timeout_ms);
-                    let check = deadline::HeartbeatCheck {
-                        attempt_number: entry.attempt_number,
-                        reminder: at.reminder,
-                        timeout_ms,
-                    };
-                    task_heartbeats::remind_leader(&mut run, at.node_run, check, &mut context);
-                }
+                task.outlasts_silence = task_heartbeats::begin(&mut run, task_run_ref(&entry), self, &mut context);
                 run_deadline::update_timer(&mut run, &mut context);
                 if !context.definitions.limits().is_empty() {
                     limits::permits::on_started(&run, requester(&entry, task_def), &mut context);
@@ -238,7 +230,9 @@ fn claim(
     crate::node::task_rescue::add_replaced(&mut task, state);
     let due_ms = now_ms.saturating_add(i64::from(task_run.timeout_seconds) * 1000);
     let checkpoints = task_run.total_checkpoints;
-    let claim = deadline::ClaimState { origin: command.origin, ..Default::default() };
+    // The heartbeat check has the timeout.
+    let origin = command.origin.map(|origin| PollOrigin { absence_timeout_ms: 0, ..origin });
+    let claim = deadline::ClaimState { origin, ..Default::default() };
     let claim = MachineVersion::from_stamp(stamp).settles_claims().then_some(claim);
     if let Some(claim) = claim.filter(|claim| lost_attempts::is_tried_apart(state, *claim)) {
         task.apart_claim =

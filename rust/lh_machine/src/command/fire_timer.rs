@@ -3,9 +3,12 @@
 use super::{auxiliary_record, correlated_event, delete_wf_run, run_wf::key_runs, scheduled_wf_run};
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
-    claims::lost_attempts,
+    claims::{self, late_words, lost_attempts, outages},
     command::{AdmissionClass, CommandBehavior, CommandProperties},
-    internal::{self, deadline::Kind},
+    internal::{
+        self,
+        deadline::{ClaimState, Kind},
+    },
     key,
     limits::{permit_pools, run_start},
     missing_records::ancestor_records,
@@ -72,6 +75,9 @@ impl CommandBehavior for internal::FireTimer {
         if !is_armed_timer(&run, self.due_ms, stamp.now_ms, effects) {
             state.return_run(run);
             return Ok(Reply::Done);
+        }
+        if MachineVersion::from_stamp(stamp).outlasts_outages() {
+            outages::postpone_timeouts(&mut run, &self.outages);
         }
         let stamp = &Stamp { now_ms: command_time(state, &run, stamp.now_ms), ..*stamp };
         let mut context = state.context_with_ancestors(tenant, wf_run_id, stamp, effects);
@@ -173,7 +179,7 @@ fn handle(run: &mut Run, due: &internal::Deadline, was_missed: bool, context: &m
                     Some(claim) => lost_attempts::record_loss(run, at, claim, "The worker has left without a report"),
                     None => lost_attempts::record_survival(run, at),
                 }
-                time_out(run, at, due.due_ms, context);
+                time_out(run, at, timeout.claim, due.due_ms, context);
             }
         }
         Some(Kind::TaskExpiry(_)) => task_expiry::on_timer(run, node_ref, context),
@@ -197,7 +203,14 @@ fn last_attempt_is(run: &Run, at: TaskRunRef, number: i32, status: TaskStatus) -
 }
 
 /// Ends the attempt with the time of its deadline, however late it is processed.
-pub(crate) fn time_out(run: &mut Run, at: TaskRunRef, deadline_ms: i64, context: &mut Context<'_>) {
+pub(crate) fn time_out(
+    run: &mut Run,
+    at: TaskRunRef,
+    claim: Option<ClaimState>,
+    deadline_ms: i64,
+    context: &mut Context<'_>,
+) {
+    let claim = claim.and_then(|claim| claims::describe(run, at, claim));
     task_run_ref::clear_deadlines(run, at);
     let Some((task_run, _)) = run.task_mut(at) else { return };
     if let Some(attempt) = task_run.attempts.last_mut() {
@@ -206,4 +219,7 @@ pub(crate) fn time_out(run: &mut Run, at: TaskRunRef, deadline_ms: i64, context:
     }
     task_run.set_status(TaskStatus::TaskTimeout);
     task::end_attempt(run, at, RetryAdvice::default(), context);
+    if let Some(claim) = claim {
+        late_words::await_word(run, at, claim, context);
+    }
 }

@@ -3,6 +3,7 @@
 
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
+    claims::late_words,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     internal, key,
     missing_records::{ancestor_records, spilled_task},
@@ -43,7 +44,7 @@ impl CommandBehavior for pb::ReportTaskRun {
     }
 
     /// Accepts the report if its attempt is RUNNING. A report on any other existing attempt
-    /// succeeds without effect (04/TW-39).
+    /// succeeds without effect (04/TW-39), unless it is a late word.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         let result = interpret(self)?;
         let id = self.task_run_id.as_ref();
@@ -53,14 +54,15 @@ impl CommandBehavior for pb::ReportTaskRun {
         let run_key = key::run(tenant, wf_run_id);
         match find_attempt(state, &run_key, self, at) {
             AttemptState::Unknown => return Err(unknown()),
-            AttemptState::NotRunning => return Ok(Reply::Done),
+            AttemptState::NotRunning => {
+                take_if_awaited((state, stamp, effects), (&run_key, at), self, result);
+                return Ok(Reply::Done);
+            }
             AttemptState::Running => {}
         }
         let Some(mut run) = state.take_run(&run_key) else { return Err(unknown()) };
         let mut context = state.context_with_ancestors(tenant, wf_run_id, stamp, effects);
-        run.add_grown_bytes(
-            prost::Message::encoded_len(self) - self.early_activation.len() - RetryAdvice::encoded_len(self),
-        );
+        run.add_grown_bytes(stored_bytes(self));
         let result = match run.nodes.get(&at.node_run).is_some_and(|record| record.activation.is_some()) {
             true => take_activation_result(&mut run, at, result, context.machine_version),
             false => result,
@@ -69,11 +71,40 @@ impl CommandBehavior for pb::ReportTaskRun {
         task_run_ref::clear_deadlines(&mut run, at);
         task::end_attempt(&mut run, at, RetryAdvice::from_report(self, context.machine_version), &mut context);
         let run = advance::advance_after_task(run, at, &mut context);
+        let has_late_word = late_words::has_word(&run);
         let related_runs = context.related_runs;
         state.put_back(run, related_runs);
         activation::early::take(state, stamp, (&run_key, at), self, effects);
+        // A failure may have waited for this task before it ended the run.
+        if has_late_word {
+            late_words::reopening::continue_failed_run(state, stamp, &run_key, effects);
+        }
         Ok(Reply::Done)
     }
+}
+
+/// Returns the size of a report without the fields that replicas of earlier releases do not read.
+fn stored_bytes(report: &pb::ReportTaskRun) -> usize {
+    let hand_back = crate::admin::HandBackExtension { has_not_begun: report.has_not_begun };
+    let unread = RetryAdvice::encoded_len(report) + prost::Message::encoded_len(&hand_back);
+    prost::Message::encoded_len(report) - report.early_activation.len() - unread
+}
+
+/// Takes the report of an attempt that has timed out, if its run waits for the word of its worker (04/E-2810).
+fn take_if_awaited(
+    (state, stamp, effects): (&mut State, &Stamp, &mut Effects),
+    (run_key, at): (&[u8], TaskRunRef),
+    report: &pb::ReportTaskRun,
+    reported: ReportedOutcome,
+) {
+    let Some((run, id)) = state.run(run_key).zip(report.task_run_id.as_ref()) else { return };
+    let Some((index, _)) = late_words::find(run, id, report.attempt_number) else { return };
+    late_words::take_word((state, stamp, effects), run_key, |run, context| {
+        run.add_grown_bytes(stored_bytes(report));
+        let record =
+            |run: &mut Run, context: &crate::state::Context<'_>| record_result(run, at, report, reported, context);
+        late_words::store_report(run, index, report, context, record);
+    });
 }
 
 /// Maximum size of the description of an exception, in bytes. It is copied to each thread and run that it ends.
@@ -113,6 +144,14 @@ impl CommandBehavior for internal::DescribeFailure {
                 && task_run.attempts.len() as i64 - 1 == i64::from(self.attempt_number)
         };
         let run_key = key::run(tenant, wf_run_id);
+        let awaited = state.run(&run_key).and_then(|run| late_words::find(run, id, self.attempt_number));
+        if let Some((index, _)) = awaited
+            && let Some(mut run) = state.take_run(&run_key)
+        {
+            late_words::describe_failure(&mut run, index, cause);
+            state.put_run(run);
+            return Ok(Reply::Done);
+        }
         let is_needed = state.run(&run_key).is_some_and(|it| {
             (version.stores_outcomes() || cause::is_read(it, version)) && it.task(at).is_some_and(is_running)
         });

@@ -7,6 +7,7 @@ pub(crate) mod targets;
 use super::stop_wf_run;
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
+    claims::late_words::{adoption, reopening},
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     internal::{ContinueRescue, FailureOrigin, RescuedThread, deadline::Kind},
     key,
@@ -114,7 +115,7 @@ fn rescue_handlers(
 
 /// Checks the rescue of a thread in the order of 03/E-730, then changes a copy of its run, so that a failed rescue has
 /// no effect (03/E-733).
-fn execute(
+pub(crate) fn execute(
     state: &mut State,
     stamp: &Stamp,
     (tenant, id): (&str, &pb::WfRunId),
@@ -135,8 +136,11 @@ fn execute(
     };
     let outcome = delayed.transpose().unwrap_or_else(|| rescue(&run, rescued, &mut context));
     match outcome {
-        Ok(rescued) => {
-            let run = advance::advance(rescued, &mut context);
+        Ok(mut run) => {
+            if !rescued.is_automatic {
+                adoption::forget_errors(&mut run);
+            }
+            let run = advance::advance(run, &mut context);
             let related_runs = context.related_runs;
             state.put_back(run, related_runs);
             Ok(())
@@ -275,18 +279,21 @@ fn rescue_copy(
     ancestors: &mut Vec<Box<Run>>,
     context: &mut Context<'_>,
 ) -> Result<Box<Run>, Rejection> {
-    let RescuedThread { thread_run_number: number, skip_current_node: skip, is_alone, .. } = *request;
+    let RescuedThread { thread_run_number: number, skip_current_node: skip, is_alone, is_automatic, .. } = *request;
     check(run, number)?;
     if activation::rescue::applies(run) {
         if !skip {
             activation::rescue::check_children(run).map_err(failed_precondition)?;
         }
-        let above = if is_alone { None } else { rescue_waiting_parent(run, ancestors, context)? };
+        let above = if is_alone { None } else { rescue_waiting_parent(run, is_automatic, ancestors, context)? };
         let mut rescued = Box::new(run.clone());
         history::interventions::record_rescue(&mut rescued, skip, context);
         revive(&mut rescued, 0);
         supplied_result::keep(&mut rescued, request.supplied_result.clone());
-        activation::rescue::rescue(&mut rescued, skip, context);
+        match is_automatic {
+            true => reopening::rescue_overruled(&mut rescued, context),
+            false => activation::rescue::rescue(&mut rescued, skip, context),
+        }
         ancestors.extend(above);
         return Ok(rescued);
     }
@@ -303,8 +310,8 @@ fn rescue_copy(
             user_task::reopen_orphaned(&mut rescued, milliseconds(end), context);
         }
     }
-    let above =
-        if failed_threads.contains(&0) && !is_alone { rescue_waiting_parent(run, ancestors, context)? } else { None };
+    let has_parent = failed_threads.contains(&0) && !is_alone;
+    let above = if has_parent { rescue_waiting_parent(run, is_automatic, ancestors, context)? } else { None };
     for thread in failed_threads.into_iter().rev() {
         let could_not = |message: &str| failed_precondition(format!("Could not rescue threadRun: {message}"));
         let Some(node_ref) = rescued.current_node_ref(thread) else { continue };
@@ -329,34 +336,46 @@ fn rescue_copy(
         if context.machine_version.has_repair_choices() && !(skip && thread == number) {
             task_rescue::take_latest_options(&mut rescued, thread, request.uses_latest, context);
         }
-        // A thread below a halted one may have started threads on its arrival.
-        let is_halting = rescued.thread(thread).is_some_and(|thread| thread.status() == LhStatus::Halting);
-        if is_halting && context.machine_version.withdraws_attempts() {
-            halt::halt_children(&mut rescued, thread, |_| true);
-        }
+        halt_new_children(&mut rescued, thread, context.machine_version);
     }
     ancestors.extend(above);
     Ok(rescued)
+}
+
+/// Halts the threads that a thread below a halted one has started on its arrival.
+fn halt_new_children(run: &mut Run, thread: i32, version: MachineVersion) {
+    let is_halting = run.thread(thread).is_some_and(|thread| thread.status() == LhStatus::Halting);
+    if is_halting && version.withdraws_attempts() {
+        halt::halt_children(run, thread, |_| true);
+    }
 }
 
 /// Rescues the thread of the parent WfRun that waits for this run, if there is one.
 #[allow(clippy::vec_box, reason = "runs are boxed wherever they are kept")]
 fn rescue_waiting_parent(
     run: &Run,
+    is_automatic: bool,
     ancestors: &mut Vec<Box<Run>>,
     context: &mut Context<'_>,
 ) -> Result<Option<Box<Run>>, Rejection> {
-    let Some((parent, thread_run_number)) = waiting_parent(run, &context.related_runs)? else { return Ok(None) };
+    let Some((parent, thread_run_number)) = waiting_parent(run, is_automatic, &context.related_runs)? else {
+        return Ok(None);
+    };
     let parent_key = parent.key.clone();
     let Some(parent) = context.related_runs.take(&parent_key) else { return Ok(None) };
-    let outcome = rescue_copy(&parent, &RescuedThread { thread_run_number, ..Default::default() }, ancestors, context);
+    let request = RescuedThread { thread_run_number, is_automatic, ..Default::default() };
+    let outcome = rescue_copy(&parent, &request, ancestors, context);
     context.related_runs.add_ancestor(parent);
     outcome.map(Some)
 }
 
 /// Returns the parent WfRun and its thread that waits for this run, if there is one. Its rescue must be possible
 /// (03/E-736).
-fn waiting_parent<'a>(run: &Run, related_runs: &'a RelatedRuns) -> Result<Option<(&'a Run, i32)>, Rejection> {
+fn waiting_parent<'a>(
+    run: &Run,
+    is_automatic: bool,
+    related_runs: &'a RelatedRuns,
+) -> Result<Option<(&'a Run, i32)>, Rejection> {
     let id = run.id();
     let parent = related_runs.parent(&run.tenant, &id).filter(|_| run.wf_run.parent_trigger.is_some());
     let found = parent.and_then(|parent| Some((parent, parent.children.get(&id.id)?.waiting?)));
@@ -379,6 +398,10 @@ fn waiting_parent<'a>(run: &Run, related_runs: &'a RelatedRuns) -> Result<Option
         return Err(failed_precondition("The failure of the WfRun was handled by its parent WfRun."));
     }
     if parent.thread(node_ref.thread).is_some_and(|thread| thread.status() == LhStatus::Halted) {
+        // The thread has not seen the failure, and finds the child running when it resumes.
+        if is_automatic && failure.is_none() {
+            return Ok(None);
+        }
         return Err(failed_precondition(format!(
             "The parent WfRun {} waits for this one in a thread that is halted. If it was stopped, resume it first.",
             key::path(&parent.id()).join("_")
@@ -394,10 +417,19 @@ pub(crate) fn failed_ancestors<'a>(
     number: i32,
     related_runs: &'a RelatedRuns,
 ) -> Result<Vec<(&'a Run, i32)>, Rejection> {
+    ancestors_of_rescue(run, &RescuedThread { thread_run_number: number, ..Default::default() }, related_runs)
+}
+
+/// Does the same for a rescue that may be automatic.
+pub(crate) fn ancestors_of_rescue<'a>(
+    run: &Run,
+    rescued: &RescuedThread,
+    related_runs: &'a RelatedRuns,
+) -> Result<Vec<(&'a Run, i32)>, Rejection> {
     let mut ancestors = Vec::new();
-    let mut below = (run, number);
+    let mut below = (run, rescued.thread_run_number);
     while failed_threads(below.0, below.1).contains(&0)
-        && let Some(above) = waiting_parent(below.0, related_runs)?
+        && let Some(above) = waiting_parent(below.0, rescued.is_automatic, related_runs)?
     {
         ancestors.push(above);
         below = above;

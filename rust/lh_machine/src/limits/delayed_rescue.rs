@@ -26,7 +26,7 @@ pub fn delay(run: &Run, rescued: &RescuedThread, context: &mut Context<'_>) -> R
         let text = "The rerun waits for a limit: its threads can be rescued once it has started.";
         return Err(Rejection::new(RejectionCode::FailedPrecondition, text));
     }
-    let ancestors = match rescue_thread_run::failed_ancestors(run, rescued.thread_run_number, &context.related_runs) {
+    let ancestors = match rescue_thread_run::ancestors_of_rescue(run, rescued, &context.related_runs) {
         // They have returned by an earlier rescue.
         Err(_) if run_start::is_waiting(run) => Vec::new(),
         found => found?,
@@ -37,7 +37,8 @@ pub fn delay(run: &Run, rescued: &RescuedThread, context: &mut Context<'_>) -> R
     let mut runs = vec![(Box::new(run.clone()), RescuedThread { is_alone: true, ..rescued.clone() })];
     for (ancestor, thread_run_number) in ancestors {
         let child_id = runs.last().map(|(child, _)| child.id().id).unwrap_or_default();
-        let rescued = RescuedThread { thread_run_number, is_alone: true, child_id, ..Default::default() };
+        let is_automatic = rescued.is_automatic;
+        let rescued = RescuedThread { thread_run_number, is_alone: true, child_id, is_automatic, ..Default::default() };
         runs.push((Box::new(ancestor.clone()), rescued));
     }
     let mut above: Option<Box<Run>> = None;

@@ -359,7 +359,7 @@ pub fn add_retry_deadline(run: &mut Run, at: TaskRunRef, due_ms: i64, context: &
 }
 
 /// Appends an attempt that is scheduled later.
-fn push_pending_attempt(task_run: &mut pb::TaskRun) {
+pub(crate) fn push_pending_attempt(task_run: &mut pb::TaskRun) {
     // `push` alone would allocate capacity for four, but most tasks have one attempt.
     task_run.attempts.reserve_exact(1);
     let mut pending = pb::TaskAttempt::default();

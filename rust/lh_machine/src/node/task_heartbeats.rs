@@ -9,7 +9,7 @@ use crate::{
     command::{self, AdmissionClass, CommandBehavior, CommandProperties, fire_timer},
     internal::{
         self, Deadline,
-        deadline::{HeartbeatCheck, Kind},
+        deadline::{ClaimState, HeartbeatCheck, Kind},
     },
     key,
     missing_records::ancestor_records,
@@ -21,6 +21,10 @@ use crate::{
 /// Interval of reminders, in heartbeat timeouts. Each is a log entry, and matters only if worker and leader fail
 /// together.
 const TIMEOUTS_PER_CHECK: i64 = 4;
+
+/// Further heartbeat timeouts for which a retry waits if a worker is only silent, because it may have the result. With
+/// the defaults, it waits for the task's timeout.
+const GRACE_TIMEOUTS: u32 = 3;
 
 impl CommandBehavior for internal::ExpireAttempt {
     fn properties(&self) -> CommandProperties<'_> {
@@ -47,34 +51,95 @@ impl CommandBehavior for internal::ExpireAttempt {
             heartbeat_timeout_ms(&run.deadlines, at).filter(|_| is_same)
         });
         let Some(timeout_ms) = timeout_ms else { return Ok(Reply::Done) };
-        let Some(mut run) = state.take_run(&run_key) else { return Ok(Reply::Done) };
-        let mut context = state.context_with_ancestors(tenant, wf_run_id, stamp, effects);
-        let evidence = format!("The worker sent no heartbeat for {} seconds", f64::from(timeout_ms) / 1000.0);
-        if let Some(claim) = claims::state_of(&run, at) {
-            lost_attempts::record_loss(&mut run, at, claim, &evidence);
-        } else if let Some(attempt) = run.task_mut(at).and_then(|(task_run, _)| task_run.attempts.last_mut()) {
-            let message = format!("{evidence}.");
-            let error = pb::LhTaskError { r#type: pb::LhErrorType::Timeout as i32, message };
-            attempt.result = Some(task_attempt::Result::Error(error));
-        }
-        fire_timer::time_out(&mut run, at, stamp.now_ms, &mut context);
-        let run = advance::advance(run, &mut context);
-        let related_runs = context.related_runs;
-        state.put_back(run, related_runs);
+        let evidence = match state.run(&run_key).map_or(0, |run| grace_ms(&run.deadlines, at)) {
+            0 => format!("The worker sent no heartbeat for {} seconds", f64::from(timeout_ms) / 1000.0),
+            _ => "The worker has stopped sending heartbeats".to_owned(),
+        };
+        end_lost_attempt((state, stamp, effects), (&run_key, at), &evidence);
         Ok(Reply::Done)
     }
 }
 
+/// Times out a running attempt whose worker is gone. `evidence` begins its error.
+pub(crate) fn end_lost_attempt(
+    (state, stamp, effects): (&mut State, &Stamp, &mut Effects),
+    (run_key, at): (&[u8], TaskRunRef),
+    evidence: &str,
+) {
+    let Some(mut run) = state.take_run(run_key) else { return };
+    let mut context = state.context_with_ancestors(&run.tenant, &run.id(), stamp, effects);
+    let claim = claims::state_of(&run, at).map(|claim| ClaimState { is_disconnected: true, ..claim });
+    if let Some(claim) = claim {
+        lost_attempts::record_loss(&mut run, at, claim, evidence);
+    } else if let Some(attempt) = run.task_mut(at).and_then(|(task_run, _)| task_run.attempts.last_mut()) {
+        let error = pb::LhTaskError { r#type: pb::LhErrorType::Timeout as i32, message: format!("{evidence}.") };
+        attempt.result = Some(task_attempt::Result::Error(error));
+    }
+    fire_timer::time_out(&mut run, at, claim, stamp.now_ms, &mut context);
+    let run = advance::advance(run, &mut context);
+    let related_runs = context.related_runs;
+    state.put_back(run, related_runs);
+}
+
+/// Begins the heartbeats of an attempt that was just claimed, if its poll asks for them (04/E-2820). Returns whether
+/// its function continues when its worker loses contact.
+pub(crate) fn begin(run: &mut Run, at: TaskRunRef, claim: &internal::ClaimTask, context: &mut Context<'_>) -> bool {
+    let origin = claim.origin.filter(|_| context.machine_version.outlasts_outages());
+    let absence_timeout_ms = origin.map_or(0, |origin| origin.absence_timeout_ms);
+    let timeout_ms = claim.heartbeat_timeout_ms.max(absence_timeout_ms);
+    if timeout_ms == 0 || !context.machine_version.knows_heartbeats() {
+        return false;
+    }
+    let Some((task_run, task_state)) = run.task_mut(at) else { return false };
+    // A second loss in a row uses no retry (04/E-2311).
+    let may_be_repeated = (task_run.attempts.len() as i32) < task_run.total_attempts || task_state.losses_in_a_row > 0;
+    let can_be_cancelled = claim.heartbeat_timeout_ms > 0;
+    let outlasts_silence = absence_timeout_ms > 0 && !(may_be_repeated && can_be_cancelled);
+    let grace_ms = match outlasts_silence {
+        true => task_run.timeout_seconds.unsigned_abs().saturating_mul(1000),
+        false => absence_timeout_ms.saturating_mul(GRACE_TIMEOUTS),
+    };
+    let attempt_number = task_run.attempts.len() as i32 - 1;
+    let check = HeartbeatCheck { attempt_number, reminder: at.reminder, timeout_ms, grace_ms };
+    remind_leader(run, at.node_run, check, context);
+    outlasts_silence
+}
+
 /// Names a running attempt to the leader, at its claim and at each deadline, and sets the next deadline.
 pub(crate) fn remind_leader(run: &mut Run, node_ref: NodeRunRef, check: HeartbeatCheck, context: &mut Context<'_>) {
-    let HeartbeatCheck { attempt_number, reminder, timeout_ms } = check;
-    let at = TaskRunRef { node_run: node_ref, reminder };
-    let Some(claimed_ms) = claimed_ms(run, at, attempt_number) else { return };
-    let task_run_id = run.task(at).and_then(|task_run| task_run.id.clone()).unwrap_or_default();
-    let attempt = HeartbeatAttempt { task_run_id, attempt_number, claimed_ms, timeout_ms };
+    let at = TaskRunRef { node_run: node_ref, reminder: check.reminder };
+    let Some(attempt) = describe(run, at, &check) else { return };
     context.effects.heartbeat_attempts.push(attempt);
-    let due_ms = context.now_ms.saturating_add(check_interval_ms(timeout_ms));
+    let due_ms = context.now_ms.saturating_add(check_interval_ms(check.timeout_ms));
     deadline::add(run, node_ref, due_ms, Kind::HeartbeatCheck(check));
+}
+
+/// Names a running attempt to the leader because its claim has changed.
+pub(crate) fn update_leader(run: &Run, at: TaskRunRef, effects: &mut Effects) {
+    effects.heartbeat_attempts.extend(check_of(&run.deadlines, at).and_then(|check| describe(run, at, check)));
+}
+
+fn describe(run: &Run, at: TaskRunRef, check: &HeartbeatCheck) -> Option<HeartbeatAttempt> {
+    Some(HeartbeatAttempt {
+        claimed_ms: claimed_ms(run, at, check.attempt_number)?,
+        task_run_id: run.task(at)?.id.clone()?,
+        attempt_number: check.attempt_number,
+        timeout_ms: check.timeout_ms,
+        grace_ms: if is_closed(&run.deadlines, at) { 0 } else { check.grace_ms },
+    })
+}
+
+fn check_of(deadlines: &[Deadline], at: TaskRunRef) -> Option<&HeartbeatCheck> {
+    deadlines.iter().find_map(|deadline| task_run_ref::heartbeat_check(deadline, at))
+}
+
+fn is_closed(deadlines: &[Deadline], at: TaskRunRef) -> bool {
+    claims::state_in(deadlines, at).is_some_and(|claim| claim.is_closed)
+}
+
+/// Returns how long the running attempt of a TaskRun may be silent beyond its heartbeat timeout.
+pub(crate) fn grace_ms(deadlines: &[Deadline], at: TaskRunRef) -> u32 {
+    check_of(deadlines, at).filter(|_| !is_closed(deadlines, at)).map_or(0, |check| check.grace_ms)
 }
 
 /// Returns the time between two reminders.
@@ -84,7 +149,7 @@ pub(crate) fn check_interval_ms(timeout_ms: u32) -> i64 {
 
 /// Returns the heartbeat timeout of the running attempt of a TaskRun, if it has one.
 pub(crate) fn heartbeat_timeout_ms(deadlines: &[Deadline], at: TaskRunRef) -> Option<u32> {
-    deadlines.iter().find_map(|deadline| Some(task_run_ref::heartbeat_check(deadline, at)?.timeout_ms))
+    check_of(deadlines, at).map(|check| check.timeout_ms)
 }
 
 /// Returns when an attempt was claimed, if it is running.

@@ -7,7 +7,10 @@ use super::{FetchedRecords, ReadInterrupt, get::record_in, view::with_run};
 use crate::{
     MachineVersion, Rejection, State,
     internal::{self, deadline::Kind},
-    node::{task, task_heartbeats::heartbeat_timeout_ms},
+    node::{
+        task,
+        task_heartbeats::{grace_ms, heartbeat_timeout_ms},
+    },
     pb::TaskStatus,
     run::{TaskRunRef, control::withdrawal::stopped_thread, milliseconds},
 };
@@ -49,6 +52,7 @@ pub(super) fn task_attempt(
             remaining_ms: due_ms.map_or(0, |due_ms| due_ms.saturating_sub(now_ms)),
             is_masked: task::is_masked(task_state) || task_run.input_variables.iter().any(|input| input.masked),
             heartbeat_timeout_ms: heartbeat_timeout_ms(view.deadlines, at).filter(|_| is_running).unwrap_or(0),
+            grace_ms: grace_ms(view.deadlines, at),
             claimed_ms: attempt.start_time.as_ref().map_or(0, milliseconds),
         };
         Ok(attempt_state.encode_to_vec())

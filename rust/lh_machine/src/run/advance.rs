@@ -10,6 +10,7 @@ use super::{
     metric_events, migration, related_runs, thread_limit, timestamp,
 };
 use crate::{
+    claims::late_words::adoption,
     command::scheduled_wf_run,
     extensions,
     limits::run_start,
@@ -137,7 +138,8 @@ fn pass(run: &mut Run, context: &mut Context<'_>) -> bool {
             exclusive = exclusive_thread(run, holders, context);
         }
     }
-    changed || activation::schedule(run, context)
+    changed = changed || activation::schedule(run, context);
+    adoption::adopt_results(run, context) || changed
 }
 
 /// Returns the first of these threads that is at a node at which no other thread may take a step (03/E-1009). A thread

@@ -320,11 +320,13 @@ fn spill(
         return 0;
     }
     let current: BTreeSet<NodeRunRef> = run.wf_run.thread_runs.iter().map(NodeRunRef::current).collect();
+    let timed_out = crate::claims::late_words::needed_nodes(run);
     let closed: Vec<NodeRunRef> = run
         .nodes
         .iter()
         .filter(|(node_ref, record)| !current.contains(node_ref) && is_closed(record.node_run.as_ref()))
         .filter(|(_, record)| !task_run_ref::has_open_reminder(record) && !task_run_ref::is_left_running(record))
+        .filter(|(node_ref, _)| !timed_out.contains(node_ref))
         .filter(|(_, record)| has_many || record.encoded_len() >= LARGE_VALUE_BYTES)
         .map(|(node_ref, _)| *node_ref)
         .collect();

@@ -8,6 +8,7 @@ mod history;
 mod housekeeping;
 mod joins;
 mod order;
+mod outages;
 mod up_to_9;
 
 use crate::Stamp;

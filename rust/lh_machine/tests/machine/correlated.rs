@@ -187,7 +187,7 @@ impl Shards {
             Some(pb::WfRunId { id: placement::correlation_root("paid", "order-1"), parent_wf_run_id: None });
         self.apply_all(
             Self::key_shard(),
-            Kind::FireTimer(internal::FireTimer { wf_run_id, due_ms, was_missed: false, leader_zone: None }),
+            Kind::FireTimer(internal::FireTimer { wf_run_id, due_ms, was_missed: false, ..Default::default() }),
         )
         .unwrap();
     }
@@ -498,7 +498,7 @@ impl RunBesideEvents {
             wf_run_id: self.wf_run_id.clone(),
             due_ms: shards.now_ms,
             was_missed: false,
-            leader_zone: None,
+            ..Default::default()
         })
     }
 

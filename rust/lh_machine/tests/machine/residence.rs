@@ -173,7 +173,7 @@ impl CommandGenerator {
                     wf_run_id: Some(wf_run_id),
                     due_ms,
                     was_missed: false,
-                    leader_zone: None,
+                    ..Default::default()
                 })
             }
             _ => self.define(key::meta(MetaKind::TaskDef, TENANT, "spare", &[]), b"".to_vec()),

@@ -91,7 +91,7 @@ impl World {
                 wf_run_id: id(),
                 due_ms,
                 was_missed: false,
-                leader_zone: None,
+                ..Default::default()
             }));
         }
         unreachable!()

@@ -130,7 +130,7 @@ impl SettlingWorker {
         let server = self.simulation.wait_for_server().await;
         let dispatcher = server.runner.dispatcher.clone();
         let (number, deliveries) = dispatcher.open_stream(specs::TENANT);
-        dispatcher.set_origin(number, PollOrigin { worker: self.number, stream });
+        dispatcher.set_origin(number, PollOrigin { worker: self.number, stream, ..Default::default() });
         let mut served = ServedStream { server, number, deliveries };
         self.state().open_stream = stream;
         let name = specs::task_def(random.within(0..self.simulation.plan.task_defs));
@@ -243,7 +243,11 @@ impl SettlingWorker {
     /// Returns whether the settlement is acknowledged. A copy of it may arrive later, as after a timeout of the call.
     async fn report_missing(&self, server: &ServerProcess, claim: &TaskClaim, random: &mut Random) -> bool {
         let run = run_of(&key_of_claim(claim).0).to_owned();
-        let kind = Kind::SettleClaim(ClaimSettlement { claim: Some(claim.clone()), outcome: Outcome::Missing as i32 });
+        let kind = Kind::SettleClaim(ClaimSettlement {
+            claim: Some(claim.clone()),
+            outcome: Outcome::Missing as i32,
+            ..Default::default()
+        });
         let is_acknowledged = outcome(server.propose(&run, kind.clone()), READ_TIMEOUT).await == CallOutcome::Ok;
         if is_acknowledged {
             self.simulation.fault_counters.count(FaultKind::ClaimSettled);

@@ -23,10 +23,10 @@ ORIGINALS = {
 DELIMITED = (FieldDescriptor.TYPE_BYTES, FieldDescriptor.TYPE_STRING, FieldDescriptor.TYPE_MESSAGE)
 
 
-def added_fields(repository: Path, message: Descriptor) -> dict[str, int]:
-    """Returns the numbers of the texts and bytes that our server adds to a message of the contract."""
+def added_fields(repository: Path, message: Descriptor, types: str) -> dict[str, int]:
+    """Returns the numbers of the fields of these types that our server adds to a message of the contract."""
     source = (repository / "rust/lh_proto/build.rs").read_text()
-    found = re.findall(rf'\("{message.name}", "(\w+)", (\d+), Type::(?:String|Bytes)\)', source)
+    found = re.findall(rf'\("{message.name}", "(\w+)", (\d+), Type::(?:{types})\)', source)
     return {name: int(number) for name, number in found}
 
 
@@ -35,7 +35,8 @@ def test_a_view_has_fields_of_its_message(name: str, repository: Path) -> None:
     original = ORIGINALS[name].DESCRIPTOR
     for field in getattr(worker_views_pb2, name).DESCRIPTOR.fields:
         if (own := original.fields_by_name.get(field.name)) is None:
-            assert (added_fields(repository, original)[field.name], field.type in DELIMITED) == (field.number, True)
+            types = {FieldDescriptor.TYPE_BOOL: "Bool", **dict.fromkeys(DELIMITED, "String|Bytes")}[field.type]
+            assert added_fields(repository, original, types)[field.name] == field.number
             continue
         assert (field.number, field.is_repeated) == (own.number, own.is_repeated)
         assert field.type == own.type or (field.type == FieldDescriptor.TYPE_BYTES and own.type in DELIMITED)

@@ -230,7 +230,7 @@ fn an_uncertain_claim_ends_the_stream_of_a_worker_that_settles() {
     for (settles, is_uncertain) in [(true, true), (true, false), (false, true)] {
         let mut sender = Server::new();
         let (stream, mut deliveries) = sender.open();
-        let origin = settles.then_some(lh_machine::admin::PollOrigin { worker: 7, stream: 1 });
+        let origin = settles.then_some(lh_machine::admin::PollOrigin { worker: 7, stream: 1, ..Default::default() });
         if let Some(origin) = origin {
             sender.dispatcher.set_origin(stream, origin);
         }

@@ -177,7 +177,7 @@ mod tests {
                 wf_run_id,
                 due_ms: 1,
                 was_missed: false,
-                leader_zone: None,
+                ..Default::default()
             })))
         };
         assert_eq!(fire_timer(&lh_machine::placement::schedule_root("nightly")), AdmissionClass::Run);

@@ -1,9 +1,9 @@
 //! Builds batches: selects commands and claims, adds the stamp and proposes the result.
 
 use lh_machine::{
-    Command, Stamp,
+    Command, Stamp, add_outages,
     command::scheduled_wf_run::add_leader_zone,
-    internal::{Batch, CommandChunk},
+    internal::{Batch, CommandChunk, command::Kind},
     missing_records,
     mutants::{self, Mutant},
 };
@@ -90,7 +90,7 @@ impl Leader {
         }
         while let Some(mut pending) = self.heavy.take_to_split(now_ns) {
             if is_ready(core, &pending) {
-                add_leader_zone(&core.parts.state, &mut pending.command);
+                complete_command(core, &mut pending.command);
                 self.heavy.split(pending);
             } else {
                 self.unfetched.push_back(pending);
@@ -102,13 +102,13 @@ impl Leader {
     }
 
     /// Adds a command to the batch and returns its size. If its records were evicted, it is queued for a fetch instead.
-    fn add_to_batch<C>(&mut self, core: &ReplicaCore<C>, pending: PendingCommand, draft: &mut BatchDraft) -> usize {
+    fn add_to_batch<C>(&mut self, core: &mut ReplicaCore<C>, pending: PendingCommand, draft: &mut BatchDraft) -> usize {
         if !is_ready(core, &pending) {
             self.unfetched.push_back(pending);
             return 0;
         }
         let PendingCommand { mut command, reply, pins, bytes: length, .. } = pending;
-        add_leader_zone(&core.parts.state, &mut command);
+        complete_command(core, &mut command);
         self.load.remove(length);
         draft.commands.push(*command);
         draft.replies.push(reply);
@@ -163,6 +163,16 @@ impl Leader {
             // `can_propose` was true when the batch was closed.
             Err(error) => core.fail(&format!("a batch was not proposed: {error}")),
         }
+    }
+}
+
+/// Adds to a command what only the leader knows, so that all replicas apply the same.
+fn complete_command<C>(core: &mut ReplicaCore<C>, command: &mut Command) {
+    add_leader_zone(&core.parts.state, command);
+    if matches!(command.kind, Some(Kind::FireTimer(_))) {
+        // After a pause of the process, a timer may come before the next tick.
+        let outages = core.note_leader().to_vec();
+        add_outages(&core.parts.state, command, &outages);
     }
 }
 

@@ -6,6 +6,7 @@ pub(super) mod disk_watch;
 mod divergence;
 pub(super) mod leaderless_requests;
 pub(super) mod membership;
+pub(super) mod outage_log;
 mod peer_id;
 pub mod raft;
 pub(super) mod raft_storage;

@@ -10,20 +10,26 @@ const CLAIMED_MS: i64 = 1_000;
 struct HeartbeatBench {
     heartbeats: Heartbeats,
     now_ns: u64,
+    grace_ms: u32,
     proposals: Vec<ShardMessage>,
 }
 
 impl HeartbeatBench {
     /// Creates a leader that has been reminded of one attempt.
     fn new(inherited_ms: i64) -> Self {
-        let mut bench = Self { heartbeats: Heartbeats::new(0, 7, inherited_ms, 0), now_ns: 0, proposals: Vec::new() };
+        Self::with_grace(Heartbeats::new(0, 7, inherited_ms, false, 0), 0)
+    }
+
+    fn with_grace(heartbeats: Heartbeats, grace_ms: u32) -> Self {
+        let mut bench = Self { heartbeats, grace_ms, now_ns: 0, proposals: Vec::new() };
         bench.remind(CLAIMED_MS);
         bench
     }
 
     fn remind(&mut self, claimed_ms: i64) {
         let (task_run_id, timeout_ms) = (pb::TaskRunId::default(), TIMEOUT_MS as u32);
-        let attempt = HeartbeatAttempt { task_run_id, attempt_number: 0, claimed_ms, timeout_ms };
+        let attempt =
+            HeartbeatAttempt { task_run_id, attempt_number: 0, claimed_ms, timeout_ms, grace_ms: self.grace_ms };
         self.heartbeats.on_reminder("acme", attempt, self.now_ns);
     }
 
@@ -33,6 +39,7 @@ impl HeartbeatBench {
             is_running: true,
             heartbeat_timeout_ms: TIMEOUT_MS as u32,
             claimed_ms: CLAIMED_MS,
+            grace_ms: self.grace_ms,
             ..TaskAttemptState::default()
         };
         let state = self.heartbeats.on_heartbeat("acme", &TaskAttemptId::default(), state.encode_to_vec(), self.now_ns);
@@ -100,8 +107,29 @@ fn only_the_deciding_leadership_proposes_and_repeats_a_timeout() {
     bench.pass(2 * TIMEOUT_MS);
     let Some(ShardMessage::Propose { command, reply: Some(reply) }) = bench.proposals.pop() else { panic!() };
     assert!(!bench.heartbeats.is_foreign_expiry(&command));
-    assert!(Heartbeats::new(0, 8, 0, 0).is_foreign_expiry(&command));
-    assert!(Heartbeats::new(1, 7, 0, 0).is_foreign_expiry(&command));
+    assert!(Heartbeats::new(0, 8, 0, false, 0).is_foreign_expiry(&command));
+    assert!(Heartbeats::new(1, 7, 0, false, 0).is_foreign_expiry(&command));
     drop(reply.send(Err(ShardError::Exhausted("overloaded".to_owned()))));
     assert_eq!(bench.pass(TIMEOUT_MS), 1);
+}
+
+/// 04/E-2820, E-2821
+#[test]
+fn the_grace_of_a_silent_worker_ends_with_its_connection() {
+    let mut bench = HeartbeatBench::with_grace(Heartbeats::new(0, 7, 0, true, 0), 60_000);
+    assert_eq!(bench.pass(30_000), 0);
+    bench.grace_ms = 0;
+    bench.remind(CLAIMED_MS);
+    assert_eq!(bench.pass(TIMEOUT_MS), 0);
+    assert_eq!(bench.pass(limits::TICK_MS), 1);
+}
+
+/// 04/E-2821
+#[test]
+fn a_worker_must_return_after_a_restart_but_not_after_an_election() {
+    for (has_restarted, returns, proposals) in [(true, false, 1), (true, true, 0), (false, false, 0)] {
+        let mut bench = HeartbeatBench::with_grace(Heartbeats::new(0, 7, CLAIMED_MS, has_restarted, 0), 60_000);
+        assert!(!returns || bench.beat());
+        assert_eq!(bench.pass(30_000), proposals);
+    }
 }

@@ -176,8 +176,12 @@ async fn timers_are_armed_after_a_crash() {
         let server = server.crash().start();
         assert_eq!(server.effects.timer("a").await, timer);
         server.setup.clock.wall_ms.store(timer.due_ms, std::sync::atomic::Ordering::SeqCst);
-        let due =
-            FireTimer { wf_run_id: Some(wf_run_id("a")), due_ms: timer.due_ms, was_missed: false, leader_zone: None };
+        let due = FireTimer {
+            wf_run_id: Some(wf_run_id("a")),
+            due_ms: timer.due_ms,
+            was_missed: false,
+            ..Default::default()
+        };
         server.propose(0, Kind::FireTimer(due)).await.unwrap();
         assert_eq!(server.wf_run("a").await.status(), pb::LhStatus::Completed);
     }

@@ -120,6 +120,18 @@ pub(crate) fn retry(run: &mut Run) -> Result<(), Rejection> {
     Ok(())
 }
 
+/// Returns those of these failures to the inbox that are held. They are void there, after a late word (04/E-2812).
+pub(crate) fn release(run: &mut Run, operations: &[u64]) {
+    let mut released = held(&run.history);
+    released.retain(|operation| operations.contains(operation));
+    if released.is_empty() || matches!(run.wf_run.status(), LhStatus::Completed | LhStatus::Exception) {
+        return;
+    }
+    run.history.failed_handlers.retain(|handler| !released.contains(&handler.operation));
+    let failures = take_postponed(run, &released);
+    activations_mut(run).inbox.extend(failures);
+}
+
 /// Has a worker execute the statement of a held task again. The task keeps its key if its arguments stay the same.
 fn call_again(run: &mut Run, pending: PendingOutcome) {
     activations_mut(run).kept_steps.extend(pending.retry.as_ref().map(kept_steps::of_retry));

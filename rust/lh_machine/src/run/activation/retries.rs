@@ -28,7 +28,7 @@ pub(super) fn awaited_child(pending: &PendingOutcome) -> Option<pb::WfRunId> {
 }
 
 /// Returns whether a rescue has made an outcome *void*: it is the failure of a child run that has continued, or the end of
-/// an operation that the workflow no longer has cancelled.
+/// an operation that the workflow no longer has cancelled. So is a timeout that a late word has overruled.
 pub(super) fn is_void(run: &Run, pending: &PendingOutcome) -> bool {
     let Some(outcome) = pending.outcome.as_ref().filter(|_| pending.retry.is_some()) else { return false };
     let wait = NodeRunPosition { thread_run_number: outcome.thread_run_number, position: outcome.position };
@@ -38,6 +38,7 @@ pub(super) fn is_void(run: &Run, pending: &PendingOutcome) -> bool {
         })
     };
     match outcome.kind() {
+        Kind::Failed if crate::claims::late_words::reopening::is_overruled(run, outcome) => true,
         Kind::Failed => !run.children.is_empty() && awaited_child(pending).is_some_and(has_recovered),
         Kind::Cancelled => run.history.activations.iter().any(|it| it.uncancelled.contains(&outcome.operation)),
         _ => false,

@@ -124,7 +124,7 @@ fn runs_receive_each_event_once_and_in_order() {
                         wf_run_id: Some(run_id(run)),
                         due_ms,
                         was_missed: false,
-                        leader_zone: None,
+                        ..Default::default()
                     };
                     (shard_of(run), Kind::FireTimer(timer))
                 }

@@ -235,7 +235,7 @@ fn values_without_references_are_deleted() {
         wf_run_id: Some(id()),
         due_ms,
         was_missed: false,
-        leader_zone: None,
+        ..Default::default()
     }));
     world.flush();
     assert_eq!(world.large_values(), 1);
@@ -300,7 +300,7 @@ fn a_move_leaves_no_values_on_any_replica() {
             wf_run_id: Some(id()),
             due_ms,
             was_missed: false,
-            leader_zone: None,
+            ..Default::default()
         }));
         between(&mut world);
         world.post_brief('z');

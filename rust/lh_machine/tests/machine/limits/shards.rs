@@ -206,7 +206,7 @@ impl Shards {
         let shard = shards.min_by_key(|shard| self.timers[*shard].first().cloned()).unwrap();
         let (due_ms, timer) = self.timers[shard].pop_first().unwrap();
         let (_, _, wf_run_id) = key::parse_timer(&timer).unwrap();
-        let timer = internal::FireTimer { wf_run_id: Some(wf_run_id), due_ms, was_missed: false, leader_zone: None };
+        let timer = internal::FireTimer { wf_run_id: Some(wf_run_id), due_ms, was_missed: false, ..Default::default() };
         self.command(shard, Kind::FireTimer(timer));
     }
 

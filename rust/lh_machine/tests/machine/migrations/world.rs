@@ -221,7 +221,7 @@ impl World {
                     wf_run_id,
                     due_ms,
                     was_missed: false,
-                    leader_zone: None,
+                    ..Default::default()
                 }));
             }
         }

@@ -182,7 +182,12 @@ pub fn earliest_timers(model: &Model) -> Vec<(i64, Kind)> {
     due.map(|(due_ms, id)| {
         (
             due_ms,
-            Kind::FireTimer(internal::FireTimer { wf_run_id: Some(id), due_ms, was_missed: false, leader_zone: None }),
+            Kind::FireTimer(internal::FireTimer {
+                wf_run_id: Some(id),
+                due_ms,
+                was_missed: false,
+                ..Default::default()
+            }),
         )
     })
     .collect()
@@ -258,7 +263,7 @@ fn timer(random: &mut Random, model: &Model) -> Option<Kind> {
         return None;
     }
     let (due_ms, id) = random.pick(&armed);
-    Some(Kind::FireTimer(internal::FireTimer { wf_run_id: Some(id), due_ms, was_missed: false, leader_zone: None }))
+    Some(Kind::FireTimer(internal::FireTimer { wf_run_id: Some(id), due_ms, was_missed: false, ..Default::default() }))
 }
 
 /// Returns a command of an operator for a run.

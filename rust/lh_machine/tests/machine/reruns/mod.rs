@@ -142,8 +142,12 @@ impl World {
             if !self.execute_task() && !self.answer(id) {
                 let due_ms = self.timers.remove(id).unwrap_or_else(|| panic!("nothing continues {wf_run:?}"));
                 self.now_ms = self.now_ms.max(due_ms);
-                let timer =
-                    internal::FireTimer { wf_run_id: Some(run_id(id)), due_ms, was_missed: false, leader_zone: None };
+                let timer = internal::FireTimer {
+                    wf_run_id: Some(run_id(id)),
+                    due_ms,
+                    was_missed: false,
+                    ..Default::default()
+                };
                 self.apply(Kind::FireTimer(timer));
             }
         }

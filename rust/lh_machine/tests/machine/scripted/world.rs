@@ -151,7 +151,7 @@ impl World {
                 wf_run_id: Some(wf_run_id(words[1])),
                 due_ms: words[2].parse().unwrap(),
                 was_missed: false,
-                leader_zone: None,
+                ..Default::default()
             }),
             "post" => Kind::PutExternalEvent(post(&words[1..])),
             "stop" => Kind::StopWfRun(pb::StopWfRunRequest {
@@ -196,7 +196,8 @@ impl World {
         let mut fired = 0;
         let mut next = Some(first_ms);
         while let Some(due_ms) = next.filter(|due_ms| *due_ms <= now_ms) {
-            let timer = internal::FireTimer { wf_run_id: Some(wf_run_id(id)), due_ms, was_missed, leader_zone: None };
+            let timer =
+                internal::FireTimer { wf_run_id: Some(wf_run_id(id)), due_ms, was_missed, ..Default::default() };
             let effects = self.apply(now_ms, Kind::FireTimer(timer));
             next = effects.timers.iter().rev().find(|timer| timer.is_armed).map(|timer| timer.due_ms);
             fired += 1;

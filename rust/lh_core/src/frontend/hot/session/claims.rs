@@ -6,7 +6,10 @@ use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use lh_machine::{
     Read,
-    admin::{ClaimSettlement, SettleClaimsRequest, SettleClaimsResponse, claim_settlement::Outcome},
+    admin::{
+        ClaimSettlement, SettleClaimsRequest, SettleClaimsResponse, TaskClaim,
+        claim_settlement::{Evidence, Outcome},
+    },
     internal::command,
 };
 use prost::Message;
@@ -70,14 +73,19 @@ async fn list(frontend: &Frontend, caller: &Caller, worker: u64) -> SettleClaims
 
 /// Marks the claims of a worker whose session has ended or gone silent. If such an attempt times out, its error says
 /// that the worker has died. A worker that is alive removes the marks.
-pub(super) fn on_disconnected(origin: Arc<SessionOrigin>, worker: u64) {
+pub(super) fn on_disconnected(origin: Arc<SessionOrigin>, worker: u64, evidence: Evidence) {
     let is_stopping = *origin.frontend.ends_watches.borrow();
     let Some(runtime) = tokio::runtime::Handle::try_current().ok().filter(|_| !is_stopping) else { return };
     runtime.spawn(async move {
         sleep(limits::DISCONNECTION_DELAY).await;
         let SessionOrigin { frontend, caller, .. } = &*origin;
-        let unmarked = list(frontend, caller, worker).await.claims.into_iter().filter(|claim| !claim.is_disconnected);
-        let mark = |claim| ClaimSettlement { claim: Some(claim), outcome: Outcome::Disconnected as i32 };
+        let is_marked = |claim: &TaskClaim| claim.has_ended || claim.is_disconnected && evidence == Evidence::Silence;
+        let unmarked = list(frontend, caller, worker).await.claims.into_iter().filter(|claim| !is_marked(claim));
+        let mark = |claim| ClaimSettlement {
+            claim: Some(claim),
+            outcome: Outcome::Disconnected as i32,
+            evidence: evidence as i32,
+        };
         if let Err(error) = settle_all(frontend, caller, unmarked.map(mark).collect()).await {
             warn(format_args!("the attempts of a disconnected worker cannot be marked: {}", error.message()));
         }

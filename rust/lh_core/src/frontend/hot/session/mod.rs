@@ -72,6 +72,8 @@ pub fn open(
         requests: Some(requests),
         held_request: None,
         silence: None,
+        ping_timeout: None,
+        owes_pong: false,
         streams: SessionStreams::new(origin.clone()),
         calls: SessionCalls::new(origin.clone()),
         attempts: HeldAttempts::default(),
@@ -125,6 +127,9 @@ pub struct SessionBody {
     held_request: Option<WorkerSessionRequest>,
     /// Ends when the worker has stopped sending heartbeats. A dead process may leave its connection open.
     silence: Option<Pin<Box<Sleep>>>,
+    /// Ends when it has stopped sending pings. Heartbeats continue while its event loop is blocked.
+    ping_timeout: Option<Pin<Box<Sleep>>>,
+    owes_pong: bool,
     streams: SessionStreams,
     calls: SessionCalls,
     attempts: HeldAttempts,
@@ -163,12 +168,15 @@ impl SessionBody {
             self.recheck_permissions(context)?;
             ready!(self.read_requests(context))?;
             if self.silence.take_if(|silence| silence.as_mut().poll(context).is_ready()).is_some() {
+                self.streams.on_silence();
+            }
+            if self.ping_timeout.take_if(|timeout| timeout.as_mut().poll(context).is_ready()).is_some() {
                 self.streams.half_close_all();
-                self.streams.mark_claims();
             }
             if self.streams.poll_deliveries(context) {
                 ready!(self.poll_token(context))?;
             }
+            response.pong = std::mem::take(&mut self.owes_pong);
             self.calls.poll_results(context, &mut self.attempts, &mut response);
             self.streams.respond(context, &mut self.attempts, &mut response);
             if response == WorkerSessionResponse::default() {
@@ -225,7 +233,11 @@ impl SessionBody {
     }
 
     fn handle(&mut self, request: WorkerSessionRequest) -> Result<(), Status> {
-        let WorkerSessionRequest { streams, calls, cancelled_calls, heartbeat_seconds } = request;
+        let WorkerSessionRequest { streams, calls, cancelled_calls, heartbeat_seconds, ping } = request;
+        if ping {
+            self.ping_timeout = Some(Box::pin(sleep(limits::SESSION_PING_TIMEOUT)));
+            self.owes_pong = true;
+        }
         for call in calls {
             self.calls.start(call)?;
         }
@@ -235,6 +247,7 @@ impl SessionBody {
         }
         if let Some(sent_seconds) = heartbeat_seconds {
             self.silence = Some(Box::pin(sleep(limits::SESSION_SILENCE)));
+            self.streams.on_heartbeat();
             self.attempts.take_due().for_each(|attempt| self.calls.start_heartbeat(attempt, sent_seconds));
         }
         self.attempts.check_count()

@@ -8,14 +8,17 @@ use std::{
 };
 
 use lh_machine::{
-    admin::{PollStreamRequest, PollStreamResponse, SessionStatus, WorkerSessionResponse, poll_stream_request::End},
+    admin::{
+        PollStreamRequest, PollStreamResponse, SessionStatus, WorkerSessionResponse, claim_settlement::Evidence,
+        poll_stream_request::End,
+    },
     extensions::COMPUTING_TASK,
     pb,
 };
 use prost::Message;
 use tokio::{
     sync::mpsc::UnboundedReceiver,
-    time::{Sleep, sleep},
+    time::{Instant, Sleep, sleep},
 };
 use tonic::{Code, Status};
 
@@ -40,8 +43,10 @@ pub struct SessionStreams {
     quota_pause: Option<Pin<Box<Sleep>>>,
     /// Whether it has opened a stream for activations, so that its tasks get previews (03/E-1180).
     serves_workflows: bool,
-    /// The number of its worker, if that has opened a stream since its claims were last marked.
+    /// The number of its worker, if that settles claims.
     worker: Option<u64>,
+    /// When its heartbeats were found to have stopped.
+    silent_since: Option<Instant>,
 }
 
 struct SessionStream {
@@ -70,6 +75,7 @@ impl SessionStreams {
             quota_pause: None,
             serves_workflows: false,
             worker: None,
+            silent_since: None,
         }
     }
 
@@ -90,7 +96,14 @@ impl SessionStreams {
                 return Err(Status::resource_exhausted(format!("A session has {most} poll streams at most")));
             }
             self.serves_workflows |= poll.task_def_id.as_ref().is_some_and(|id| id.name.ends_with(COMPUTING_TASK));
-            let stream = SessionStream::open(self.origin.clone(), poll, request.heartbeat_timeout_ms);
+            let absence_timeout_ms = request.origin.map_or(0, |poll_origin| poll_origin.absence_timeout_ms);
+            let timeout_ms = request.heartbeat_timeout_ms.max(absence_timeout_ms);
+            let stream = SessionStream::open(self.origin.clone(), poll, timeout_ms);
+            self.origin
+                .frontend
+                .parts
+                .polls
+                .set_heartbeat_timeout(stream.dispatcher_stream, request.heartbeat_timeout_ms);
             if let Some(poll_origin) = request.origin.filter(|poll_origin| poll_origin.worker != 0) {
                 self.origin.frontend.parts.polls.set_origin(stream.dispatcher_stream, poll_origin);
                 self.worker = Some(poll_origin.worker);
@@ -115,10 +128,21 @@ impl SessionStreams {
         self.streams.values_mut().for_each(SessionStream::half_close);
     }
 
-    /// Marks the claims of the session's worker, which may have died (04/E-2310).
-    pub fn mark_claims(&mut self) {
-        if let Some(worker) = self.worker.take() {
-            claims::on_disconnected(self.origin.clone(), worker);
+    /// Does the same for a worker whose heartbeats have stopped, and marks its claims (04/E-2310).
+    pub fn on_silence(&mut self) {
+        self.silent_since = Some(Instant::now());
+        self.half_close_all();
+        self.mark_claims(Evidence::Silence);
+    }
+
+    /// Records that the worker is alive.
+    pub fn on_heartbeat(&mut self) {
+        self.silent_since = None;
+    }
+
+    fn mark_claims(&self, evidence: Evidence) {
+        if let Some(worker) = self.worker {
+            claims::on_disconnected(self.origin.clone(), worker, evidence);
         }
     }
 
@@ -177,7 +201,9 @@ impl SessionStreams {
 
 impl Drop for SessionStreams {
     fn drop(&mut self) {
-        self.mark_claims();
+        if self.silent_since.is_none_or(|since| since.elapsed() < limits::SESSION_EVIDENCE_SILENCE_MAX) {
+            self.mark_claims(Evidence::ClosedConnection);
+        }
     }
 }
 
@@ -185,7 +211,6 @@ impl SessionStream {
     fn open(origin: Arc<SessionOrigin>, mut poll: pb::PollTaskRequest, heartbeat_timeout_ms: u32) -> Self {
         let polls = &origin.frontend.parts.polls;
         let (dispatcher_stream, deliveries) = polls.open_stream(&origin.caller.tenant);
-        polls.set_heartbeat_timeout(dispatcher_stream, heartbeat_timeout_ms);
         let refusal = if poll.encoded_len() > limits::MAX_POLL_BYTES {
             poll = pb::PollTaskRequest::default();
             Some(status::invalid(format!("A poll has {} bytes at most", limits::MAX_POLL_BYTES)))
